@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, oneshot},
@@ -98,7 +99,7 @@ impl<I: Send + 'static, R: Send + 'static> Combiner<I, R> {
         }
         let waiting = Arc::new(Mutex::new(Some(Callers { items: vec![item], results: vec![result] })));
         *last = Arc::downgrade(&waiting);
-        tokio::spawn(run(waiting, self.start.clone(), prepare()));
+        tokio::spawn(run(waiting, self.start.clone(), prepare()).boxed());
     }
 }
 

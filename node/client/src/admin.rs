@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
@@ -22,9 +23,10 @@ use tokio::time::Instant;
 
 use crate::{
     Client, Error,
-    error::{AttemptFailure, mismatch},
+    error::mismatch,
     group::ClientInner,
     group::endpoints::{Endpoint, Route},
+    group::reply::{ReplySlot, TakeReply},
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
     scan::usage::{collect_shares, sum_of},
@@ -33,12 +35,15 @@ use crate::{
 /// Closure that takes the result out of a response of this kind. It returns `None` for any other kind.
 macro_rules! reply {
     ($kind:ident) => {
-        |response| match response {
+        &|response| match response {
             AdminResponse::$kind(result) => Some(result),
             _ => None,
         }
     };
 }
+
+/// Makes the request of one attempt.
+type MakeAdminRequest<'a> = &'a (dyn Fn() -> AdminRequest + Sync);
 
 impl Client {
     /// Returns the calls for operators.
@@ -72,7 +77,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
-        self.call(|| AdminRequest::ClusterStatus {}, reply!(ClusterStatus)).await
+        self.call(&|| AdminRequest::ClusterStatus {}, reply!(ClusterStatus)).await
     }
 
     /// Returns the problems of the cluster that are known to the node, or to a member that the node can reach.
@@ -80,7 +85,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn cluster_health(&self) -> Result<ClusterHealth, Error> {
-        self.call(|| AdminRequest::ClusterHealth {}, reply!(ClusterHealth)).await
+        self.call(&|| AdminRequest::ClusterHealth {}, reply!(ClusterHealth)).await
     }
 
     /// Returns messages that are no problems, such as the members for which a new feature waits.
@@ -88,7 +93,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn notices(&self) -> Result<Vec<Problem>, Error> {
-        self.call(|| AdminRequest::Notices {}, reply!(Notices)).await
+        self.call(&|| AdminRequest::Notices {}, reply!(Notices)).await
     }
 
     /// Returns what the node keeps on its disk besides its current data, and for whom.
@@ -96,7 +101,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn kept_data(&self) -> Result<Vec<KeptData>, Error> {
-        self.call(|| AdminRequest::KeptData {}, reply!(KeptData)).await
+        self.call(&|| AdminRequest::KeptData {}, reply!(KeptData)).await
     }
 
     /// Returns the [`Overview`](kv_api::overview::Overview) of the node as JSON, as its status page has it. With
@@ -105,7 +110,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn overview(&self, recount: bool) -> Result<String, Error> {
-        self.call(|| AdminRequest::Overview { recount }, reply!(Overview)).await
+        self.call(&|| AdminRequest::Overview { recount }, reply!(Overview)).await
     }
 
     /// Returns the sizes of the keys with a prefix, in at most `limit` groups, and at most 1,000. The node reads all
@@ -123,20 +128,40 @@ impl Admin {
     /// See [`Admin::prefix_usage`].
     #[doc(hidden)]
     pub async fn usage_within(&self, prefix: &[u8], keys: SpanSet, limit: u32) -> Result<PrefixUsage, Error> {
-        let (router, until, prefix) =
-            (&self.client.router, self.client.until(), &Bytes::copy_from_slice(prefix));
-        // With `Repeat::Read`, the other nodes would begin, too.
-        let repeat = Repeat::WriteAgain;
-        if self.client.is_of_group || router.fresh_table(until).await?.is_none() {
-            let request = || AdminRequest::PrefixUsage { prefix: prefix.clone(), limit };
-            return ask_in(&self.client.inner, &self.route(), repeat, until, request, reply!(PrefixUsage))
+        self.count_usage(prefix, keys, limit).await
+    }
+
+    #[inline(never)]
+    fn count_usage<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        keys: SpanSet,
+        limit: u32,
+    ) -> BoxFuture<'a, Result<PrefixUsage, Error>> {
+        Box::pin(async move {
+            let (router, until, prefix) =
+                (&self.client.router, self.client.until(), &Bytes::copy_from_slice(prefix));
+            // With `Repeat::Read`, the other nodes would begin, too.
+            let repeat = Repeat::WriteAgain;
+            if self.client.is_of_group || router.fresh_table(until).await?.is_none() {
+                let request = || AdminRequest::PrefixUsage { prefix: prefix.clone(), limit };
+                return ask_in(
+                    &self.client.inner,
+                    &self.route(),
+                    repeat,
+                    until,
+                    &request,
+                    reply!(PrefixUsage),
+                )
                 .await;
-        }
-        let count = |owner: Arc<PlacedRange>, keys: SpanSet| async move {
-            let request = || AdminRequest::RangeUsage { prefix: prefix.clone(), keys: keys.clone() };
-            ask_in(&owner, &self.route_in(owner.group()), repeat, until, request, reply!(RangeUsage)).await
-        };
-        Ok(sum_of(collect_shares(router, keys, until, count).await?, limit))
+            }
+            let count = |owner: Arc<PlacedRange>, keys: SpanSet| async move {
+                let request = || AdminRequest::RangeUsage { prefix: prefix.clone(), keys: keys.clone() };
+                ask_in(&owner, &self.route_in(owner.group()), repeat, until, &request, reply!(RangeUsage))
+                    .await
+            };
+            Ok(sum_of(collect_shares(router, keys, until, count).await?, limit))
+        })
     }
 
     /// Returns the newest `limit` revisions of a key that the node can read, at most 1,000.
@@ -147,7 +172,7 @@ impl Admin {
         let until = self.client.until();
         let call = |owner: Arc<PlacedRange>| async move {
             let request = || AdminRequest::KeyHistory { key: Bytes::copy_from_slice(key), limit };
-            ask_in(&owner, &self.route_in(owner.group()), Repeat::Read, until, request, reply!(KeyHistory))
+            ask_in(&owner, &self.route_in(owner.group()), Repeat::Read, until, &request, reply!(KeyHistory))
                 .await
         };
         self.client.router.follow(Sought::Key(key), until, call).await
@@ -160,7 +185,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn change_ranges(&self, command: RangeCommand) -> Result<(), Error> {
         let request = || AdminRequest::ChangeRanges { command: command.clone() };
-        self.ask_first_group(Repeat::WriteAgain, request, reply!(ChangeRanges)).await
+        self.ask_first_group(Repeat::WriteAgain, &request, reply!(ChangeRanges)).await
     }
 
     /// Runs [`RangeCommand::Attach`], and returns the keys that are lost.
@@ -170,7 +195,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn attach_groups(&self, command: RangeCommand) -> Result<SpanSet, Error> {
         let request = || AdminRequest::AttachGroups { command: command.clone() };
-        match self.ask_first_group(Repeat::WriteAgain, request, reply!(AttachGroups)).await {
+        match self.ask_first_group(Repeat::WriteAgain, &request, reply!(AttachGroups)).await {
             // The node does not know the call.
             Err(Error::Protocol { .. }) => self.change_ranges(command).await.map(|()| SpanSet::default()),
             lost => lost,
@@ -183,7 +208,7 @@ impl Admin {
     /// See [`Error`].
     #[doc(hidden)]
     pub async fn store_status(&self) -> Result<Option<StoreStatus>, Error> {
-        match self.call(|| AdminRequest::StoreStatus {}, reply!(StoreStatus)).await {
+        match self.call(&|| AdminRequest::StoreStatus {}, reply!(StoreStatus)).await {
             // The node does not know the call.
             Err(Error::Protocol { .. }) => Ok(None),
             status => status,
@@ -196,7 +221,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
     pub async fn cold_status(&self, with_files: bool) -> Result<String, Error> {
-        self.call(|| AdminRequest::ColdStatus { with_files }, reply!(ColdStatus)).await
+        self.call(&|| AdminRequest::ColdStatus { with_files }, reply!(ColdStatus)).await
     }
 
     /// Moves the cold files with these numbers back to the disk of the node; `None`: all. That takes long: see
@@ -207,7 +232,7 @@ impl Admin {
     pub async fn recall(&self, files: Option<&[u64]>) -> Result<RecallReport, Error> {
         let request = || AdminRequest::Recall { files: files.map(Vec::from) };
         // With `Repeat::Read`, the other nodes would begin, too.
-        self.ask(&self.route(), Repeat::WriteOnce, request, reply!(Recall)).await
+        self.ask(&self.route(), Repeat::WriteOnce, &request, reply!(Recall)).await
     }
 
     /// Like [`Admin::verify`], which skips cold files, but also reads all objects of the node.
@@ -215,7 +240,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Failed`] if the object storage fails.
     pub async fn verify_cold(&self) -> Result<VerifyReport, Error> {
-        self.ask(&self.route(), Repeat::WriteOnce, || AdminRequest::VerifyCold {}, reply!(VerifyCold)).await
+        self.ask(&self.route(), Repeat::WriteOnce, &|| AdminRequest::VerifyCold {}, reply!(VerifyCold)).await
     }
 
     /// Returns what the verification of stored files has found since the start of the node. With `run`, the node
@@ -227,7 +252,7 @@ impl Admin {
     pub async fn scrub(&self, run: bool) -> Result<ScrubReport, Error> {
         // A node that scrubs is silent for long. With `Repeat::Read`, the other nodes would begin, too.
         let repeat = if run { Repeat::WriteOnce } else { Repeat::Read };
-        self.ask(&self.route(), repeat, || AdminRequest::Scrub { run }, reply!(Scrub)).await
+        self.ask(&self.route(), repeat, &|| AdminRequest::Scrub { run }, reply!(Scrub)).await
     }
 
     /// Compares the contents of all members. Each of them reads all of its data, which takes long: see
@@ -238,7 +263,7 @@ impl Admin {
     pub async fn compare_contents(&self) -> Result<ContentsReport, Error> {
         // The leader is silent for long. With `Repeat::Read`, its error would count as late, and cause a new attempt.
         let request = || AdminRequest::CompareContents {};
-        self.ask(&Route::Leader, Repeat::WriteOnce, request, reply!(CompareContents)).await
+        self.ask(&Route::Leader, Repeat::WriteOnce, &request, reply!(CompareContents)).await
     }
 
     /// Replaces the contents of a running member by those of the leader. Returns when the member has received all data,
@@ -247,7 +272,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Invalid`] with the reason if the cluster refuses.
     pub async fn rebuild_node(&self, id: u64) -> Result<(), Error> {
-        self.ask(&Route::Leader, Repeat::WriteOnce, || AdminRequest::RebuildNode { id }, reply!(RebuildNode))
+        self.ask(&Route::Leader, Repeat::WriteOnce, &|| AdminRequest::RebuildNode { id }, reply!(RebuildNode))
             .await
     }
 
@@ -259,7 +284,8 @@ impl Admin {
     pub async fn trust_clock(&self) -> Result<(), Error> {
         // Not `Repeat::Read`, although the call may safely run twice: if it fails, the error must say whether log
         // time may have changed.
-        self.ask(&Route::Leader, Repeat::WriteAgain, || AdminRequest::TrustClock {}, reply!(TrustClock)).await
+        self.ask(&Route::Leader, Repeat::WriteAgain, &|| AdminRequest::TrustClock {}, reply!(TrustClock))
+            .await
     }
 
     /// Replaces node `old` by node `new`, which has an empty data directory and listens on `address`. `new`
@@ -272,7 +298,7 @@ impl Admin {
     pub async fn replace_node(&self, old: u64, new: u64, address: &str) -> Result<(), Error> {
         let request = || AdminRequest::ReplaceNode { old, new, address: address.to_owned() };
         // Only the leader changes the members.
-        self.ask_for_change(request, reply!(ReplaceNode)).await
+        self.ask_for_change(&request, reply!(ReplaceNode)).await
     }
 
     /// Returns the members that the node knows; without [`Admin::on`], those that the leader knows. Nodes of
@@ -283,7 +309,7 @@ impl Admin {
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         // A node that was removed, or has not applied all entries yet, may have an old list of members.
         let route = if self.node.is_none() { Route::Leader } else { self.route() };
-        self.call_on(&route, || AdminRequest::Members {}, reply!(Members)).await
+        self.ask(&route, Repeat::Read, &|| AdminRequest::Members {}, reply!(Members)).await
     }
 
     /// Changes the members; with `dry_run`, only returns what would change. Returns when the change is
@@ -296,9 +322,9 @@ impl Admin {
         let request = || AdminRequest::ChangeMembers { change: change.clone(), dry_run };
         // Only the leader changes the members.
         if dry_run {
-            return self.call_on(&Route::Leader, request, reply!(ChangeMembers)).await;
+            return self.ask(&Route::Leader, Repeat::Read, &request, reply!(ChangeMembers)).await;
         }
-        self.ask_for_change(request, reply!(ChangeMembers)).await
+        self.ask_for_change(&request, reply!(ChangeMembers)).await
     }
 
     /// Adds a user, and returns the new token with which the user connects. The cluster stores only its hash,
@@ -310,7 +336,7 @@ impl Admin {
         let token = Token::new(rand::random());
         // The call may safely run twice, because each attempt sends the same token.
         let request = || AdminRequest::AddUser { user: user.clone(), token: token.hash() };
-        self.ask_first_group(Repeat::WriteAgain, request, reply!(AddUser)).await?;
+        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddUser)).await?;
         Ok(token)
     }
 
@@ -322,7 +348,7 @@ impl Admin {
     pub async fn add_s3_user(&self, user: &User) -> Result<Token, Error> {
         let token = Token::new(rand::random());
         let request = || AdminRequest::AddS3User { user: user.clone(), secret: SecretKey::new(&token) };
-        self.ask_first_group(Repeat::WriteAgain, request, reply!(AddS3User)).await?;
+        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddS3User)).await?;
         Ok(token)
     }
 
@@ -338,7 +364,7 @@ impl Admin {
             token: token.hash(),
             secret: is_for_s3.then(|| SecretKey::new(&token)),
         };
-        self.ask_first_group(Repeat::WriteAgain, request, reply!(AddBypassingUser)).await?;
+        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddBypassingUser)).await?;
         Ok(token)
     }
 
@@ -348,7 +374,7 @@ impl Admin {
     /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
     #[doc(hidden)]
     pub async fn bypassing_users(&self) -> Result<Vec<String>, Error> {
-        self.call(|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
+        self.call(&|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
     }
 
     /// Replaces the token of a user, and returns the user; `None`: there is none with this name. The caller makes the
@@ -359,7 +385,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn rotate_user(&self, name: &str, token: &Token) -> Result<Option<OwnUser>, Error> {
         let request = || AdminRequest::RotateUser { name: name.into(), token: SecretKey::new(token) };
-        self.ask_first_group(Repeat::WriteOnce, request, reply!(RotateUser)).await
+        self.ask_first_group(Repeat::WriteOnce, &request, reply!(RotateUser)).await
     }
 
     /// Returns all users, in the order of their names. Nodes of the oldest supported version do not support
@@ -368,7 +394,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn users(&self) -> Result<Vec<User>, Error> {
-        self.call(|| AdminRequest::Users {}, reply!(Users)).await
+        self.call(&|| AdminRequest::Users {}, reply!(Users)).await
     }
 
     /// Removes a user, whose open connections then lose their rights. Returns false if there is no such user.
@@ -378,7 +404,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn remove_user(&self, name: &str) -> Result<bool, Error> {
         let request = || AdminRequest::RemoveUser { name: name.to_owned() };
-        self.ask_first_group(Repeat::WriteOnce, request, reply!(RemoveUser)).await
+        self.ask_first_group(Repeat::WriteOnce, &request, reply!(RemoveUser)).await
     }
 
     /// Returns the segments of the node.
@@ -386,7 +412,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn segments(&self) -> Result<Vec<SegmentStatus>, Error> {
-        self.call(|| AdminRequest::Segments {}, reply!(Segments)).await
+        self.call(&|| AdminRequest::Segments {}, reply!(Segments)).await
     }
 
     /// Reads and checks every record of every segment of the node. This takes long: see
@@ -395,7 +421,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn verify(&self) -> Result<VerifyReport, Error> {
-        self.call(|| AdminRequest::Verify {}, reply!(Verify)).await
+        self.call(&|| AdminRequest::Verify {}, reply!(Verify)).await
     }
 
     /// Makes another node the leader. Returns when that node leads.
@@ -405,7 +431,7 @@ impl Admin {
     pub async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
         let request = move || AdminRequest::TransferLeader { to };
         // Only the leader can transfer its role.
-        self.ask(&Route::Leader, Repeat::WriteAgain, request, reply!(TransferLeader)).await
+        self.ask(&Route::Leader, Repeat::WriteAgain, &request, reply!(TransferLeader)).await
     }
 
     /// Writes the memtable of the node out as a table now.
@@ -413,7 +439,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn flush(&self) -> Result<(), Error> {
-        self.call(|| AdminRequest::Flush {}, reply!(Flush)).await
+        self.call(&|| AdminRequest::Flush {}, reply!(Flush)).await
     }
 
     /// Returns the plan of value GC. With `any_garbage`, the plan includes files with little garbage, as if disk
@@ -423,7 +449,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn gc_status(&self, any_garbage: bool) -> Result<GcStatus, Error> {
         let request = move || AdminRequest::GcStatus { any_garbage };
-        self.call(request, reply!(GcStatus)).await
+        self.call(&request, reply!(GcStatus)).await
     }
 
     /// Runs garbage collections on the node now, for all files with at least 2 % garbage, until a further run
@@ -432,7 +458,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn gc_run(&self) -> Result<Vec<GcRun>, Error> {
-        self.call(|| AdminRequest::GcRun {}, reply!(GcRun)).await
+        self.call(&|| AdminRequest::GcRun {}, reply!(GcRun)).await
     }
 
     /// Pauses or resumes automatic garbage collection. A restart of the node ends the pause.
@@ -441,7 +467,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn gc_pause(&self, paused: bool) -> Result<(), Error> {
         let request = move || AdminRequest::GcPause { paused };
-        self.ask(&self.route(), Repeat::WriteAgain, request, reply!(GcPause)).await
+        self.ask(&self.route(), Repeat::WriteAgain, &request, reply!(GcPause)).await
     }
 
     /// Returns sizes and counters of the node's store.
@@ -449,7 +475,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn stats(&self) -> Result<Stats, Error> {
-        self.call(|| AdminRequest::Stats {}, reply!(Stats)).await
+        self.call(&|| AdminRequest::Stats {}, reply!(Stats)).await
     }
 
     /// Compacts the tables of the node that have keys from `from` to `to` (exclusive) into one level. This
@@ -459,7 +485,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn compact(&self, from: Bytes, to: Option<Bytes>) -> Result<CompactReport, Error> {
         let request = || AdminRequest::Compact { from: from.clone(), to: to.clone() };
-        self.call(request, reply!(Compact)).await
+        self.call(&request, reply!(Compact)).await
     }
 
     /// Creates a checkpoint of the node's store in the new directory `dir` on the node's machine. `dir` is an
@@ -472,7 +498,7 @@ impl Admin {
     pub async fn checkpoint(&self, dir: &str) -> Result<CheckpointReport, Error> {
         let request = || AdminRequest::Checkpoint { dir: dir.to_owned() };
         let route = self.route();
-        self.ask(&route, Repeat::WriteOnce, request, reply!(Checkpoint)).await
+        self.ask(&route, Repeat::WriteOnce, &request, reply!(Checkpoint)).await
     }
 
     /// Creates a checkpoint like [`Admin::checkpoint`], but copies every file, so that `dir` can be on any
@@ -483,7 +509,7 @@ impl Admin {
     pub async fn copy_checkpoint(&self, dir: &str) -> Result<CheckpointReport, Error> {
         let request = || AdminRequest::CopyCheckpoint { dir: dir.to_owned() };
         let route = self.route();
-        self.ask(&route, Repeat::WriteOnce, request, reply!(CopyCheckpoint)).await
+        self.ask(&route, Repeat::WriteOnce, &request, reply!(CopyCheckpoint)).await
     }
 
     /// Reads and checks every block of every table of the node. This takes long: see
@@ -492,7 +518,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn verify_tables(&self) -> Result<TablesReport, Error> {
-        self.call(|| AdminRequest::VerifyTables {}, reply!(VerifyTables)).await
+        self.call(&|| AdminRequest::VerifyTables {}, reply!(VerifyTables)).await
     }
 
     /// Pins the current files of the node, so that they can be copied. The other calls for this backup must
@@ -501,7 +527,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]. A store with several groups refuses this call: use `kvadmin backup create`.
     pub async fn begin_backup(&self) -> Result<PinnedBackup, Error> {
-        self.call(|| AdminRequest::BeginBackup {}, reply!(BeginBackup)).await
+        self.call(&|| AdminRequest::BeginBackup {}, reply!(BeginBackup)).await
     }
 
     /// [`Admin::begin_backup`] in a store with several groups. The files are those of one group.
@@ -510,7 +536,7 @@ impl Admin {
     /// See [`Error`].
     #[doc(hidden)]
     pub async fn begin_group_backup(&self) -> Result<PinnedBackup, Error> {
-        self.call(|| AdminRequest::BeginGroupBackup {}, reply!(BeginGroupBackup)).await
+        self.call(&|| AdminRequest::BeginGroupBackup {}, reply!(BeginGroupBackup)).await
     }
 
     /// Returns the next files of a backup, in the order of their names; none after the last one. `after` is
@@ -521,7 +547,7 @@ impl Admin {
     /// See [`Error`]; [`Error::Failed`] if the backup has expired.
     pub async fn backup_files(&self, backup: u64, after: &str) -> Result<Vec<BackupFile>, Error> {
         let request = || AdminRequest::BackupFiles { backup, after: after.to_owned() };
-        self.call(request, reply!(BackupFiles)).await
+        self.call(&request, reply!(BackupFiles)).await
     }
 
     /// Reads a part of a file of a backup: at most 4 MiB.
@@ -536,7 +562,7 @@ impl Admin {
         length: u32,
     ) -> Result<BackupPart, Error> {
         let request = || AdminRequest::ReadBackup { backup, file: file.to_owned(), offset, length };
-        self.call(request, reply!(ReadBackup)).await
+        self.call(&request, reply!(ReadBackup)).await
     }
 
     /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running.
@@ -546,7 +572,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn release_backup(&self, backup: u64, before: &str) -> Result<(), Error> {
         let request = || AdminRequest::ReleaseBackup { backup, before: before.to_owned() };
-        self.call(request, reply!(ReleaseBackup)).await
+        self.call(&request, reply!(ReleaseBackup)).await
     }
 
     /// Releases the files of a backup.
@@ -555,7 +581,7 @@ impl Admin {
     /// See [`Error`].
     pub async fn end_backup(&self, backup: u64) -> Result<(), Error> {
         let request = || AdminRequest::EndBackup { backup };
-        self.call(request, reply!(EndBackup)).await
+        self.call(&request, reply!(EndBackup)).await
     }
 
     fn route(&self) -> Route {
@@ -568,45 +594,49 @@ impl Admin {
     }
 
     /// Like [`Self::ask`], on the leader of the first group.
-    async fn ask_first_group<T>(
+    async fn ask_first_group<T: Send>(
         &self,
         repeat: Repeat,
-        request: impl Fn() -> AdminRequest,
-        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+        request: MakeAdminRequest<'_>,
+        take: TakeReply<'_, AdminResponse, T>,
     ) -> Result<T, Error> {
-        let (until, request, take) = (self.client.until(), &request, &take);
-        let call = |first: Arc<PlacedRange>| async move {
-            ask_in(&first, &Route::Leader, repeat, until, request, take).await
-        };
-        let may_leave = || repeat != Repeat::WriteOnce;
-        self.client.router.follow_write(Sought::Group(FIRST_GROUP), until, &may_leave, call).await
+        let slot = ReplySlot::new();
+        let keep = |response| Some(slot.keep(take(response)?));
+        slot.reply(self.ask_first_group_untyped(repeat, request, &keep).await)
     }
 
-    /// Like [`Self::call_on`], on the node that [`Admin::on`] has selected, or on any node.
-    async fn call<T>(
-        &self,
-        request: impl Fn() -> AdminRequest,
-        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
-    ) -> Result<T, Error> {
-        self.call_on(&self.route(), request, take).await
+    #[inline(never)]
+    fn ask_first_group_untyped<'a>(
+        &'a self,
+        repeat: Repeat,
+        request: MakeAdminRequest<'a>,
+        keep: TakeReply<'a, AdminResponse, ()>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let until = self.client.until();
+            let call = |first: Arc<PlacedRange>| async move {
+                ask_untyped(&first, &Route::Leader, repeat, until, request, keep).await
+            };
+            let may_leave = || repeat != Repeat::WriteOnce;
+            self.client.router.follow_write(Sought::Group(FIRST_GROUP), until, &may_leave, call).await
+        })
     }
 
-    /// Makes a call that only reads, or may safely run twice. For the other parameters, see [`Self::ask`].
-    async fn call_on<T>(
+    /// Makes a call that only reads, or may safely run twice, on the node that [`Admin::on`] has selected, or on any node.
+    async fn call<T: Send>(
         &self,
-        route: &Route,
-        request: impl Fn() -> AdminRequest,
-        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+        request: MakeAdminRequest<'_>,
+        take: TakeReply<'_, AdminResponse, T>,
     ) -> Result<T, Error> {
-        self.ask(route, Repeat::Read, request, take).await
+        self.ask(&self.route(), Repeat::Read, request, take).await
     }
 
     /// Changes the members. A leader also answers `Unavailable` if it has proposed the change, and no majority has
     /// confirmed it in time. So after this answer, the change may take effect.
-    async fn ask_for_change<T>(
+    async fn ask_for_change<T: Send>(
         &self,
-        request: impl Fn() -> AdminRequest,
-        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+        request: MakeAdminRequest<'_>,
+        take: TakeReply<'_, AdminResponse, T>,
     ) -> Result<T, Error> {
         let may_be_proposed = AtomicBool::new(false);
         let take = |response| {
@@ -615,37 +645,51 @@ impl Admin {
                 .fetch_or(matches!(reply, Some(Err(kv_api::KvError::Unavailable(_)))), Ordering::Relaxed);
             reply
         };
-        let changed = self.ask(&Route::Leader, Repeat::WriteOnce, request, take).await;
+        let changed = self.ask(&Route::Leader, Repeat::WriteOnce, request, &take).await;
         changed.map_err(|error| if may_be_proposed.into_inner() { error.after_unknown() } else { error })
     }
 
-    /// Makes a call, and repeats it according to `repeat`. `take` returns the result in a response, or `None`
-    /// if the response belongs to another kind of call.
-    async fn ask<T>(
+    /// Makes a call, and repeats it according to `repeat`.
+    fn ask<T: Send>(
         &self,
         route: &Route,
         repeat: Repeat,
-        request: impl Fn() -> AdminRequest,
-        take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
-    ) -> Result<T, Error> {
-        ask_in(&self.client.inner, route, repeat, self.client.until(), request, take).await
+        request: MakeAdminRequest<'_>,
+        take: TakeReply<'_, AdminResponse, T>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        ask_in(&self.client.inner, route, repeat, self.client.until(), request, take)
     }
 }
 
 /// [`Admin::ask`] in any group.
-async fn ask_in<T>(
+async fn ask_in<T: Send>(
     group: &ClientInner,
     route: &Route,
     repeat: Repeat,
     until: Instant,
-    request: impl Fn() -> AdminRequest,
-    take: impl Fn(AdminResponse) -> Option<Result<T, kv_api::KvError>>,
+    request: MakeAdminRequest<'_>,
+    take: TakeReply<'_, AdminResponse, T>,
 ) -> Result<T, Error> {
-    let attempt = async |endpoint: Arc<Endpoint>| {
-        let connection = group.connect_admin(&endpoint, until).await?;
-        let response = connection.call(request(), until).await?;
-        let result = take(response).ok_or_else(|| mismatch(&connection.endpoint))?;
-        Ok::<T, AttemptFailure>(result?)
-    };
-    group.run(route, repeat, until, attempt).await
+    let slot = ReplySlot::new();
+    let keep = |response| Some(slot.keep(take(response)?));
+    slot.reply(ask_untyped(group, route, repeat, until, request, &keep).await)
+}
+
+#[inline(never)]
+fn ask_untyped<'a>(
+    group: &'a ClientInner,
+    route: &'a Route,
+    repeat: Repeat,
+    until: Instant,
+    request: MakeAdminRequest<'a>,
+    keep: TakeReply<'a, AdminResponse, ()>,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = group.connect_admin(&endpoint, until).await?;
+            let response = connection.call(request(), until).await?;
+            Ok(keep(response).ok_or_else(|| mismatch(&connection.endpoint))??)
+        };
+        group.run(route, repeat, until, attempt).await
+    })
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kv_api::{
-    KvError,
     buckets::{BucketEdit, BucketSettings, ListedBucket, ObjectLabels, Tags},
     kv::{KvRequest, KvResponse},
     ranges::FIRST_GROUP,
@@ -14,6 +14,7 @@ use crate::{
     Client, Error,
     group::call::{GroupCall, reply_of},
     group::endpoints::{Route, Size},
+    group::reply::{ReplySlot, TakeReply},
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
 };
@@ -48,7 +49,7 @@ impl<'a> BucketCalls<'a> {
     /// See [`Client::get`].
     pub async fn list(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
         let request = || KvRequest::Buckets { name: name.map(str::to_owned) };
-        let listed = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, request, reply_of!(Buckets)).await?;
+        let listed = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(Buckets)).await?;
         let decode = |ListedBucket { name, settings, used_bytes }| {
             let settings =
                 BucketSettings::decode(&settings).map_err(|error| Error::Failed(error.to_string()))?;
@@ -63,7 +64,7 @@ impl<'a> BucketCalls<'a> {
     /// See [`Client::put`]. If a group does not answer, the error says that the change may have happened.
     pub async fn change(self, name: &str, edit: &BucketEdit) -> Result<(), Error> {
         let request = || KvRequest::ChangeBucket { name: name.into(), change: edit.encode() };
-        self.ask(Sought::Group(FIRST_GROUP), Repeat::WriteOnce, request, reply_of!(ChangeBucket)).await
+        self.ask(Sought::Group(FIRST_GROUP), Repeat::WriteOnce, &request, reply_of!(ChangeBucket)).await
     }
 
     /// Lets objects have tags from now on.
@@ -72,7 +73,7 @@ impl<'a> BucketCalls<'a> {
     /// A node of the store is too old, or does not answer.
     pub async fn prepare(self) -> Result<(), Error> {
         let request = || KvRequest::PrepareBuckets {};
-        self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, request, reply_of!(PrepareBuckets)).await
+        self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(PrepareBuckets)).await
     }
 
     /// Replaces the tags of a key. Returns false if it does not exist.
@@ -81,22 +82,36 @@ impl<'a> BucketCalls<'a> {
     /// See [`Client::put`].
     pub async fn retag(self, key: &Bytes, tags: &Tags) -> Result<bool, Error> {
         let request = || KvRequest::Retag { key: key.clone(), tags: ObjectLabels::encode_tags(tags) };
-        self.ask(Sought::Key(key), Repeat::WriteOnce, request, reply_of!(Retag)).await
+        self.ask(Sought::Key(key), Repeat::WriteOnce, &request, reply_of!(Retag)).await
     }
 
-    async fn ask<T>(
+    async fn ask<T: Send>(
         self,
         sought: Sought<'_>,
         repeat: Repeat,
-        request: impl Fn() -> KvRequest,
-        take: fn(KvResponse) -> Option<Result<T, KvError>>,
+        request: &(dyn Fn() -> KvRequest + Sync),
+        take: TakeReply<'_, KvResponse, T>,
     ) -> Result<T, Error> {
-        let until = self.client.until();
-        let request = &request;
-        let call = |group: Arc<PlacedRange>| async move {
-            let call = GroupCall { route: Route::Leader, size: Size::Bulk, repeat, until };
-            call.send(&group, |_| Ok(request()), take).await
-        };
-        self.client.router.follow_write(sought, until, &|| repeat == Repeat::Read, call).await
+        let slot = ReplySlot::new();
+        let keep = |response| Some(slot.keep(take(response)?));
+        slot.reply(self.ask_untyped(sought, repeat, request, &keep).await)
+    }
+
+    #[inline(never)]
+    fn ask_untyped(
+        self,
+        sought: Sought<'a>,
+        repeat: Repeat,
+        request: &'a (dyn Fn() -> KvRequest + Sync),
+        keep: TakeReply<'a, KvResponse, ()>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let until = self.client.until();
+            let call = |group: Arc<PlacedRange>| async move {
+                let call = GroupCall { route: Route::Leader, size: Size::Bulk, repeat, until };
+                call.send(&group, &|_| Ok(request()), keep).await
+            };
+            self.client.router.follow_write(sought, until, &|| repeat == Repeat::Read, call).await
+        })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use kv_api::{
     Limits,
     kv::{ByteRange, Consistency, KvRequest, Revision},
@@ -137,19 +138,24 @@ impl Client {
     /// [`Error::Unreachable`], and other errors that prevent a connection.
     pub async fn limits(&self) -> Result<Limits, Error> {
         if self.is_of_group {
-            return Box::pin(limits_in(&self.inner, self.until())).await;
+            return limits_in(&self.inner, self.until()).await;
         }
         self.limits_at(Sought::Group(self.router.home().id())).await
     }
 
     /// Returns the limits of the group that has a key, as far as the client knows. Other groups may be down.
-    pub(crate) fn limits_for(&self, key: &[u8]) -> impl Future<Output = Result<Limits, Error>> {
+    pub(crate) fn limits_for<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<Limits, Error>> {
         self.limits_at(Sought::Key(key))
     }
 
-    fn limits_at(&self, sought: Sought<'_>) -> impl Future<Output = Result<Limits, Error>> {
+    #[inline(never)]
+    fn limits_at<'a>(&'a self, sought: Sought<'a>) -> BoxFuture<'a, Result<Limits, Error>> {
         let until = self.until();
-        self.router.follow(sought, until, move |owner| async move { limits_in(&owner, until).await })
+        Box::pin(self.router.follow(
+            sought,
+            until,
+            move |owner| async move { limits_in(&owner, until).await },
+        ))
     }
 
     /// Returns the maps of all groups that answer now, merged; `None`: the store has no ranges.
@@ -191,7 +197,7 @@ impl Client {
     pub async fn check_token(&self) -> Result<(), Error> {
         // Each user may make this call, and it reads no key.
         let call = GroupCall::read(self.read_route(&self.inner), Size::Small, self.until());
-        call.send(&self.inner, |_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await.map(drop)
+        call.send(&self.inner, &|_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await.map(drop)
     }
 
     pub(crate) fn reader(&self) -> KeyReader<'_> {
@@ -253,12 +259,15 @@ impl Client {
     }
 }
 
-async fn limits_in(group: &ClientInner, until: Instant) -> Result<Limits, Error> {
-    let attempt = async |endpoint: Arc<Endpoint>| {
-        let connection = group.connect(&endpoint, Size::Small, until).await?;
-        Ok(connection.limits.clone())
-    };
-    group.run(&Route::Any, Repeat::Read, until, attempt).await
+#[inline(never)]
+fn limits_in(group: &ClientInner, until: Instant) -> BoxFuture<'_, Result<Limits, Error>> {
+    Box::pin(async move {
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = group.connect(&endpoint, Size::Small, until).await?;
+            Ok(connection.limits.clone())
+        };
+        group.run(&Route::Any, Repeat::Read, until, attempt).await
+    })
 }
 
 /// Sets up a [`Client`]; see [`Client::builder`].

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kv_api::{
     attributes::{Attributes, ContentHeader},
     buckets::{DAY_SECONDS, ObjectLabels, Tags, etag_of, first_expiry, split_key},
@@ -81,14 +82,19 @@ impl KeyDetails {
     }
 }
 
-async fn rule_expiry(client: &Client, stored: &ListedKey) -> RuleExpiry {
-    let Some((name, _)) = split_key(&stored.key) else { return RuleExpiry::Never };
-    let Ok(buckets) = BucketCalls::new(&client.with_deadline(SETTINGS_TIME)).list(Some(name)).await else {
-        return RuleExpiry::Unknown;
-    };
-    let first =
-        buckets.first().and_then(|bucket| first_expiry(bucket.settings.active_rules(), stored, DAY_SECONDS));
-    first.map_or(RuleExpiry::Never, |(time, rule)| RuleExpiry::At(time, rule.id.clone()))
+#[inline(never)]
+fn rule_expiry<'a>(client: &'a Client, stored: &'a ListedKey) -> BoxFuture<'a, RuleExpiry> {
+    Box::pin(async move {
+        let Some((name, _)) = split_key(&stored.key) else { return RuleExpiry::Never };
+        let Ok(buckets) = BucketCalls::new(&client.with_deadline(SETTINGS_TIME)).list(Some(name)).await
+        else {
+            return RuleExpiry::Unknown;
+        };
+        let first = buckets
+            .first()
+            .and_then(|bucket| first_expiry(bucket.settings.active_rules(), stored, DAY_SECONDS));
+        first.map_or(RuleExpiry::Never, |(time, rule)| RuleExpiry::At(time, rule.id.clone()))
+    })
 }
 
 /// Returns the user of a client; `None` if it has no token.
@@ -97,5 +103,5 @@ async fn rule_expiry(client: &Client, stored: &ListedKey) -> RuleExpiry {
 /// [`Error::Protocol`] from a node of an older version, or see [`Client::get`].
 pub async fn own_user(client: &Client) -> Result<Option<OwnUser>, Error> {
     let call = GroupCall::read(client.read_route(&client.inner), Size::Small, client.until());
-    call.send(&client.inner, |_| Ok(KvRequest::OwnUser {}), reply_of!(OwnUser)).await
+    call.send(&client.inner, &|_| Ok(KvRequest::OwnUser {}), reply_of!(OwnUser)).await
 }

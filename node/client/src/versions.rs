@@ -22,7 +22,7 @@ use crate::{
     download::FIRST_BYTES_MAX,
     group::call::{read_from_owner, reply_of},
     prefix_end,
-    upload::{ValueUpload, content::StreamParts},
+    upload::{ValueUpload, content::BoxedPartReader},
 };
 
 /// Range and settings of [`VersionCalls::list`].
@@ -195,7 +195,7 @@ impl<'a> VersionCalls<'a> {
         terms: VersionTerms,
     ) -> Result<Revision, Error> {
         let upload = ValueUpload::new(self.client, key, PutOptions::new().length(length).discard_on_error());
-        upload.put_stamped(StreamParts::new(content), attributes, terms).await
+        upload.put_stamped(BoxedPartReader::of_stream(content), attributes, terms).await
     }
 }
 
@@ -203,7 +203,7 @@ async fn versions_page(client: &Client, request: &VersionsRequest) -> Result<Obj
     let list = &request.list;
     let ask =
         |limits: &Limits| limits.check_list(list).map(|()| KvRequest::Versions { request: request.clone() });
-    read_from_owner(client, (&list.prefix).max(&list.from), ask, reply_of!(Versions)).await
+    read_from_owner(client, (&list.prefix).max(&list.from), &ask, reply_of!(Versions)).await
 }
 
 async fn usage_page(client: &Client, list: &ListRequest, cursor: &Bytes) -> Result<KeptUsagePage, Error> {
@@ -212,5 +212,5 @@ async fn usage_page(client: &Client, list: &ListRequest, cursor: &Bytes) -> Resu
             .check_list(list)
             .map(|()| KvRequest::KeptUsage { request: list.clone(), cursor: cursor.clone() })
     };
-    read_from_owner(client, (&list.prefix).max(&list.from), ask, reply_of!(KeptUsage)).await
+    read_from_owner(client, (&list.prefix).max(&list.from), &ask, reply_of!(KeptUsage)).await
 }

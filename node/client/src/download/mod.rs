@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 use kv_api::{
     cause::texts::REPLACED,
     downloads::OpenReply,
@@ -47,27 +47,30 @@ pub struct ValueStream {
 }
 
 impl ValueStream {
-    async fn open(
+    #[inline(never)]
+    fn open(
         client: &Client,
         key: Bytes,
         at: Option<Revision>,
         range: Range<u64>,
-    ) -> Result<Option<Self>, Error> {
-        let memory = PieceMemory::default();
-        for _ in 0..object::ATTEMPTS {
-            let opened = Download::open(client, key.clone(), at, range.clone(), FIRST_BYTES_MAX).await?;
-            let Some(download) = opened else { return Ok(None) };
-            // Callers expect the error for a missing part of an object from the stream.
-            if let Source::Object(_) = download.source {
-                return download.into_stream(range, &memory).map(Some);
+    ) -> BoxFuture<'_, Result<Option<Self>, Error>> {
+        Box::pin(async move {
+            let memory = PieceMemory::default();
+            for _ in 0..object::ATTEMPTS {
+                let opened = Download::open(client, key.clone(), at, range.clone(), FIRST_BYTES_MAX).await?;
+                let Some(download) = opened else { return Ok(None) };
+                // Callers expect the error for a missing part of an object from the stream.
+                if let Source::Object(_) = download.source {
+                    return download.into_stream(range, &memory).map(Some);
+                }
+                match download.read(range.clone(), &memory).await {
+                    // The caller has seen nothing of the lost version, so it can get the present one.
+                    Err(error) if error.cause() == Some(Cause::Replaced) && at == NEWEST => {}
+                    read => return read.map(Some),
+                }
             }
-            match download.read(range.clone(), &memory).await {
-                // The caller has seen nothing of the lost version, so it can get the present one.
-                Err(error) if error.cause() == Some(Cause::Replaced) && at == NEWEST => {}
-                read => return read.map(Some),
-            }
-        }
-        Err(Error::Failed(REPLACED.into()))
+            Err(Error::Failed(REPLACED.into()))
+        })
     }
 
     /// Returns write time and attributes of this version.
@@ -180,63 +183,76 @@ impl Download {
         range: Range<u64>,
         whole_bytes_max: u32,
     ) -> Result<Option<Self>, Error> {
-        let length = range.end.saturating_sub(range.start);
-        let wanted = Some(ByteRange { offset: range.start, length });
-        let mut get = GetRequest { key, consistency: client.consistency, range: wanted, at_revision: at };
-        for _ in 0..object::ATTEMPTS {
-            let mut kept = OpenVersion::new(client, &get);
-            let old_bytes_max = if whole_bytes_max > 0 { OLD_NODE_BYTES } else { 0 };
-            let old_node_range = ByteRange { offset: range.start, length: length.min(old_bytes_max) };
-            let opening = kept.open(
-                &get,
-                whole_bytes_max,
-                Some(old_node_range),
-                client.until_for(old_node_range.length),
-            );
-            let Some(OpenReply { found, mut written_at, mut attributes }) = opening.await? else {
-                return Ok(None);
-            };
-            let (opened, version) = (found.revision, value_of(found));
-            // No object has attributes.
-            let form = if attributes.is_empty() {
-                StoredForm::of(client, &get.key, at, &version).await?
-            } else {
-                StoredForm::Plain
-            };
-            let (version, source) = match form {
-                StoredForm::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {
-                    let bytes = version.bytes.clone();
-                    (version, Source::Received(range.start, bytes))
+        Self::find(client, key, at, range, whole_bytes_max).await
+    }
+
+    #[inline(never)]
+    fn find(
+        client: &Client,
+        key: Bytes,
+        at: Option<Revision>,
+        range: Range<u64>,
+        whole_bytes_max: u32,
+    ) -> BoxFuture<'_, Result<Option<Self>, Error>> {
+        Box::pin(async move {
+            let length = range.end.saturating_sub(range.start);
+            let wanted = Some(ByteRange { offset: range.start, length });
+            let mut get = GetRequest { key, consistency: client.consistency, range: wanted, at_revision: at };
+            for _ in 0..object::ATTEMPTS {
+                let mut kept = OpenVersion::new(client, &get);
+                let old_bytes_max = if whole_bytes_max > 0 { OLD_NODE_BYTES } else { 0 };
+                let old_node_range = ByteRange { offset: range.start, length: length.min(old_bytes_max) };
+                let opening = kept.open(
+                    &get,
+                    whole_bytes_max,
+                    Some(old_node_range),
+                    client.until_for(old_node_range.length),
+                );
+                let Some(OpenReply { found, mut written_at, mut attributes }) = opening.await? else {
+                    return Ok(None);
+                };
+                let (opened, version) = (found.revision, value_of(found));
+                // No object has attributes.
+                let form = if attributes.is_empty() {
+                    StoredForm::of(client, &get.key, at, &version).await?
+                } else {
+                    StoredForm::Plain
+                };
+                let (version, source) = match form {
+                    StoredForm::Plain if is_whole(&get, &version.bytes, version.value_bytes) => {
+                        let bytes = version.bytes.clone();
+                        (version, Source::Received(range.start, bytes))
+                    }
+                    StoredForm::Plain => {
+                        kept.move_nearby().await;
+                        (version, Source::Kept(kept))
+                    }
+                    StoredForm::LikeHeader(whole) => (whole.clone(), Source::Received(0, whole.bytes)),
+                    StoredForm::Object(header, object) => {
+                        (Value { value_bytes: object.bytes(), ..header }, Source::Object(object))
+                    }
+                    StoredForm::Replaced => {
+                        get.consistency = Consistency::Linearizable;
+                        continue;
+                    }
+                };
+                let Value { revision, value_bytes, expires_at, .. } = version;
+                if revision != opened {
+                    (written_at, attributes) = (None, Bytes::new());
                 }
-                StoredForm::Plain => {
-                    kept.move_nearby().await;
-                    (version, Source::Kept(kept))
-                }
-                StoredForm::LikeHeader(whole) => (whole.clone(), Source::Received(0, whole.bytes)),
-                StoredForm::Object(header, object) => {
-                    (Value { value_bytes: object.bytes(), ..header }, Source::Object(object))
-                }
-                StoredForm::Replaced => {
-                    get.consistency = Consistency::Linearizable;
-                    continue;
-                }
-            };
-            let Value { revision, value_bytes, expires_at, .. } = version;
-            if revision != opened {
-                (written_at, attributes) = (None, Bytes::new());
+                let stored = ListedKey {
+                    key: get.key,
+                    is_folder: false,
+                    revision,
+                    value_bytes,
+                    expires_at,
+                    written_at,
+                    attributes,
+                };
+                return Ok(Some(Self { stored, source }));
             }
-            let stored = ListedKey {
-                key: get.key,
-                is_folder: false,
-                revision,
-                value_bytes,
-                expires_at,
-                written_at,
-                attributes,
-            };
-            return Ok(Some(Self { stored, source }));
-        }
-        Err(Error::Failed(REPLACED.into()))
+            Err(Error::Failed(REPLACED.into()))
+        })
     }
 
     /// [`Download::open`] for any version that a bucket keeps. A delete marker has no bytes.
@@ -250,41 +266,62 @@ impl Download {
         range: Range<u64>,
         whole_bytes_max: u32,
     ) -> Result<Option<(VersionFacts, Self)>, Error> {
-        let wanted = Some(ByteRange { offset: range.start, length: range.end.saturating_sub(range.start) });
-        let get = GetRequest {
-            key: key.clone(),
-            consistency: client.consistency,
-            range: wanted,
-            at_revision: NEWEST,
-        };
-        let mut kept = OpenVersion::new(client, &get);
-        let Some(OpenedVersion { opened, facts, is_current }) =
-            kept.choose(&get, choice, whole_bytes_max).await?
-        else {
-            return Ok(None);
-        };
-        let OpenReply { found, written_at, attributes } = opened;
-        let version = value_of(found);
-        let Value { revision, value_bytes, expires_at, .. } = version;
-        let mut stored =
-            ListedKey { key, is_folder: false, revision, value_bytes, expires_at, written_at, attributes };
-        // Objects are older than versioning, and only a current one has its parts.
-        let source = if is_current
-            && facts.is_null
-            && stored.attributes.is_empty()
-            && let StoredForm::Object(header, object) =
-                StoredForm::of(client, &get.key, NEWEST, &version).await?
-            && header.revision == revision
-        {
-            stored.value_bytes = object.bytes();
-            Source::Object(object)
-        } else if is_whole(&get, &version.bytes, value_bytes) {
-            Source::Received(range.start, version.bytes)
-        } else {
-            kept.move_nearby().await;
-            Source::Kept(kept)
-        };
-        Ok(Some((facts, Self { stored, source })))
+        Self::find_version(client, key, choice, range, whole_bytes_max).await
+    }
+
+    #[inline(never)]
+    fn find_version(
+        client: &Client,
+        key: Bytes,
+        choice: VersionChoice,
+        range: Range<u64>,
+        whole_bytes_max: u32,
+    ) -> BoxFuture<'_, Result<Option<(VersionFacts, Self)>, Error>> {
+        Box::pin(async move {
+            let wanted =
+                Some(ByteRange { offset: range.start, length: range.end.saturating_sub(range.start) });
+            let get = GetRequest {
+                key: key.clone(),
+                consistency: client.consistency,
+                range: wanted,
+                at_revision: NEWEST,
+            };
+            let mut kept = OpenVersion::new(client, &get);
+            let Some(OpenedVersion { opened, facts, is_current }) =
+                kept.choose(&get, choice, whole_bytes_max).await?
+            else {
+                return Ok(None);
+            };
+            let OpenReply { found, written_at, attributes } = opened;
+            let version = value_of(found);
+            let Value { revision, value_bytes, expires_at, .. } = version;
+            let mut stored = ListedKey {
+                key,
+                is_folder: false,
+                revision,
+                value_bytes,
+                expires_at,
+                written_at,
+                attributes,
+            };
+            // Objects are older than versioning, and only a current one has its parts.
+            let source = if is_current
+                && facts.is_null
+                && stored.attributes.is_empty()
+                && let StoredForm::Object(header, object) =
+                    StoredForm::of(client, &get.key, NEWEST, &version).await?
+                && header.revision == revision
+            {
+                stored.value_bytes = object.bytes();
+                Source::Object(object)
+            } else if is_whole(&get, &version.bytes, value_bytes) {
+                Source::Received(range.start, version.bytes)
+            } else {
+                kept.move_nearby().await;
+                Source::Kept(kept)
+            };
+            Ok(Some((facts, Self { stored, source })))
+        })
     }
 
     /// Returns the description of the version.

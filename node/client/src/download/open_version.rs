@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use futures::TryStreamExt as _;
+use futures::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
 use kv_api::{
     KvError,
     cause::texts::REPLACED,
@@ -100,35 +100,38 @@ impl OpenVersion {
     }
 
     /// Reads all that a get asks for into memory.
-    pub(crate) async fn read_all(
-        client: &Client,
-        get: &GetRequest,
+    #[inline(never)]
+    pub(crate) fn read_all<'a>(
+        client: &'a Client,
+        get: &'a GetRequest,
         until: Instant,
-    ) -> Result<Option<Value>, Error> {
-        let (mut kept, memory) = (Self::new(client, get), PieceMemory::default());
-        let Some(opened) = kept.open(get, memory.piece_bytes(), get.range, until).await? else {
-            return Ok(None);
-        };
-        let version = value_of(opened.found);
-        if is_whole(get, &version.bytes, version.value_bytes) {
-            return Ok(Some(version));
-        }
-        let range = get.offsets_in(version.value_bytes);
-        check_whole_read(&range, version.value_bytes).map_err(Error::Invalid)?;
-        let mut all = BytesMut::with_capacity((range.end - range.start) as usize);
-        let reading = kept.pieces(range, &memory).try_for_each(|piece| {
-            all.extend_from_slice(&piece);
-            std::future::ready(Ok(()))
-        });
-        let late = |_| Error::Deadline {
-            may_have_happened: false,
-            last: "the value has not arrived in time".into(),
-        };
-        match client.deadline {
-            Some(_) => timeout_at(until, reading).await.map_err(late)??,
-            None => reading.await?,
-        }
-        Ok(Some(Value { bytes: all.freeze(), ..version }))
+    ) -> BoxFuture<'a, Result<Option<Value>, Error>> {
+        Box::pin(async move {
+            let (mut kept, memory) = (Self::new(client, get), PieceMemory::default());
+            let Some(opened) = kept.open(get, memory.piece_bytes(), get.range, until).await? else {
+                return Ok(None);
+            };
+            let version = value_of(opened.found);
+            if is_whole(get, &version.bytes, version.value_bytes) {
+                return Ok(Some(version));
+            }
+            let range = get.offsets_in(version.value_bytes);
+            check_whole_read(&range, version.value_bytes).map_err(Error::Invalid)?;
+            let mut all = BytesMut::with_capacity((range.end - range.start) as usize);
+            let reading = kept.pieces(range, &memory).try_for_each(|piece| {
+                all.extend_from_slice(&piece);
+                std::future::ready(Ok(()))
+            });
+            let late = |_| Error::Deadline {
+                may_have_happened: false,
+                last: "the value has not arrived in time".into(),
+            };
+            match client.deadline {
+                Some(_) => timeout_at(until, reading).await.map_err(late)??,
+                None => reading.await?,
+            }
+            Ok(Some(Value { bytes: all.freeze(), ..version }))
+        })
     }
 
     /// Finds the version. `old_node_range`: the range to get from a node that keeps no versions.
@@ -241,21 +244,24 @@ impl OpenVersion {
 
     /// Makes the nearby node of a client keep the version, if another node has opened it, for example during an election.
     /// The download then does not end with that other node.
-    pub(crate) async fn move_nearby(&self) {
-        let group = self.group.lock().clone();
-        let Some(nearby) = self.client.nearby_endpoint(&group) else { return };
-        if self.nodes.lock().last().is_none_or(|keeper| Arc::ptr_eq(&keeper.endpoint, &nearby)) {
-            return;
-        }
-        let (until, first_byte) = (Instant::now() + MOVE_TIME_MAX, ByteRange { offset: 0, length: 1 });
-        let moving = async {
-            let connection = group.connect(&nearby, Size::Small, until).await?;
-            self.continue_at(&group, &nearby, &connection, first_byte, until).await
-        };
-        if !matches!(Box::pin(moving).await, Ok(Some(_))) {
-            // The nearby node may keep it nevertheless, but is not asked first.
-            self.nodes.lock().sort_by_key(|node| !Arc::ptr_eq(&node.endpoint, &nearby));
-        }
+    #[inline(never)]
+    pub(crate) fn move_nearby(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let group = self.group.lock().clone();
+            let Some(nearby) = self.client.nearby_endpoint(&group) else { return };
+            if self.nodes.lock().last().is_none_or(|keeper| Arc::ptr_eq(&keeper.endpoint, &nearby)) {
+                return;
+            }
+            let (until, first_byte) = (Instant::now() + MOVE_TIME_MAX, ByteRange { offset: 0, length: 1 });
+            let moving = async {
+                let connection = group.connect(&nearby, Size::Small, until).await?;
+                self.continue_at(&group, &nearby, &connection, first_byte, until).await
+            };
+            if !matches!(moving.await, Ok(Some(_))) {
+                // The nearby node may keep it nevertheless, but is not asked first.
+                self.nodes.lock().sort_by_key(|node| !Arc::ptr_eq(&node.endpoint, &nearby));
+            }
+        })
     }
 
     fn record(&self, group: &Arc<PlacedRange>, endpoint: &Arc<Endpoint>, may_keep: bool) {
@@ -277,67 +283,85 @@ impl OpenVersion {
         memory.read(range, move |piece| Arc::clone(&kept).read(piece))
     }
 
-    async fn read(self: Arc<Self>, piece: Range<u64>) -> Result<Bytes, Error> {
-        let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
-        let (group, time) = (self.group.lock().clone(), Instant::now()..self.client.until_for(range.length));
-        let may_leave = || !self.is_left_behind.load(Ordering::Relaxed);
-        let read = {
-            let reading = pin!(self.read_in(&group, range));
-            self.client.router.attend(&group, Sought::Key(&self.key), time, &may_leave, reading).await
-        };
-        match read {
-            Err(error) if error.is_moved() => Box::pin(self.read_moved(&group, range)).await,
-            read => read,
-        }
+    #[inline(never)]
+    fn read(self: Arc<Self>, piece: Range<u64>) -> BoxFuture<'static, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let range = ByteRange { offset: piece.start, length: piece.end - piece.start };
+            let (group, time) =
+                (self.group.lock().clone(), Instant::now()..self.client.until_for(range.length));
+            let may_leave = || !self.is_left_behind.load(Ordering::Relaxed);
+            let read = {
+                let reading = pin!(self.read_in(&group, range));
+                self.client.router.attend(&group, Sought::Key(&self.key), time, &may_leave, reading).await
+            };
+            match read {
+                Err(error) if error.is_moved() => self.read_moved(&group, range).await,
+                read => read,
+            }
+        })
     }
 
     /// Reads a piece from the present group of the key. If that lacks the version, only the `former` one can help: its
     /// node may just have been slow.
-    async fn read_moved(&self, former: &Arc<PlacedRange>, range: ByteRange) -> Result<Bytes, Error> {
-        let call = |group| async move {
-            let piece = self.read_in(&group, range).await?;
-            *self.group.lock() = group;
-            Ok(piece)
-        };
-        match self
-            .client
-            .router
-            .follow(Sought::Key(&self.key), self.client.until_for(range.length), call)
-            .await
-        {
-            Err(error) if error.cause() == Some(Cause::Replaced) => {
-                self.is_left_behind.store(true, Ordering::Relaxed);
-                self.read_in(former, range).await.map_err(|_| error)
+    #[inline(never)]
+    fn read_moved<'a>(
+        &'a self,
+        former: &'a Arc<PlacedRange>,
+        range: ByteRange,
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let call = |group| async move {
+                let piece = self.read_in(&group, range).await?;
+                *self.group.lock() = group;
+                Ok(piece)
+            };
+            match self
+                .client
+                .router
+                .follow(Sought::Key(&self.key), self.client.until_for(range.length), call)
+                .await
+            {
+                Err(error) if error.cause() == Some(Cause::Replaced) => {
+                    self.is_left_behind.store(true, Ordering::Relaxed);
+                    self.read_in(former, range).await.map_err(|_| error)
+                }
+                read => read,
             }
-            read => read,
-        }
+        })
     }
 
     /// Reads a piece from one group. It counts as replaced only after each node that may keep the version was asked.
-    async fn read_in(&self, group: &Arc<PlacedRange>, range: ByteRange) -> Result<Bytes, Error> {
-        let last = |nodes: &[VersionKeeper]| {
-            nodes
-                .iter()
-                .rfind(|node| node.group.has_group_of(group))
-                .map(|node| node.endpoint.address.clone())
-        };
-        // Bounds the rounds: the reads of other pieces add nodes while they ask them.
-        let mut asked = Vec::new();
-        let mut keeper = last(&self.nodes.lock());
-        loop {
-            let error = match self.read_preferring(group, keeper.clone(), range).await {
-                Err(error) if error.cause() == Some(Cause::Replaced) => error,
-                read => return read,
+    #[inline(never)]
+    fn read_in<'a>(
+        &'a self,
+        group: &'a Arc<PlacedRange>,
+        range: ByteRange,
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let last = |nodes: &[VersionKeeper]| {
+                nodes
+                    .iter()
+                    .rfind(|node| node.group.has_group_of(group))
+                    .map(|node| node.endpoint.address.clone())
             };
-            asked.extend(keeper);
-            let mut nodes = self.nodes.lock();
-            // So the next pieces begin with a node that has not failed.
-            nodes.sort_by_key(|node| !asked.contains(&node.endpoint.address));
-            keeper = last(&nodes).filter(|next| !asked.contains(next));
-            if keeper.is_none() {
-                return Err(error);
+            // Bounds the rounds: the reads of other pieces add nodes while they ask them.
+            let mut asked = Vec::new();
+            let mut keeper = last(&self.nodes.lock());
+            loop {
+                let error = match self.read_preferring(group, keeper.clone(), range).await {
+                    Err(error) if error.cause() == Some(Cause::Replaced) => error,
+                    read => return read,
+                };
+                asked.extend(keeper);
+                let mut nodes = self.nodes.lock();
+                // So the next pieces begin with a node that has not failed.
+                nodes.sort_by_key(|node| !asked.contains(&node.endpoint.address));
+                keeper = last(&nodes).filter(|next| !asked.contains(next));
+                if keeper.is_none() {
+                    return Err(error);
+                }
             }
-        }
+        })
     }
 
     /// Reads a piece from the node that keeps the version, or from another one while that does not answer.
@@ -356,7 +380,7 @@ impl OpenVersion {
             let reading = |latest| self.read_at(&connection, range, latest);
             let mut found = endpoint.while_bytes_move(until, reading).await?;
             if found.is_none() {
-                found = Box::pin(self.continue_at(group, endpoint, &connection, range, until)).await?;
+                found = self.continue_at(group, endpoint, &connection, range, until).await?;
             }
             let is_last = || {
                 is_keeper(endpoint)
@@ -402,37 +426,40 @@ impl OpenVersion {
     }
 
     /// Makes a node keep the version, and returns a piece; `None` if the node no longer has the version.
-    async fn continue_at(
-        &self,
-        group: &Arc<PlacedRange>,
-        endpoint: &Arc<Endpoint>,
-        connection: &NodeConnection<KvRpc>,
+    #[inline(never)]
+    fn continue_at<'a>(
+        &'a self,
+        group: &'a Arc<PlacedRange>,
+        endpoint: &'a Arc<Endpoint>,
+        connection: &'a NodeConnection<KvRpc>,
         range: ByteRange,
         until: Instant,
-    ) -> Result<Option<Bytes>, AttemptFailure> {
-        let (key, consistency) = (self.key.clone(), self.client.consistency);
-        let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
-        let opened = if self.is_by_id {
-            let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max: 0 };
-            let same = VersionChoice::Id(self.revision);
-            self.choose_at(group, endpoint, connection, &request, same, until).await.map(drop)
-        } else {
-            let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
-            self.open_at(group, endpoint, connection, same, 0, until).await.map(drop)
-        };
-        match opened {
-            Ok(()) => self.read_at(connection, range, until).await,
-            Err(failure) if failure.is_unknown_call() => {
-                Ok(self.own(read_once(connection, get, until).await?))
+    ) -> BoxFuture<'a, Result<Option<Bytes>, AttemptFailure>> {
+        Box::pin(async move {
+            let (key, consistency) = (self.key.clone(), self.client.consistency);
+            let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
+            let opened = if self.is_by_id {
+                let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max: 0 };
+                let same = VersionChoice::Id(self.revision);
+                self.choose_at(group, endpoint, connection, &request, same, until).await.map(drop)
+            } else {
+                let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
+                self.open_at(group, endpoint, connection, same, 0, until).await.map(drop)
+            };
+            match opened {
+                Ok(()) => self.read_at(connection, range, until).await,
+                Err(failure) if failure.is_unknown_call() => {
+                    Ok(self.own(read_once(connection, get, until).await?))
+                }
+                Err(AttemptFailure::Answered(KvError::Compacted { .. })) => Ok(None),
+                Err(failure) if failure.is_moved() && self.is_left_behind.load(Ordering::Relaxed) => Ok(None),
+                Err(AttemptFailure::Answered(KvError::Invalid(why))) if consistency == Consistency::Stale => {
+                    // This node has not received the revision yet.
+                    Err(KvError::Unavailable(why).into())
+                }
+                Err(failure) => Err(failure),
             }
-            Err(AttemptFailure::Answered(KvError::Compacted { .. })) => Ok(None),
-            Err(failure) if failure.is_moved() && self.is_left_behind.load(Ordering::Relaxed) => Ok(None),
-            Err(AttemptFailure::Answered(KvError::Invalid(why))) if consistency == Consistency::Stale => {
-                // This node has not received the revision yet.
-                Err(KvError::Unavailable(why).into())
-            }
-            Err(failure) => Err(failure),
-        }
+        })
     }
 
     /// Returns the bytes of a reply if they belong to this version.
@@ -445,14 +472,18 @@ impl Drop for OpenVersion {
     fn drop(&mut self) {
         for VersionKeeper { group, endpoint } in self.nodes.get_mut().drain(..) {
             let request = KvRequest::Close { key: self.key.clone(), download: self.number };
-            self.runtime.spawn(async move {
-                let until = Instant::now() + CLOSE_TIME_MAX;
-                let closing =
-                    async { group.connect(&endpoint, Size::Bulk, until).await?.call(request, until).await };
-                if let Err(failure) = closing.await {
-                    tracing::debug!(?failure, "a node keeps a download until it is idle");
+            self.runtime.spawn(
+                async move {
+                    let until = Instant::now() + CLOSE_TIME_MAX;
+                    let closing = async {
+                        group.connect(&endpoint, Size::Bulk, until).await?.call(request, until).await
+                    };
+                    if let Err(failure) = closing.await {
+                        tracing::debug!(?failure, "a node keeps a download until it is idle");
+                    }
                 }
-            });
+                .boxed(),
+            );
         }
     }
 }

@@ -4,7 +4,8 @@ use std::{collections::VecDeque, ops::Range, sync::Arc, task::Poll};
 
 use bytes::Bytes;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    StreamExt as _,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use kv_api::downloads::PIECE_BYTES_MAX;
@@ -20,6 +21,12 @@ const AHEAD_MAX: usize = 8;
 
 /// Pieces in order. The stream ends after the first error.
 pub(crate) type PieceStream = BoxStream<'static, Result<Bytes, Error>>;
+
+/// Running read of one piece.
+type PieceRead = BoxFuture<'static, Result<Bytes, Error>>;
+
+/// Starts the read of the piece with these offsets.
+type StartRead = Box<dyn Fn(Range<u64>) -> PieceRead + Send>;
 
 /// Length of pieces, and the memory for them.
 #[doc(hidden)]
@@ -52,20 +59,24 @@ impl PieceMemory {
     }
 
     /// Returns the pieces of a range. They end at multiples of their length, so that no chunk on disk is read twice.
-    pub(crate) fn read<R, F>(&self, range: Range<u64>, read: R) -> PieceStream
-    where
-        R: Fn(Range<u64>) -> F + Send + 'static,
-        F: Future<Output = Result<Bytes, Error>> + Send + 'static,
-    {
+    pub(crate) fn read(
+        &self,
+        range: Range<u64>,
+        read: impl Fn(Range<u64>) -> PieceRead + Send + 'static,
+    ) -> PieceStream {
+        self.read_with(range, Box::new(read))
+    }
+
+    fn read_with(&self, range: Range<u64>, read: StartRead) -> PieceStream {
         let own = self.shared.as_ref().map(|_| Arc::new(Semaphore::new(1)));
         let reader = PieceReader { read, rest: range, memory: self.clone(), own, ahead: VecDeque::new() };
-        let next = async |mut reader: PieceReader<R>| Ok(reader.next().await?.map(|piece| (piece, reader)));
+        let next = async |mut reader: PieceReader| Ok(reader.next().await?.map(|piece| (piece, reader)));
         stream::try_unfold(reader, next).boxed()
     }
 }
 
-struct PieceReader<R> {
-    read: R,
+struct PieceReader {
+    read: StartRead,
     /// Bytes that are not requested yet.
     rest: Range<u64>,
     memory: PieceMemory,
@@ -75,17 +86,13 @@ struct PieceReader<R> {
     ahead: VecDeque<JoinHandle<Result<Bytes, Error>>>,
 }
 
-impl<R> Drop for PieceReader<R> {
+impl Drop for PieceReader {
     fn drop(&mut self) {
         self.ahead.iter().for_each(JoinHandle::abort);
     }
 }
 
-impl<R, F> PieceReader<R>
-where
-    R: Fn(Range<u64>) -> F + 'static,
-    F: Future<Output = Result<Bytes, Error>> + Send + 'static,
-{
+impl PieceReader {
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if self.ahead.is_empty() && !self.rest.is_empty() {
             let permit = match self.own.clone() {
@@ -93,7 +100,7 @@ where
                 None => None,
             };
             // The own node may have the piece in memory. It is then sent while the processor still has it in its cache.
-            let mut piece = self.request(permit).boxed();
+            let mut piece = self.request(permit);
             if let Poll::Ready(piece) = futures::poll!(&mut piece) {
                 return piece.map(Some);
             }
@@ -121,17 +128,16 @@ where
     }
 
     /// Returns the read of the next piece. Its bytes keep the permit until they are dropped.
-    fn request(
-        &mut self,
-        permit: Option<OwnedSemaphorePermit>,
-    ) -> impl Future<Output = Result<Bytes, Error>> + Send + use<R, F> {
+    fn request(&mut self, permit: Option<OwnedSemaphorePermit>) -> PieceRead {
         let (start, length) = (self.rest.start, u64::from(self.memory.piece_bytes));
         self.rest.start = (start - start % length).saturating_add(length).min(self.rest.end);
         let reading = (self.read)(start..self.rest.start);
-        reading.map(|piece| match permit {
-            Some(_permit) => Ok(Bytes::from_owner(PermittedPiece { bytes: piece?, _permit })),
-            None => piece,
-        })
+        match permit {
+            Some(_permit) => {
+                Box::pin(async { Ok(Bytes::from_owner(PermittedPiece { bytes: reading.await?, _permit })) })
+            }
+            None => reading,
+        }
     }
 }
 
@@ -153,7 +159,7 @@ mod tests {
         time::Duration,
     };
 
-    use futures::TryStreamExt as _;
+    use futures::{FutureExt as _, TryStreamExt as _};
     use tokio::time::{Instant, sleep, timeout};
 
     use super::*;
@@ -166,7 +172,7 @@ mod tests {
         let count = Arc::clone(&requests);
         let read = move |piece: Range<u64>| {
             count.fetch_add(1, Ordering::Relaxed);
-            sleep(ROUND_TRIP).map(move |()| Ok(format!("{piece:?}").into()))
+            sleep(ROUND_TRIP).map(move |()| Ok(format!("{piece:?}").into())).boxed()
         };
         (memory.read(range, read), requests)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use kv_api::{
     KvError, Limits,
     kv::{KvRequest, KvResponse},
@@ -13,6 +14,7 @@ use crate::{
     error::mismatch,
     group::ClientInner,
     group::endpoints::{Endpoint, Route, Size},
+    group::reply::{ReplySlot, TakeReply},
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
 };
@@ -20,10 +22,13 @@ use crate::{
 /// Returns the function that takes the reply from a response of this variant.
 macro_rules! reply_of {
     ($variant:ident) => {
-        |response| if let kv_api::kv::KvResponse::$variant(reply) = response { Some(reply) } else { None }
+        &|response| if let kv_api::kv::KvResponse::$variant(reply) = response { Some(reply) } else { None }
     };
 }
 pub(crate) use reply_of;
+
+/// Makes the request for a node with these limits.
+type MakeRequest<'a> = &'a (dyn Fn(&Limits) -> Result<KvRequest, KvError> + Sync);
 
 /// Route, connection size, retry rule and deadline of one request.
 pub(crate) struct GroupCall {
@@ -38,34 +43,62 @@ impl GroupCall {
         Self { route, size, repeat: Repeat::Read, until }
     }
 
-    /// Sends the request until a node answers. `take` returns the reply; `None` if the response does not fit the request.
-    pub(crate) async fn send<T>(
+    /// Sends the request until a node answers.
+    pub(crate) async fn send<T: Send>(
         self,
         group: &ClientInner,
-        request: impl Fn(&Limits) -> Result<KvRequest, KvError>,
-        take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
+        request: MakeRequest<'_>,
+        take: TakeReply<'_, KvResponse, T>,
     ) -> Result<T, Error> {
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = group.connect(&endpoint, self.size, self.until).await?;
-            let response = connection.call(request(&connection.limits)?, self.until).await?;
-            Ok(take(response).ok_or_else(|| mismatch(&connection.endpoint))??)
-        };
-        group.run(&self.route, self.repeat, self.until, attempt).await
+        let slot = ReplySlot::new();
+        let keep = |response| Some(slot.keep(take(response)?));
+        slot.reply(self.send_untyped(group, request, &keep).await)
+    }
+
+    #[inline(never)]
+    fn send_untyped<'a>(
+        self,
+        group: &'a ClientInner,
+        request: MakeRequest<'a>,
+        keep: TakeReply<'a, KvResponse, ()>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let attempt = async |endpoint: Arc<Endpoint>| {
+                let connection = group.connect(&endpoint, self.size, self.until).await?;
+                let response = connection.call(request(&connection.limits)?, self.until).await?;
+                Ok(keep(response).ok_or_else(|| mismatch(&connection.endpoint))??)
+            };
+            group.run(&self.route, self.repeat, self.until, attempt).await
+        })
     }
 }
 
-/// Reads from the group of a key, and follows the key if it moves. For `request` and `take`, see [`GroupCall::send`].
-pub(crate) async fn read_from_owner<T>(
+/// Reads from the group of a key, and follows the key if it moves.
+pub(crate) async fn read_from_owner<T: Send>(
     client: &Client,
     key: &[u8],
-    request: impl Fn(&Limits) -> Result<KvRequest, KvError>,
-    take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
+    request: MakeRequest<'_>,
+    take: TakeReply<'_, KvResponse, T>,
 ) -> Result<T, Error> {
-    let until = client.until();
-    let request = &request;
-    let take = &take;
-    let call = |owner: Arc<PlacedRange>| async move {
-        GroupCall::read(client.read_route(&owner), Size::Bulk, until).send(&owner, request, take).await
-    };
-    client.router.follow(Sought::Key(key), until, call).await
+    let slot = ReplySlot::new();
+    let keep = |response| Some(slot.keep(take(response)?));
+    slot.reply(read_untyped(client, key, request, &keep).await)
+}
+
+#[inline(never)]
+fn read_untyped<'a>(
+    client: &'a Client,
+    key: &'a [u8],
+    request: MakeRequest<'a>,
+    keep: TakeReply<'a, KvResponse, ()>,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let until = client.until();
+        let call = |owner: Arc<PlacedRange>| async move {
+            GroupCall::read(client.read_route(&owner), Size::Bulk, until)
+                .send_untyped(&owner, request, keep)
+                .await
+        };
+        client.router.follow(Sought::Key(key), until, call).await
+    })
 }

@@ -229,12 +229,15 @@ impl<R: Rpc> Link<R> {
         let client = tarpc::client::new(config, transport);
         let endpoint = options.endpoint.clone();
         let (dispatch, running) = watch::channel(());
-        tokio::spawn(async move {
-            if let Err(error) = client.dispatch.await {
-                tracing::debug!(endpoint, error = error_chain(&error), "connection lost");
+        tokio::spawn(
+            async move {
+                if let Err(error) = client.dispatch.await {
+                    tracing::debug!(endpoint, error = error_chain(&error), "connection lost");
+                }
+                drop(running);
             }
-            drop(running);
-        });
+            .boxed(),
+        );
         Ok((Self::Network { channel: client.client, dispatch, end }, welcome))
     }
 

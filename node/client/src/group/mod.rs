@@ -4,11 +4,13 @@ pub(crate) mod call;
 pub(crate) mod connection;
 pub(crate) mod endpoints;
 pub(crate) mod own_node;
+pub(crate) mod reply;
 pub(crate) mod retry;
 pub(crate) mod short_calls;
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, ops::Range, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use kv_api::{
     kv::{KvRequest, KvResponse},
     members::BootstrapId,
@@ -27,7 +29,8 @@ use crate::{
     },
     group::endpoints::{Endpoint, Endpoints, Nodes, Route, Size},
     group::own_node::OwnNode,
-    group::retry::{Jitter, Repeat, SILENCE_MAX},
+    group::reply::ReplySlot,
+    group::retry::{Jitter, Repeat, RunningAttempt, SILENCE_MAX},
     group::short_calls::{ShortWrites, ValueSizePredictor},
 };
 
@@ -135,41 +138,47 @@ impl ClientInner {
         self.endpoints.nth(0)
     }
 
-    pub(crate) async fn run<T, F, Fut>(
+    /// Makes attempts until one succeeds, and returns its reply.
+    pub(crate) fn run<T: Send, F: Future<Output = Result<T, AttemptFailure>> + Send>(
         &self,
         route: &Route,
         repeat: Repeat,
         until: Instant,
-        attempt: F,
-    ) -> Result<T, Error>
-    where
-        F: Fn(Arc<Endpoint>) -> Fut,
-        Fut: Future<Output = Result<T, AttemptFailure>>,
-    {
-        // The child would share the sessions of its parent, and lacks the threads that serve the connections.
-        if repeat != Repeat::Read && std::process::id() != self.process {
-            return Err(Error::Invalid("this client was created before a fork: create a new one".into()));
-        }
-        let replaced = |endpoint| Box::pin(self.wait_until_replaced(endpoint));
-        retry::run(&self.endpoints, &self.jitter, route, repeat, Instant::now()..until, attempt, replaced)
-            .await
+        attempt: impl Fn(Arc<Endpoint>) -> F + Sync,
+    ) -> impl Future<Output = Result<T, Error>> {
+        self.run_within(route, repeat, Instant::now()..until, attempt)
     }
 
-    /// Runs a read during which a node may be silent until `wait_end`.
-    pub(crate) async fn run_waiting<T, F, Fut>(
+    /// [`run`](Self::run) for a call during which a node may be silent until the start of `time`.
+    pub(crate) async fn run_within<T: Send, F: Future<Output = Result<T, AttemptFailure>> + Send>(
         &self,
         route: &Route,
-        wait_end: Instant,
-        until: Instant,
-        attempt: F,
-    ) -> Result<T, Error>
-    where
-        F: Fn(Arc<Endpoint>) -> Fut,
-        Fut: Future<Output = Result<T, AttemptFailure>>,
-    {
-        let replaced = |_| std::future::pending();
-        retry::run(&self.endpoints, &self.jitter, route, Repeat::Read, wait_end..until, attempt, replaced)
-            .await
+        repeat: Repeat,
+        time: Range<Instant>,
+        attempt: impl Fn(Arc<Endpoint>) -> F + Sync,
+    ) -> Result<T, Error> {
+        let slot = &ReplySlot::new();
+        let attempt = &attempt;
+        let start =
+            |endpoint| -> RunningAttempt<'_> { Box::pin(async move { slot.keep(attempt(endpoint).await) }) };
+        slot.reply(self.run_attempts(route, repeat, time, &start).await)
+    }
+
+    #[inline(never)]
+    fn run_attempts<'a: 'b, 'b>(
+        &'a self,
+        route: &'b Route,
+        repeat: Repeat,
+        time: Range<Instant>,
+        attempt: &'b (dyn Fn(Arc<Endpoint>) -> RunningAttempt<'a> + Sync),
+    ) -> BoxFuture<'b, Result<(), Error>> {
+        // The child would share the sessions of its parent, and lacks the threads that serve the connections.
+        if repeat != Repeat::Read && std::process::id() != self.process {
+            let why = "this client was created before a fork: create a new one";
+            return Box::pin(std::future::ready(Err(Error::Invalid(why.into()))));
+        }
+        let replaced = |endpoint| self.wait_until_replaced(endpoint);
+        Box::pin(retry::run(&self.endpoints, &self.jitter, route, repeat, time, attempt, replaced))
     }
 
     /// Returns the addresses of all known nodes.
@@ -179,31 +188,34 @@ impl ClientInner {
 
     /// Waits until this node is silent, also to a new connection, and the other nodes name a new leader. Returns the reason
     /// for the error of a call to the silent node.
-    async fn wait_until_replaced(&self, silent: Arc<Endpoint>) -> String {
-        let (former_leader, begun) = (self.endpoints.nodes.leader(), Instant::now());
-        loop {
-            let silence = silent.progress.silence().min(begun.elapsed());
-            if silence < SILENCE_MAX {
-                tokio::time::sleep(SILENCE_MAX - silence).await;
-                continue;
-            }
-            let until = Instant::now() + SILENCE_MAX;
-            if let Some(other) = self.endpoints.other_than(&silent)
-                && let Ok(connection) = self.connect(&other, Size::Small, until).await
-                && let Ok(KvResponse::Nodes(Ok(addresses))) =
-                    connection.call(KvRequest::Nodes {}, until).await
-                && let Some(leader) = addresses.into_iter().next()
-            {
-                // Behind port mappings, the silent node has another address than other nodes name. But if they name another
-                // leader than before, there is a new one.
-                let is_another = former_leader.as_ref().is_some_and(|former| *former != leader)
-                    || self.is_another_node(&leader, &silent, until).await;
-                if is_another && !self.accepts_connections(&silent).await {
-                    return format!("{}: no answer, and {leader} leads now", silent.address);
+    #[inline(never)]
+    fn wait_until_replaced(&self, silent: Arc<Endpoint>) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            let (former_leader, begun) = (self.endpoints.nodes.leader(), Instant::now());
+            loop {
+                let silence = silent.progress.silence().min(begun.elapsed());
+                if silence < SILENCE_MAX {
+                    tokio::time::sleep(SILENCE_MAX - silence).await;
+                    continue;
                 }
+                let until = Instant::now() + SILENCE_MAX;
+                if let Some(other) = self.endpoints.other_than(&silent)
+                    && let Ok(connection) = self.connect(&other, Size::Small, until).await
+                    && let Ok(KvResponse::Nodes(Ok(addresses))) =
+                        connection.call(KvRequest::Nodes {}, until).await
+                    && let Some(leader) = addresses.into_iter().next()
+                {
+                    // Behind port mappings, the silent node has another address than other nodes name. But if they name another
+                    // leader than before, there is a new one.
+                    let is_another = former_leader.as_ref().is_some_and(|former| *former != leader)
+                        || self.is_another_node(&leader, &silent, until).await;
+                    if is_another && !self.accepts_connections(&silent).await {
+                        return format!("{}: no answer, and {leader} leads now", silent.address);
+                    }
+                }
+                tokio::time::sleep(QUESTION_INTERVAL).await;
             }
-            tokio::time::sleep(QUESTION_INTERVAL).await;
-        }
+        })
     }
 
     /// Returns a connection to a node. Also asks the node for the list of nodes if that is due.
@@ -248,42 +260,46 @@ impl ClientInner {
         let known = *self.cluster.lock();
         let connection = match connection.get_if_open(known) {
             Some(connection) => connection,
-            // In a box, because it is rare, and each call would copy its state.
-            None => Box::pin(self.dial(connection, endpoint, until)).await?,
+            None => self.dial(connection, endpoint, until).await?,
         };
         endpoint.record_connection(connection.node_id);
         Ok(connection)
     }
 
-    async fn dial<R: Rpc>(
-        &self,
-        connection: &SharedConnection<R>,
-        endpoint: &Endpoint,
+    #[inline(never)]
+    fn dial<'a, R: Rpc>(
+        &'a self,
+        connection: &'a SharedConnection<R>,
+        endpoint: &'a Endpoint,
         until: Instant,
-    ) -> Result<Arc<NodeConnection<R>>, AttemptFailure> {
-        let options = DialOptions {
-            dialer: Arc::clone(&self.dialer),
-            own_node: self.own_node.clone(),
-            token: self.token.clone(),
-            endpoint: endpoint.address.clone(),
-            timeout: retry::time_for_attempt(until, self.connect_timeout),
-            progress: endpoint.progress.clone(),
-            map_stamp: self.map_stamp.lock().clone(),
-        };
-        let (cluster, address) = (self.cluster.clone(), endpoint.address.clone());
-        let nodes = self.endpoints.nodes.clone();
-        let admit = move |welcome: &Welcome| {
-            nodes.request_soon();
-            let mut known = cluster.lock();
-            let is_ours = known.admit(welcome.cluster());
-            is_ours.then_some(*known).ok_or(Error::ForeignCluster { endpoint: address })
-        };
-        let known = *self.cluster.lock();
-        let connecting = connection.get(options, known, admit);
-        match tokio::time::timeout_at(endpoint.connect_until(until), connecting).await {
-            Ok(connected) => connected.map_err(AttemptFailure::Connect),
-            Err(_) => Err(AttemptFailure::NotSent(format!("{}: no connection in time", endpoint.address))),
-        }
+    ) -> BoxFuture<'a, Result<Arc<NodeConnection<R>>, AttemptFailure>> {
+        Box::pin(async move {
+            let options = DialOptions {
+                dialer: Arc::clone(&self.dialer),
+                own_node: self.own_node.clone(),
+                token: self.token.clone(),
+                endpoint: endpoint.address.clone(),
+                timeout: retry::time_for_attempt(until, self.connect_timeout),
+                progress: endpoint.progress.clone(),
+                map_stamp: self.map_stamp.lock().clone(),
+            };
+            let (cluster, address) = (self.cluster.clone(), endpoint.address.clone());
+            let nodes = self.endpoints.nodes.clone();
+            let admit = move |welcome: &Welcome| {
+                nodes.request_soon();
+                let mut known = cluster.lock();
+                let is_ours = known.admit(welcome.cluster());
+                is_ours.then_some(*known).ok_or(Error::ForeignCluster { endpoint: address })
+            };
+            let known = *self.cluster.lock();
+            let connecting = connection.get(options, known, admit);
+            match tokio::time::timeout_at(endpoint.connect_until(until), connecting).await {
+                Ok(connected) => connected.map_err(AttemptFailure::Connect),
+                Err(_) => {
+                    Err(AttemptFailure::NotSent(format!("{}: no connection in time", endpoint.address)))
+                }
+            }
+        })
     }
 }
 
@@ -310,18 +326,21 @@ impl ClientInner {
 
 /// Asks a node for the addresses of the cluster's nodes. The client needs them, because over time other nodes may
 /// replace all those that it was configured with.
-async fn learn(connection: Arc<NodeConnection<KvRpc>>, nodes: Nodes) {
-    match connection.call(KvRequest::Nodes {}, Instant::now() + LEARN_DEADLINE).await {
-        Ok(KvResponse::Nodes(Ok(addresses))) => nodes.set(&connection.endpoint, addresses),
-        // Nodes of the oldest supported version do not support this call.
-        other => tracing::debug!(?other, "the nodes of the cluster are not known"),
-    }
+#[inline(never)]
+fn learn(connection: Arc<NodeConnection<KvRpc>>, nodes: Nodes) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        match connection.call(KvRequest::Nodes {}, Instant::now() + LEARN_DEADLINE).await {
+            Ok(KvResponse::Nodes(Ok(addresses))) => nodes.set(&connection.endpoint, addresses),
+            // Nodes of the oldest supported version do not support this call.
+            other => tracing::debug!(?other, "the nodes of the cluster are not known"),
+        }
+    })
 }
 
 /// Starts a call of a stream on a task of its own, so that it is not late while nobody polls the stream. Dropping the
 /// result ends the call.
 pub(crate) fn in_background<T: Send + 'static>(
-    call: impl Future<Output = Result<T, Error>> + Send + 'static,
+    call: BoxFuture<'static, Result<T, Error>>,
 ) -> impl Future<Output = Result<T, Error>> + Send {
     let mut task = tokio::task::JoinSet::new();
     task.spawn(call);

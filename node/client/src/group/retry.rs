@@ -4,9 +4,8 @@
 use std::{
     borrow::Cow,
     collections::BTreeMap,
-    future::{Future, poll_fn},
+    future::poll_fn,
     ops::Range,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -15,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use kv_api::KvError;
 use tokio::time::{Instant, sleep};
 
@@ -48,6 +48,9 @@ pub(crate) enum Repeat {
     WriteOnce,
 }
 
+/// One attempt of a call. Its reply goes to a [`ReplySlot`](super::reply::ReplySlot).
+pub(crate) type RunningAttempt<'a> = BoxFuture<'a, Result<(), AttemptFailure>>;
+
 /// Randomness for the back-off (splitmix64).
 pub(crate) struct Jitter(AtomicU64);
 
@@ -78,20 +81,15 @@ impl Jitter {
 ///
 /// A write that must not run twice stays at a silent node until another node leads. `replaced` waits for that, and
 /// returns the reason for the error. A node is not silent before the start of `time`; its end is the deadline.
-pub(crate) async fn run<T, F, Fut, R>(
+pub(crate) async fn run<'a>(
     endpoints: &Endpoints,
     jitter: &Jitter,
     route: &Route,
     repeat: Repeat,
     time: Range<Instant>,
-    attempt: F,
-    replaced: impl Fn(Arc<Endpoint>) -> R,
-) -> Result<T, Error>
-where
-    F: Fn(Arc<Endpoint>) -> Fut,
-    Fut: Future<Output = Result<T, AttemptFailure>>,
-    R: Future<Output = String>,
-{
+    attempt: &(dyn Fn(Arc<Endpoint>) -> RunningAttempt<'a> + Sync),
+    replaced: impl Fn(Arc<Endpoint>) -> BoxFuture<'a, String>,
+) -> Result<(), Error> {
     let (mut history, until) = (RetryState::new(endpoints, route, repeat), time.end);
     let mut silent = SilentAttempts::default();
     let mut is_preferred_next = true;
@@ -103,7 +101,7 @@ where
         is_preferred_next = !is_preferred_next;
         let endpoint = preferred.filter(|preferred| !silent.has(preferred));
         let endpoint = endpoint.unwrap_or_else(|| silent.pick_another(endpoints, route));
-        let mut trying = Box::pin(attempt(Arc::clone(&endpoint)));
+        let mut trying = attempt(Arc::clone(&endpoint));
         let has_further_endpoint = silent.count() + 1 < endpoints.count();
         let may_ask_another = !matches!(route, Route::Only(_)) && has_further_endpoint;
         // `None`: the node is silent.
@@ -125,10 +123,10 @@ where
         };
         let answer = tokio::select! {
             answer = answering => answer,
-            result = silent.success() => return Ok(result),
+            () = silent.success() => return Ok(()),
         };
         let failure = match answer {
-            Some(Ok(result)) => return Ok(result),
+            Some(Ok(())) => return Ok(()),
             Some(Err(failure)) => failure,
             None => {
                 tracing::debug!(endpoint = endpoint.address, "silent node: another one is asked, too");
@@ -150,7 +148,7 @@ where
         };
         tokio::select! {
             () = sleep(pause.min(until.saturating_duration_since(Instant::now()))) => {}
-            result = silent.success() => return Ok(result),
+            () = silent.success() => return Ok(()),
         }
         if Instant::now() >= until {
             return Err(history.expired());
@@ -413,16 +411,11 @@ impl<'a> RetryState<'a> {
 }
 
 /// Attempts at nodes that do not answer.
-struct SilentAttempts<F>(Vec<(Arc<Endpoint>, Pin<Box<F>>)>);
+#[derive(Default)]
+struct SilentAttempts<'a>(Vec<(Arc<Endpoint>, RunningAttempt<'a>)>);
 
-impl<F> Default for SilentAttempts<F> {
-    fn default() -> Self {
-        Self(Vec::new())
-    }
-}
-
-impl<F> SilentAttempts<F> {
-    fn push(&mut self, endpoint: Arc<Endpoint>, attempt: Pin<Box<F>>) {
+impl<'a> SilentAttempts<'a> {
+    fn push(&mut self, endpoint: Arc<Endpoint>, attempt: RunningAttempt<'a>) {
         self.0.push((endpoint, attempt));
     }
 
@@ -450,20 +443,17 @@ impl<F> SilentAttempts<F> {
 
     /// Waits for the first success, forever if there is none. Failures are ignored: the attempts at other nodes
     /// decide the result then.
-    async fn success<T>(&mut self) -> T
-    where
-        F: Future<Output = Result<T, AttemptFailure>>,
-    {
+    async fn success(&mut self) {
         poll_fn(|context| {
-            let mut success = None;
+            let mut has_succeeded = false;
             self.0.retain_mut(|(_, attempt)| match attempt.as_mut().poll(context) {
                 Poll::Pending => true,
                 Poll::Ready(result) => {
-                    success = success.take().or(result.ok());
+                    has_succeeded |= result.is_ok();
                     false
                 }
             });
-            success.map_or(Poll::Pending, Poll::Ready)
+            if has_succeeded { Poll::Ready(()) } else { Poll::Pending }
         })
         .await
     }

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
+use futures::{TryStreamExt as _, future::BoxFuture};
 use kv_api::kv::{Expect, Item};
 
 use super::{Object, ObjectKey, object_of_part};
@@ -48,25 +48,28 @@ struct ObjectConverter {
 }
 
 impl ObjectConverter {
-    async fn run(mut self, range: Scan) -> Result<Conversion, Error> {
-        let mut rest = Scan::all().keys_only();
-        (rest.from, rest.to) = (range.from, range.to);
-        let converting = async {
-            // A new scan for each object: an open one would keep all converted parts on the disk.
-            while let Some(part) = self.first_part(rest.clone()).await? {
-                let key = part.key.slice_ref(object_of_part(&part.key).unwrap_or_default());
-                self.convert(&key).await?;
-                let Some(end) = crate::prefix_end(&super::part_prefix(&key)) else { break };
-                rest.from = end.max(part.key);
+    #[inline(never)]
+    fn run(mut self, range: Scan) -> BoxFuture<'static, Result<Conversion, Error>> {
+        Box::pin(async move {
+            let mut rest = Scan::all().keys_only();
+            (rest.from, rest.to) = (range.from, range.to);
+            let converting = async {
+                // A new scan for each object: an open one would keep all converted parts on the disk.
+                while let Some(part) = self.first_part(rest.clone()).await? {
+                    let key = part.key.slice_ref(object_of_part(&part.key).unwrap_or_default());
+                    self.convert(&key).await?;
+                    let Some(end) = crate::prefix_end(&super::part_prefix(&key)) else { break };
+                    rest.from = end.max(part.key);
+                }
+                Ok::<_, Error>(())
+            };
+            match converting.await {
+                Err(error) if self.done.converted > 0 || self.delete_unused && self.done.unused_parts > 0 => {
+                    Err(error.after_effect("a part of the range is converted"))
+                }
+                ended => ended.map(|()| self.done),
             }
-            Ok::<_, Error>(())
-        };
-        match converting.await {
-            Err(error) if self.done.converted > 0 || self.delete_unused && self.done.unused_parts > 0 => {
-                Err(error.after_effect("a part of the range is converted"))
-            }
-            ended => ended.map(|()| self.done),
-        }
+        })
     }
 
     async fn first_part(&self, range: Scan) -> Result<Option<Item>, Error> {

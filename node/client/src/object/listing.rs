@@ -3,7 +3,7 @@
 use crate::{Client, Error, Scan};
 use bytes::Bytes;
 use futures::{
-    Stream, StreamExt as _, TryStreamExt as _,
+    StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
 use kv_api::kv::Item;
@@ -31,10 +31,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    pub(crate) fn stream(
-        client: &Client,
-        scan: Scan,
-    ) -> impl Stream<Item = Result<Item, Error>> + Send + use<> {
+    #[inline(never)]
+    pub(crate) fn stream(client: &Client, scan: Scan) -> BoxStream<'static, Result<Item, Error>> {
         let items = client.walk(scan.clone()).boxed();
         let listing = Self {
             client: client.clone(),
@@ -48,6 +46,7 @@ impl Listing {
         stream::try_unfold(listing, |mut listing| async move {
             Ok(listing.next().await?.map(|item| (item, listing)))
         })
+        .boxed()
     }
 
     async fn next(&mut self) -> Result<Option<Item>, Error> {

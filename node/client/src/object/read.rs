@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use futures::{
     StreamExt as _, TryStreamExt as _,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use kv_api::kv::{ByteRange, Revision};
@@ -47,9 +48,8 @@ impl<'a> ObjectReader<'a> {
         at_revision: Option<Revision>,
     ) -> Result<Option<Value>, Error> {
         match self.client.reader().get_stored(key.clone(), range, at_revision).await? {
-            // In a box, because it is rare, and each read would copy its state.
             Some(found) if found.value_bytes == HEADER_BYTES as u64 => {
-                Box::pin(self.read_object(key, range, at_revision, found)).await
+                self.read_object(key, range, at_revision, found).await
             }
             found => Ok(found),
         }
@@ -57,64 +57,75 @@ impl<'a> ObjectReader<'a> {
 
     /// Finds out whether `found`, which is a range of what is stored at `key`, is content or the header of an object.
     /// Returns a newer version if the key is written meanwhile.
-    async fn identify(
+    #[inline(never)]
+    fn identify(
         self,
-        key: &Bytes,
+        key: &'a Bytes,
         range: Option<ByteRange>,
         at: Option<Revision>,
         mut found: Value,
-    ) -> Result<Identified, Error> {
-        for _ in 0..ATTEMPTS {
-            if found.value_bytes != HEADER_BYTES as u64 {
-                return Ok(Some((found, None)));
-            }
-            if found.bytes.len() != HEADER_BYTES {
-                let Some(head) = self.client.reader().get_stored(key.clone(), HEADER, at).await? else {
-                    return Ok(None);
-                };
-                found = head;
-            }
-            if found.value_bytes == HEADER_BYTES as u64 {
-                let object = Header::of(&found.bytes).map(|header| Object {
-                    client: self.client.clone(),
-                    key: key.clone(),
-                    header,
-                    revision: at,
-                });
-                let is_content = match object {
-                    None => true,
-                    Some(object) if object.is_genuine(found.revision).await? => {
-                        return Ok(Some((found, Some(object))));
-                    }
-                    // The parts of an object are also missing after it was replaced.
-                    Some(_) => {
-                        at.is_some()
-                            || self.client.linearizable().reader().revision_of(key).await?
-                                == Some(found.revision)
-                    }
-                };
-                if is_content {
-                    let part = within(range, found.value_bytes);
-                    found.bytes = found.bytes.slice(part.start as usize..part.end as usize);
+    ) -> BoxFuture<'a, Result<Identified, Error>> {
+        Box::pin(async move {
+            for _ in 0..ATTEMPTS {
+                if found.value_bytes != HEADER_BYTES as u64 {
                     return Ok(Some((found, None)));
                 }
+                if found.bytes.len() != HEADER_BYTES {
+                    let Some(head) = self.client.reader().get_stored(key.clone(), HEADER, at).await? else {
+                        return Ok(None);
+                    };
+                    found = head;
+                }
+                if found.value_bytes == HEADER_BYTES as u64 {
+                    let object = Header::of(&found.bytes).map(|header| Object {
+                        client: self.client.clone(),
+                        key: key.clone(),
+                        header,
+                        revision: at,
+                    });
+                    let is_content = match object {
+                        None => true,
+                        Some(object) if object.is_genuine(found.revision).await? => {
+                            return Ok(Some((found, Some(object))));
+                        }
+                        // The parts of an object are also missing after it was replaced.
+                        Some(_) => {
+                            at.is_some()
+                                || self.client.linearizable().reader().revision_of(key).await?
+                                    == Some(found.revision)
+                        }
+                    };
+                    if is_content {
+                        let part = within(range, found.value_bytes);
+                        found.bytes = found.bytes.slice(part.start as usize..part.end as usize);
+                        return Ok(Some((found, None)));
+                    }
+                }
+                let Some(newer) =
+                    self.client.linearizable().reader().get_stored(key.clone(), range, at).await?
+                else {
+                    return Ok(None);
+                };
+                found = newer;
             }
-            let Some(newer) = self.client.linearizable().reader().get_stored(key.clone(), range, at).await?
-            else {
-                return Ok(None);
-            };
-            found = newer;
-        }
-        Err(Error::Failed(REPLACED.into()))
+            Err(Error::Failed(REPLACED.into()))
+        })
     }
 
     /// Returns the version of a key without its bytes, and its object if it is one. Reads no value that is longer than a
     /// header.
-    pub(crate) async fn look_up(self, key: &Bytes, at: Option<Revision>) -> Result<Identified, Error> {
-        let Some(found) = self.client.reader().get_stored(key.clone(), NO_BYTES, at).await? else {
-            return Ok(None);
-        };
-        self.identify(key, NO_BYTES, at, found).await
+    #[inline(never)]
+    pub(crate) fn look_up(
+        self,
+        key: &'a Bytes,
+        at: Option<Revision>,
+    ) -> BoxFuture<'a, Result<Identified, Error>> {
+        Box::pin(async move {
+            let Some(found) = self.client.reader().get_stored(key.clone(), NO_BYTES, at).await? else {
+                return Ok(None);
+            };
+            self.identify(key, NO_BYTES, at, found).await
+        })
     }
 
     /// Returns the object of a key. A key that is invalid, forbidden or damaged has none, so that it does not make a call
@@ -127,38 +138,44 @@ impl<'a> ObjectReader<'a> {
     }
 
     /// Returns the content of the object if `found` is its header, and else `found`.
-    async fn read_object(
+    #[inline(never)]
+    fn read_object(
         self,
         key: Bytes,
         range: Option<ByteRange>,
         at_revision: Option<Revision>,
         mut found: Value,
-    ) -> Result<Option<Value>, Error> {
-        let mut attempts = 1;
-        loop {
-            let (head, object) = match self.identify(&key, range, at_revision, found).await? {
-                Some((head, Some(object))) => (head, object),
-                content => return Ok(content.map(|(content, _)| content)),
-            };
-            let value_bytes = object.bytes();
-            let Range { start: from, end: to } = within(range, value_bytes);
-            let value_bytes_max = self.client.limits_for(&key).await?.value_bytes_max;
-            if to - from > u64::from(value_bytes_max) {
-                let why =
-                    format!("the value has {value_bytes} bytes; read it with `get_stream`, or in parts");
-                return Err(Error::Invalid(why));
+    ) -> BoxFuture<'a, Result<Option<Value>, Error>> {
+        Box::pin(async move {
+            let mut attempts = 1;
+            loop {
+                let (head, object) = match self.identify(&key, range, at_revision, found).await? {
+                    Some((head, Some(object))) => (head, object),
+                    content => return Ok(content.map(|(content, _)| content)),
+                };
+                let value_bytes = object.bytes();
+                let Range { start: from, end: to } = within(range, value_bytes);
+                let value_bytes_max = self.client.limits_for(&key).await?.value_bytes_max;
+                if to - from > u64::from(value_bytes_max) {
+                    let why =
+                        format!("the value has {value_bytes} bytes; read it with `get_stream`, or in parts");
+                    return Err(Error::Invalid(why));
+                }
+                let pieces = object.read(from..to);
+                match pieces.try_fold(BytesMut::new(), async |all, piece| Ok(append(all, &piece))).await {
+                    Ok(bytes) => return Ok(Some(Value { bytes: bytes.freeze(), value_bytes, ..head })),
+                    Err(error) if error.cause() == Some(Cause::Replaced) && attempts < ATTEMPTS => {
+                        attempts += 1
+                    }
+                    Err(error) => return Err(error),
+                }
+                let Some(newer) = self.client.reader().get_stored(key.clone(), range, at_revision).await?
+                else {
+                    return Ok(None);
+                };
+                found = newer;
             }
-            let pieces = object.read(from..to);
-            match pieces.try_fold(BytesMut::new(), async |all, piece| Ok(append(all, &piece))).await {
-                Ok(bytes) => return Ok(Some(Value { bytes: bytes.freeze(), value_bytes, ..head })),
-                Err(error) if error.cause() == Some(Cause::Replaced) && attempts < ATTEMPTS => attempts += 1,
-                Err(error) => return Err(error),
-            }
-            let Some(newer) = self.client.reader().get_stored(key.clone(), range, at_revision).await? else {
-                return Ok(None);
-            };
-            found = newer;
-        }
+        })
     }
 }
 
@@ -185,7 +202,7 @@ impl StoredForm {
         if found.value_bytes != HEADER_BYTES as u64 {
             return Ok(Self::Plain);
         }
-        Ok(match Box::pin(client.object_reader().identify(key, HEADER, at, found.clone())).await? {
+        Ok(match client.object_reader().identify(key, HEADER, at, found.clone()).await? {
             Some((header, Some(object))) => Self::Object(header, object),
             Some((whole, None)) if whole.value_bytes == HEADER_BYTES as u64 => Self::LikeHeader(whole),
             _ => Self::Replaced,
@@ -259,15 +276,18 @@ impl Object {
         verified(memory.read(range, move |piece| object.clone().read_piece(piece)), expected_crc)
     }
 
-    async fn read_piece(self, mut piece: Range<u64>) -> Result<Bytes, Error> {
-        let (part_bytes, mut found) = (u64::from(self.header.plan.part_bytes).max(1), Vec::new());
-        while !piece.is_empty() {
-            let (part, offset) = (piece.start / part_bytes, piece.start % part_bytes);
-            let length = (part_bytes - offset).min(piece.end - piece.start);
-            found.push(self.read_part(part as u32, ByteRange { offset, length }).await?);
-            piece.start += length;
-        }
-        Ok(if let [only] = found.as_slice() { only.clone() } else { found.concat().into() })
+    #[inline(never)]
+    fn read_piece(self, mut piece: Range<u64>) -> BoxFuture<'static, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let (part_bytes, mut found) = (u64::from(self.header.plan.part_bytes).max(1), Vec::new());
+            while !piece.is_empty() {
+                let (part, offset) = (piece.start / part_bytes, piece.start % part_bytes);
+                let length = (part_bytes - offset).min(piece.end - piece.start);
+                found.push(self.read_part(part as u32, ByteRange { offset, length }).await?);
+                piece.start += length;
+            }
+            Ok(if let [only] = found.as_slice() { only.clone() } else { found.concat().into() })
+        })
     }
 
     async fn read_part(&self, part: u32, range: ByteRange) -> Result<Bytes, Error> {

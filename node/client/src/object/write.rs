@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 use kv_api::{
     Limits,
     kv::{Expect, Item, Revision, WriteReply},
@@ -68,19 +68,22 @@ impl<'a> ObjectWriter<'a> {
 
     /// Commits a batch that puts or deletes `key`. If its value was an object, then deletes the parts. `version` returns
     /// the version that the key has after a batch with this revision.
-    pub(crate) async fn commit_over_object(
+    #[inline(never)]
+    pub(crate) fn commit_over_object(
         self,
-        key: &Bytes,
+        key: &'a Bytes,
         batch: Batch,
         version: fn(Revision) -> Expect,
-    ) -> Result<Revision, Error> {
-        let parts = Box::pin(self.own_parts(key)).await?;
-        let revision = self.client.commit(batch).await?;
-        // The write has happened, so a failure is no error.
-        if let Err(error) = self.delete_listed_parts(key, version(revision), parts).await {
-            tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
-        }
-        Ok(revision)
+    ) -> BoxFuture<'a, Result<Revision, Error>> {
+        Box::pin(async move {
+            let parts = self.own_parts(key).await?;
+            let revision = self.client.commit(batch).await?;
+            // The write has happened, so a failure is no error.
+            if let Err(error) = self.delete_listed_parts(key, version(revision), parts).await {
+                tracing::warn!(%error, "parts of an old value remain: {REMEDY}");
+            }
+            Ok(revision)
+        })
     }
 
     /// Returns the parts of the object of a key; none for any other value. Call this before the write that replaces the
@@ -101,32 +104,35 @@ impl<'a> ObjectWriter<'a> {
 
     /// Deletes parts while their key has this version. Without this condition, an object that another writer has just
     /// completed could lose its parts.
-    pub(super) async fn delete_listed_parts(
+    #[inline(never)]
+    pub(super) fn delete_listed_parts(
         self,
-        key: &Bytes,
+        key: &'a Bytes,
         version: Expect,
         parts: Vec<Item>,
-    ) -> Result<(), Error> {
-        if parts.is_empty() {
-            return Ok(());
-        }
-        let limits = &self.client.limits_for(key).await?;
-        let (mut parts, mut is_first) = (parts.into_iter().map(|part| part.key).peekable(), true);
-        while let Some(first) = parts.next() {
-            let mut batch = Batch::new().check(key.clone(), version).delete(first);
-            while let Some(part) =
-                parts.next_if(|part| has_room(&batch, part, limits) && batch.ops_count() < DELETES_MAX)
-            {
-                batch.push_delete(part);
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if parts.is_empty() {
+                return Ok(());
             }
-            match self.client.write(batch).await {
-                Ok(WriteReply::Done { .. }) => is_first = false,
-                Ok(WriteReply::Refused { .. }) => break,
-                Err(error) if is_first => return Err(error),
-                Err(error) => return Err(error.after_effect("some parts are deleted")),
+            let limits = &self.client.limits_for(key).await?;
+            let (mut parts, mut is_first) = (parts.into_iter().map(|part| part.key).peekable(), true);
+            while let Some(first) = parts.next() {
+                let mut batch = Batch::new().check(key.clone(), version).delete(first);
+                while let Some(part) =
+                    parts.next_if(|part| has_room(&batch, part, limits) && batch.ops_count() < DELETES_MAX)
+                {
+                    batch.push_delete(part);
+                }
+                match self.client.write(batch).await {
+                    Ok(WriteReply::Done { .. }) => is_first = false,
+                    Ok(WriteReply::Refused { .. }) => break,
+                    Err(error) if is_first => return Err(error),
+                    Err(error) => return Err(error.after_effect("some parts are deleted")),
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 
@@ -259,21 +265,24 @@ impl ObjectKey<'_> {
 
     /// Writes a batch, and repeats it if the outcome is unknown. That is safe: the conditions are about new
     /// parts, which the batch does not change. So they also hold if the first attempt took effect.
-    async fn write(&self, batch: Batch) -> Result<WriteReply, Error> {
-        let mut unknown = match self.client.write(batch.clone()).await {
-            Err(unknown @ Error::Unknown(_)) => unknown,
-            answer => return answer,
-        };
-        for _ in 0..REPEATS {
-            tokio::time::sleep(PAUSE).await;
-            match self.client.write(batch.clone()).await {
-                Ok(done @ WriteReply::Done { .. }) => return Ok(done),
-                // Another writer may have replaced the object that the first attempt has completed.
-                Ok(WriteReply::Refused { .. }) => break,
-                Err(error @ Error::Unknown(_)) => unknown = error,
-                Err(error) => return Err(error.after_effect("an earlier attempt may have gone through")),
+    #[inline(never)]
+    fn write(&self, batch: Batch) -> BoxFuture<'_, Result<WriteReply, Error>> {
+        Box::pin(async move {
+            let mut unknown = match self.client.write(batch.clone()).await {
+                Err(unknown @ Error::Unknown(_)) => unknown,
+                answer => return answer,
+            };
+            for _ in 0..REPEATS {
+                tokio::time::sleep(PAUSE).await;
+                match self.client.write(batch.clone()).await {
+                    Ok(done @ WriteReply::Done { .. }) => return Ok(done),
+                    // Another writer may have replaced the object that the first attempt has completed.
+                    Ok(WriteReply::Refused { .. }) => break,
+                    Err(error @ Error::Unknown(_)) => unknown = error,
+                    Err(error) => return Err(error.after_effect("an earlier attempt may have gone through")),
+                }
             }
-        }
-        Err(unknown)
+            Err(unknown)
+        })
     }
 }

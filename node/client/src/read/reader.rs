@@ -12,7 +12,7 @@ use crate::{
     routing::{PlacedRange, Sought},
 };
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 use kv_api::{
     kv::{ByteRange, GetReply, GetRequest, KvRequest, KvResponse, MultiGetRequest, Revision, ShortRead},
     limits::MULTI_GET_MAX,
@@ -48,15 +48,18 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Reads several values, with few requests for the short ones.
-    pub(crate) async fn read_many(self, keys: Vec<Bytes>) -> Result<Vec<Option<Value>>, Error> {
-        let groups: Vec<_> = keys.chunks(MULTI_GET_MAX).map(<[_]>::to_vec).collect();
-        let answers = stream::iter(groups)
-            .map(|keys| self.read_short(keys))
-            .buffered(REQUESTS_MAX)
-            .try_concat()
-            .await?;
-        let values = keys.into_iter().zip(answers).map(|(key, answer)| self.complete(key, answer));
-        stream::iter(values).buffered(REQUESTS_MAX).try_collect().await
+    #[inline(never)]
+    pub(crate) fn read_many(self, keys: Vec<Bytes>) -> BoxFuture<'a, Result<Vec<Option<Value>>, Error>> {
+        Box::pin(async move {
+            let groups: Vec<_> = keys.chunks(MULTI_GET_MAX).map(<[_]>::to_vec).collect();
+            let answers = stream::iter(groups)
+                .map(|keys| self.read_short(keys))
+                .buffered(REQUESTS_MAX)
+                .try_concat()
+                .await?;
+            let values = keys.into_iter().zip(answers).map(|(key, answer)| self.complete(key, answer));
+            stream::iter(values).buffered(REQUESTS_MAX).try_collect().await
+        })
     }
 
     /// Returns the revision of a key; `None` if it does not exist.
@@ -74,22 +77,25 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Returns an answer for each key, with few requests.
-    async fn read_short(self, keys: Vec<Bytes>) -> Result<Vec<ShortRead>, Error> {
-        let mut answers = vec![None; keys.len()];
-        while let Some((first, _)) = keys.iter().zip(&answers).find(|(_, answer)| answer.is_none()) {
-            let until = self.client.until();
-            let call = |owner: Arc<PlacedRange>| {
-                let (numbers, request) = self.next_gets(&owner, &keys, &answers);
-                async move { Ok((numbers, self.fetch_many(&owner, &request, until).await?)) }
-            };
-            let (numbers, read) = self.client.router.follow(Sought::Key(first), until, call).await?;
-            for (number, answer) in numbers.into_iter().zip(read) {
-                if let Some(place) = answers.get_mut(number) {
-                    *place = Some(answer);
+    #[inline(never)]
+    fn read_short(self, keys: Vec<Bytes>) -> BoxFuture<'a, Result<Vec<ShortRead>, Error>> {
+        Box::pin(async move {
+            let mut answers = vec![None; keys.len()];
+            while let Some((first, _)) = keys.iter().zip(&answers).find(|(_, answer)| answer.is_none()) {
+                let until = self.client.until();
+                let call = |owner: Arc<PlacedRange>| {
+                    let (numbers, request) = self.next_gets(&owner, &keys, &answers);
+                    async move { Ok((numbers, self.fetch_many(&owner, &request, until).await?)) }
+                };
+                let (numbers, read) = self.client.router.follow(Sought::Key(first), until, call).await?;
+                for (number, answer) in numbers.into_iter().zip(read) {
+                    if let Some(place) = answers.get_mut(number) {
+                        *place = Some(answer);
+                    }
                 }
             }
-        }
-        Ok(answers.into_iter().flatten().collect())
+            Ok(answers.into_iter().flatten().collect())
+        })
     }
 
     /// Returns a request for the first key without an answer, and for further ones of its group, with their numbers.
@@ -158,16 +164,19 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Reads what is stored at a key: for an object in parts, its header.
-    pub(crate) async fn get_stored(
+    #[inline(never)]
+    pub(crate) fn get_stored(
         self,
         key: Bytes,
         part: Option<ByteRange>,
         at_revision: Option<Revision>,
-    ) -> Result<Option<Value>, Error> {
-        match part {
-            None => self.get_whole(key, at_revision).await,
-            Some(part) => self.get_part(key, part, at_revision).await,
-        }
+    ) -> BoxFuture<'a, Result<Option<Value>, Error>> {
+        Box::pin(async move {
+            match part {
+                None => self.get_whole(key, at_revision).await,
+                Some(part) => self.get_part(key, part, at_revision).await,
+            }
+        })
     }
 
     async fn get_whole(self, key: Bytes, at_revision: Option<Revision>) -> Result<Option<Value>, Error> {
@@ -206,7 +215,7 @@ impl<'a> KeyReader<'a> {
 
     async fn fetch(self, request: &GetRequest, size: Size, until: Instant) -> Result<Option<Value>, Error> {
         if size == Size::Bulk {
-            match Box::pin(OpenVersion::read_all(self.client, request, until)).await {
+            match OpenVersion::read_all(self.client, request, until).await {
                 // The node has lost the version. One request gets the present one.
                 Err(error) if error.cause() == Some(Cause::Replaced) => {}
                 read => {

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use kv_api::{
     cause::texts,
     kv::{KvRequest, KvResponse},
@@ -152,32 +152,45 @@ impl KeyRouter {
     }
 
     /// Learns the rules from the group of a key. A client that has a map gets no other hint at a new rule.
-    pub(crate) async fn update_rules(self: &Arc<Self>, key: &[u8], until: Instant) -> Result<(), Error> {
-        if self.has_map() {
-            Box::pin(self.follow(Sought::Key(key), until, |owner| self.update_from(owner, until))).await?;
-        }
-        Ok(())
+    #[inline(never)]
+    pub(crate) fn update_rules<'a>(
+        self: &'a Arc<Self>,
+        key: &'a [u8],
+        until: Instant,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if self.has_map() {
+                self.follow(Sought::Key(key), until, |owner| self.update_from(owner, until)).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Returns a table with the maps of all groups that answer; `None`: the store has no ranges.
-    pub(crate) async fn fresh_table(&self, until: Instant) -> Result<Option<Arc<RouteTable>>, Error> {
-        if !self.has_map() {
-            let Some(reply) = fetch_map(&self.home, MapStamp::default(), until).await? else {
-                return Ok(None);
-            };
-            self.adopt(reply);
-        }
-        let groups = self.table().map(|table| table.groups()).unwrap_or_default();
-        let mut answers: FuturesUnordered<_> =
-            groups.into_iter().map(|group| self.update_from(group, until)).collect();
-        while let Some(Err(error)) = answers.next().await {
-            if answers.is_empty() {
-                return Err(error);
+    #[inline(never)]
+    pub(crate) fn fresh_table(
+        &self,
+        until: Instant,
+    ) -> BoxFuture<'_, Result<Option<Arc<RouteTable>>, Error>> {
+        Box::pin(async move {
+            if !self.has_map() {
+                let Some(reply) = fetch_map(&self.home, MapStamp::default(), until).await? else {
+                    return Ok(None);
+                };
+                self.adopt(reply);
             }
-        }
-        // A group that is down has nothing that a caller could use.
-        let _ = timeout_at(until.min(Instant::now() + FURTHER_MAPS_TIME), answers.count()).await;
-        Ok(self.table())
+            let groups = self.table().map(|table| table.groups()).unwrap_or_default();
+            let mut answers: FuturesUnordered<_> =
+                groups.into_iter().map(|group| self.update_from(group, until)).collect();
+            while let Some(Err(error)) = answers.next().await {
+                if answers.is_empty() {
+                    return Err(error);
+                }
+            }
+            // A group that is down has nothing that a caller could use.
+            let _ = timeout_at(until.min(Instant::now() + FURTHER_MAPS_TIME), answers.count()).await;
+            Ok(self.table())
+        })
     }
 
     async fn update_from(&self, group: Arc<PlacedRange>, until: Instant) -> Result<(), Error> {
@@ -220,7 +233,7 @@ impl KeyRouter {
                 _ => {}
             }
         };
-        fetches.tasks.insert(group.id(), tokio::spawn(fetching));
+        fetches.tasks.insert(group.id(), tokio::spawn(fetching.boxed()));
     }
 
     /// Requests the maps of the next groups, unless the last turn was within `interval`.
@@ -239,15 +252,22 @@ impl KeyRouter {
     }
 }
 
-async fn fetch_map(group: &ClientInner, known: MapStamp, until: Instant) -> Result<Option<MapReply>, Error> {
-    let attempt = async |endpoint: Arc<Endpoint>| {
-        let connection = group.connect(&endpoint, Size::Small, until).await?;
-        match connection.call(KvRequest::Map { known: known.clone() }, until).await {
-            Ok(KvResponse::Map(reply)) => Ok(reply?),
-            Ok(_) => Err(mismatch(&connection.endpoint)),
-            Err(failure) if failure.is_unknown_call() => Ok(None),
-            Err(failure) => Err(failure),
-        }
-    };
-    group.run(&Route::Leader, Repeat::Read, until, attempt).await
+#[inline(never)]
+fn fetch_map(
+    group: &ClientInner,
+    known: MapStamp,
+    until: Instant,
+) -> BoxFuture<'_, Result<Option<MapReply>, Error>> {
+    Box::pin(async move {
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = group.connect(&endpoint, Size::Small, until).await?;
+            match connection.call(KvRequest::Map { known: known.clone() }, until).await {
+                Ok(KvResponse::Map(reply)) => Ok(reply?),
+                Ok(_) => Err(mismatch(&connection.endpoint)),
+                Err(failure) if failure.is_unknown_call() => Ok(None),
+                Err(failure) => Err(failure),
+            }
+        };
+        group.run(&Route::Leader, Repeat::Read, until, attempt).await
+    })
 }

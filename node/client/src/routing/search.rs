@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::{BoxFuture, Either, select};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{KeyRouter, PlacedRange, Sought};
@@ -34,45 +35,48 @@ impl GroupSearch {
     }
 
     /// Waits until another attempt may succeed, after `refuser` has refused one. Fails at the deadline.
-    pub(crate) async fn pause(
-        &mut self,
-        router: &Arc<KeyRouter>,
-        refuser: &Arc<PlacedRange>,
-    ) -> Result<(), Error> {
-        let mut changed = pin!(router.changed.notified());
-        if router.generation.load(Ordering::Acquire) == refuser.generation() {
-            router.ask(refuser);
-            if self.pauses > 0 {
-                router.ask_in_turn(if self.pauses < EAGER_PAUSES { PAUSE_MAX } else { PATIENCE });
+    #[inline(never)]
+    pub(crate) fn pause<'a>(
+        &'a mut self,
+        router: &'a Arc<KeyRouter>,
+        refuser: &'a Arc<PlacedRange>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let mut changed = pin!(router.changed.notified());
+            if router.generation.load(Ordering::Acquire) == refuser.generation() {
+                router.ask(refuser);
+                if self.pauses > 0 {
+                    router.ask_in_turn(if self.pauses < EAGER_PAUSES { PAUSE_MAX } else { PATIENCE });
+                }
+                let half = PAUSE_BASE.saturating_mul(1 << self.pauses.min(8)).min(PAUSE_MAX) / 2;
+                let pause = half + Duration::from_micros(refuser.random() % half.as_micros() as u64);
+                self.pauses = self.pauses.saturating_add(1);
+                // On a slow link, a long value would be sent again before the first map has arrived.
+                let end = self.until.min(Instant::now() + PATIENCE);
+                while timeout(pause, changed.as_mut()).await.is_err()
+                    && self.pauses == 1
+                    && Instant::now() < end
+                    && router.fetches.lock().is_running(refuser.id())
+                {}
             }
-            let half = PAUSE_BASE.saturating_mul(1 << self.pauses.min(8)).min(PAUSE_MAX) / 2;
-            let pause = half + Duration::from_micros(refuser.random() % half.as_micros() as u64);
-            self.pauses = self.pauses.saturating_add(1);
-            // On a slow link, a long value would be sent again before the first map has arrived.
-            let end = self.until.min(Instant::now() + PATIENCE);
-            while timeout(pause, changed.as_mut()).await.is_err()
-                && self.pauses == 1
-                && Instant::now() < end
-                && router.fetches.lock().is_running(refuser.id())
-            {}
-        }
-        // An attempt in the last moment would get no answer, and leave the outcome of a write unknown.
-        let margin = if self.pauses > 2 { PAUSE_MAX } else { Duration::ZERO };
-        if Instant::now() + margin < self.until {
-            return Ok(());
-        }
-        let last = format!(
-            "the group at {} does not serve these keys, and no other group is known to have taken them over: see \
-             `kvadmin range list` and `kvadmin cluster health`",
-            refuser.endpoint_addresses().join(", ")
-        );
-        Err(Error::Deadline { may_have_happened: false, last })
+            // An attempt in the last moment would get no answer, and leave the outcome of a write unknown.
+            let margin = if self.pauses > 2 { PAUSE_MAX } else { Duration::ZERO };
+            if Instant::now() + margin < self.until {
+                return Ok(());
+            }
+            let last = format!(
+                "the group at {} does not serve these keys, and no other group is known to have taken them over: see \
+                 `kvadmin range list` and `kvadmin cluster health`",
+                refuser.endpoint_addresses().join(", ")
+            );
+            Err(Error::Deadline { may_have_happened: false, last })
+        })
     }
 }
 
 impl KeyRouter {
     /// Makes a read at the group that serves it.
-    pub(crate) fn follow<T, F: Future<Output = Result<T, Error>>>(
+    pub(crate) fn follow<T, F: Future<Output = Result<T, Error>> + Send>(
         self: &Arc<Self>,
         sought: Sought<'_>,
         until: Instant,
@@ -82,7 +86,7 @@ impl KeyRouter {
     }
 
     /// [`follow`](Self::follow) for a call that may be dropped only while `may_leave` returns true.
-    pub(crate) async fn follow_write<T, F: Future<Output = Result<T, Error>>>(
+    pub(crate) async fn follow_write<T, F: Future<Output = Result<T, Error>> + Send>(
         self: &Arc<Self>,
         sought: Sought<'_>,
         until: Instant,
@@ -95,18 +99,15 @@ impl KeyRouter {
             let owner = placed.as_ref().unwrap_or(&self.home);
             {
                 let calling = pin!(call(Arc::clone(owner)));
-                // In boxes, so that a store without ranges does not pay for the size of these futures.
                 let answer = match placed {
                     None => calling.await,
-                    Some(_) => {
-                        Box::pin(self.attend(owner, sought, Instant::now()..until, may_leave, calling)).await
-                    }
+                    Some(_) => self.attend(owner, sought, Instant::now()..until, may_leave, calling).await,
                 };
                 if !answer.as_ref().is_err_and(Error::is_moved) {
                     return answer;
                 }
             }
-            Box::pin(search.pause(self, owner)).await?;
+            search.pause(self, owner).await?;
         }
     }
 
@@ -118,45 +119,70 @@ impl KeyRouter {
         sought: Sought<'_>,
         time: Range<Instant>,
         may_leave: &(dyn Fn() -> bool + Sync),
-        call: Pin<&mut impl Future<Output = Result<T, Error>>>,
+        call: Pin<&mut (dyn Future<Output = Result<T, Error>> + Send)>,
     ) -> Result<T, Error> {
         if !self.has_map() {
             return call.await;
         }
-        let leaving = async {
-            sleep_until(time.start + time_for_attempt(time.end, PATIENCE)).await;
-            Box::pin(self.wait_for_other(owner, sought, may_leave)).await;
+        // `select` polls in a fixed order, so a simulation is reproducible.
+        let error = match select(call, self.wait_to_leave(owner, sought, time.clone(), may_leave)).await {
+            Either::Left((Err(error), _)) if error.is_unreachable() => error,
+            Either::Left((answer, _)) => return answer,
+            Either::Right(_) => return Err(Error::moved()),
         };
-        let error = tokio::select! {
-            // In a fixed order, so that a simulation is reproducible.
-            biased;
-            answer = call => match answer {
-                Err(error) if error.is_unreachable() => error,
-                answer => return answer,
-            },
-            () = leaving => return Err(Error::moved()),
-        };
-        // Another cluster may answer at the addresses. The call had no effect.
-        let end = time.end.min(Instant::now() + 2 * PATIENCE);
-        let found = Box::pin(timeout_at(end, self.wait_for_other(owner, sought, &|| true))).await;
-        let error = if owner.has_group_of(&self.home) { error } else { error.in_group(owner.id()) };
-        Err(if found.is_ok() && Instant::now() < time.end { Error::moved() } else { error })
+        Err(self.explain_unreachable(owner, sought, time.end, error).await)
     }
 
-    async fn wait_for_other(
-        self: &Arc<Self>,
-        owner: &PlacedRange,
-        sought: Sought<'_>,
-        may_leave: &(dyn Fn() -> bool + Sync),
-    ) {
-        loop {
-            let changed = self.changed.notified();
-            if !self.is_at(sought, owner) && may_leave() {
-                return;
+    /// Waits until the answer of `owner` is overdue, and the call can go to another group.
+    #[inline(never)]
+    fn wait_to_leave<'a>(
+        self: &'a Arc<Self>,
+        owner: &'a PlacedRange,
+        sought: Sought<'a>,
+        time: Range<Instant>,
+        may_leave: &'a (dyn Fn() -> bool + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            sleep_until(time.start + time_for_attempt(time.end, PATIENCE)).await;
+            self.wait_for_other(owner, sought, may_leave).await;
+        })
+    }
+
+    /// Returns the error of a call that has not reached `owner`: a refusal, if a new owner becomes known in time.
+    #[inline(never)]
+    fn explain_unreachable<'a>(
+        self: &'a Arc<Self>,
+        owner: &'a PlacedRange,
+        sought: Sought<'a>,
+        until: Instant,
+        error: Error,
+    ) -> BoxFuture<'a, Error> {
+        Box::pin(async move {
+            // Another cluster may answer at the addresses. The call had no effect.
+            let end = until.min(Instant::now() + 2 * PATIENCE);
+            let found = timeout_at(end, self.wait_for_other(owner, sought, &|| true)).await;
+            let error = if owner.has_group_of(&self.home) { error } else { error.in_group(owner.id()) };
+            if found.is_ok() && Instant::now() < until { Error::moved() } else { error }
+        })
+    }
+
+    #[inline(never)]
+    fn wait_for_other<'a>(
+        self: &'a Arc<Self>,
+        owner: &'a PlacedRange,
+        sought: Sought<'a>,
+        may_leave: &'a (dyn Fn() -> bool + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            loop {
+                let changed = self.changed.notified();
+                if !self.is_at(sought, owner) && may_leave() {
+                    return;
+                }
+                self.ask_in_turn(PATIENCE);
+                // Without a new map, `may_leave` can change, too.
+                let _ = timeout(PATIENCE / 2, changed).await;
             }
-            self.ask_in_turn(PATIENCE);
-            // Without a new map, `may_leave` can change, too.
-            let _ = timeout(PATIENCE / 2, changed).await;
-        }
+        })
     }
 }

@@ -167,5 +167,5 @@ async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage,
     let list =
         |limits: &Limits| limits.check_list(request).map(|()| KvRequest::List { request: request.clone() });
     // The node ends the page where its range ends.
-    read_from_owner(client, (&request.prefix).max(&request.from), list, reply_of!(List)).await
+    read_from_owner(client, (&request.prefix).max(&request.from), &list, reply_of!(List)).await
 }

@@ -144,9 +144,7 @@ impl Client {
     /// exists all the time is returned exactly once. A key that is written or deleted meanwhile may or may
     /// not be returned.
     pub fn walk(&self, scan: Scan) -> impl Stream<Item = Result<Item, Error>> + Send + use<> {
-        let walk =
-            Walk { client: self.clone(), items: self.scan(scan.clone()), rest: scan, has_advanced: false };
-        stream::try_unfold(walk, |mut walk| async move { Ok(walk.next().await?.map(|item| (item, walk))) })
+        Walk::stream(self, scan)
     }
 
     /// Reads keys in order, like [`walk`](Client::walk). An [object](crate::object) is one item, with
@@ -186,6 +184,18 @@ struct Walk {
 }
 
 impl Walk {
+    #[inline(never)]
+    fn stream(client: &Client, scan: Scan) -> BoxStream<'static, Result<Item, Error>> {
+        let walk = Self {
+            client: client.clone(),
+            items: client.scan(scan.clone()),
+            rest: scan,
+            has_advanced: false,
+        };
+        stream::try_unfold(walk, |mut walk| async move { Ok(walk.next().await?.map(|item| (item, walk))) })
+            .boxed()
+    }
+
     async fn next(&mut self) -> Result<Option<Item>, Error> {
         loop {
             match self.items.next().await.transpose() {

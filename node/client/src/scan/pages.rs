@@ -8,7 +8,11 @@ use crate::{
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
 };
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::{
+    FutureExt as _,
+    future::BoxFuture,
+    stream::{self, BoxStream, StreamExt},
+};
 use kv_api::kv::{Cursor, Item, KvRequest, KvResponse, PreviewRequest, ScanPage, ScanRequest};
 use kv_api::{Cause, ranges::KeySpan};
 use std::{sync::Arc, time::Duration};
@@ -189,8 +193,8 @@ impl Pages {
         let client = self.client.clone();
         let node = self.snapshot.as_ref().map(|snapshot| snapshot.node.clone());
         match node {
-            Some(node) => self.fetch.spawn(async move { later_page(&client, request, node).await }),
-            None => self.fetch.spawn(async move { first_page(&client, request).await }),
+            Some(node) => self.fetch.spawn(async move { later_page(&client, request, node).await }.boxed()),
+            None => self.fetch.spawn(async move { first_page(&client, request).await }.boxed()),
         };
     }
 
@@ -199,7 +203,7 @@ impl Pages {
         if let Some(OpenSnapshot { number, node }) = self.snapshot.take() {
             let client = self.client.clone();
             let release = async move { release_snapshot(&client, node, number).await };
-            self.release = Some(self.runtime.spawn(release));
+            self.release = Some(self.runtime.spawn(release.boxed()));
         }
     }
 }
@@ -213,13 +217,16 @@ impl Drop for Pages {
             // Its snapshot is not known before it arrives.
             let mut fetch = std::mem::take(&mut self.fetch);
             let client = self.client.clone();
-            self.runtime.spawn(async move {
-                if let Some(Ok(Ok((page, node)))) = fetch.join_next().await
-                    && let Some(cursor) = page.next
-                {
-                    release_snapshot(&client, node, cursor.snapshot).await;
+            self.runtime.spawn(
+                async move {
+                    if let Some(Ok(Ok((page, node)))) = fetch.join_next().await
+                        && let Some(cursor) = page.next
+                    {
+                        release_snapshot(&client, node, cursor.snapshot).await;
+                    }
                 }
-            });
+                .boxed(),
+            );
         }
     }
 }
@@ -256,33 +263,36 @@ async fn later_page(client: &Client, request: PageRequest, node: PageSource) -> 
 }
 
 /// Returns one page of an interval, with the address of the node that sent it.
-async fn scan_page(
-    client: &Client,
-    owner: &PlacedRange,
+#[inline(never)]
+fn scan_page<'a>(
+    client: &'a Client,
+    owner: &'a PlacedRange,
     route: Route,
     mut request: PageRequest,
-    span: &KeySpan,
+    span: &'a KeySpan,
     until: Instant,
-) -> Result<(ScanPage, String), Error> {
-    let scan = request.scan();
-    (scan.from, scan.to, scan.consistency) = (span.from.clone(), span.to.clone(), client.consistency);
-    let scan = scan.clone();
-    let attempt = async |endpoint: Arc<Endpoint>| {
-        let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
-        connection.limits.check_scan(&scan)?;
-        let (KvResponse::Scan(page) | KvResponse::Preview(page) | KvResponse::Reverse(page)) =
-            connection.call(request.clone().into(), until).await?
-        else {
-            return Err(mismatch(&connection.endpoint));
+) -> BoxFuture<'a, Result<(ScanPage, String), Error>> {
+    Box::pin(async move {
+        let scan = request.scan();
+        (scan.from, scan.to, scan.consistency) = (span.from.clone(), span.to.clone(), client.consistency);
+        let scan = scan.clone();
+        let attempt = async |endpoint: Arc<Endpoint>| {
+            let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
+            connection.limits.check_scan(&scan)?;
+            let (KvResponse::Scan(page) | KvResponse::Preview(page) | KvResponse::Reverse(page)) =
+                connection.call(request.clone().into(), until).await?
+            else {
+                return Err(mismatch(&connection.endpoint));
+            };
+            let is_refused = page.as_ref().is_err_and(|error| error.cause() == Some(Cause::Moved));
+            if is_refused && scan.cursor.is_some() && !connection.knows_ranges() {
+                owner.announce_ranges();
+                return Err(AttemptFailure::Again("a rule for ranges was enforced during the scan"));
+            }
+            Ok((page?, endpoint.address.clone()))
         };
-        let is_refused = page.as_ref().is_err_and(|error| error.cause() == Some(Cause::Moved));
-        if is_refused && scan.cursor.is_some() && !connection.knows_ranges() {
-            owner.announce_ranges();
-            return Err(AttemptFailure::Again("a rule for ranges was enforced during the scan"));
-        }
-        Ok((page?, endpoint.address.clone()))
-    };
-    owner.run(&route, Repeat::Read, until, attempt).await
+        owner.run(&route, Repeat::Read, until, attempt).await
+    })
 }
 
 /// Releases the snapshot of a scan that ends early. A failure does little harm, because the node releases
@@ -291,7 +301,7 @@ async fn release_snapshot(client: &Client, PageSource { owner, address, .. }: Pa
     let until = client.until().min(Instant::now() + RELEASE_DEADLINE);
     // After an unknown outcome, a second attempt is not worth its time.
     let call = GroupCall { route: Route::Only(address), size: Size::Small, repeat: Repeat::WriteOnce, until };
-    let released = call.send(&owner, |_| Ok(KvRequest::Release { snapshot }), reply_of!(Release)).await;
+    let released = call.send(&owner, &|_| Ok(KvRequest::Release { snapshot }), reply_of!(Release)).await;
     if let Err(error) = released {
         tracing::debug!(%error, "the snapshot of a scan was not released");
     }

@@ -18,7 +18,7 @@ use crate::{
 const LARGEST_KEYS: usize = 3;
 
 /// Asks the owners of these keys, until each key is in exactly one answer. `count` also returns the keys that it has covered.
-pub(crate) async fn collect_shares<F: Future<Output = Result<(PrefixUsage, SpanSet), Error>>>(
+pub(crate) async fn collect_shares<F: Future<Output = Result<(PrefixUsage, SpanSet), Error>> + Send>(
     router: &Arc<KeyRouter>,
     mut keys: SpanSet,
     until: Instant,

@@ -3,7 +3,7 @@
 use std::{fmt::Display, ops::RangeInclusive, pin::Pin};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, future::BoxFuture, stream};
 use kv_api::{
     transport::buffers::PooledBuffer,
     uploads::{LEASE_PART, PARTS_MAX},
@@ -30,6 +30,36 @@ pub trait PartReader: Send {
     ) -> impl Future<Output = Result<ValuePart, Error>> + Send;
 }
 
+/// A [`PartReader`] of any type, so that an upload is compiled only once.
+pub(crate) struct BoxedPartReader<'a>(Box<dyn DynPartReader + 'a>);
+
+impl<'a> BoxedPartReader<'a> {
+    pub(crate) fn new(reader: impl PartReader + 'a) -> Self {
+        Self(Box::new(reader))
+    }
+
+    pub(crate) fn of_stream<E: Display>(content: impl Stream<Item = Result<Bytes, E>> + Send + 'a) -> Self {
+        Self::new(StreamParts::new(content))
+    }
+
+    pub(crate) fn read_part(
+        &mut self,
+        bytes: RangeInclusive<usize>,
+    ) -> BoxFuture<'_, Result<ValuePart, Error>> {
+        self.0.read_boxed(bytes)
+    }
+}
+
+trait DynPartReader: Send {
+    fn read_boxed(&mut self, bytes: RangeInclusive<usize>) -> BoxFuture<'_, Result<ValuePart, Error>>;
+}
+
+impl<R: PartReader> DynPartReader for R {
+    fn read_boxed(&mut self, bytes: RangeInclusive<usize>) -> BoxFuture<'_, Result<ValuePart, Error>> {
+        Box::pin(self.read_part(bytes))
+    }
+}
+
 /// Part of the content of a value.
 pub struct ValuePart {
     /// Content of the part.
@@ -41,7 +71,7 @@ pub struct ValuePart {
 }
 
 /// Reader of a stream. All its parts but the last have the full length, so that a second upload can compare them.
-pub(crate) struct StreamParts<S> {
+struct StreamParts<S> {
     pieces: Pin<Box<S>>,
     /// Bytes that were received, and not returned yet.
     rest: Bytes,
@@ -50,7 +80,7 @@ pub(crate) struct StreamParts<S> {
 }
 
 impl<S> StreamParts<S> {
-    pub(crate) fn new(pieces: S) -> Self {
+    fn new(pieces: S) -> Self {
         Self { pieces: Box::pin(pieces), rest: Bytes::new(), is_long: false }
     }
 }
@@ -131,17 +161,17 @@ impl PartLengths {
 }
 
 /// The parts of a value, of which the first one was read.
-pub(crate) struct ValueParts<R> {
-    reader: R,
+pub(crate) struct ValueParts<'a> {
+    reader: BoxedPartReader<'a>,
     lengths: PartLengths,
     first: Option<ValuePart>,
     is_ended: bool,
 }
 
-impl<R: PartReader> ValueParts<R> {
+impl<'a> ValueParts<'a> {
     /// Reads the first part. `is_even`: only the last part may be short.
     pub(crate) async fn begin(
-        reader: R,
+        reader: BoxedPartReader<'a>,
         content_bytes: Option<u64>,
         bytes_max: u32,
         is_even: bool,
@@ -206,7 +236,7 @@ mod tests {
 
     async fn cut(pieces: Vec<Result<&'static str, &str>>) -> Result<Vec<Bytes>, Error> {
         let reader = StreamParts::new(stream::iter(pieces).map_ok(Bytes::from));
-        let parts = ValueParts::begin(reader, None, 3, true).await?;
+        let parts = ValueParts::begin(BoxedPartReader::new(reader), None, 3, true).await?;
         parts.into_stream().map_ok(|part| part.bytes).try_collect().await
     }
 
@@ -244,7 +274,8 @@ mod tests {
             [(300_000, vec![300_000]), (2 * part_bytes + 5, vec![part_bytes, part_bytes, 5])]
         {
             let reader = ShortParts(StreamParts::new(stream::iter([Ok(vec![7; bytes].into())])));
-            let mut parts = ValueParts::begin(reader, None, u32::MAX, false).await.unwrap();
+            let mut parts =
+                ValueParts::begin(BoxedPartReader::new(reader), None, u32::MAX, false).await.unwrap();
             assert!(parts.take_short().is_none());
             parts.make_even().await.unwrap();
             let lengths: Vec<_> =

@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::{
     Batch, Client, Error, IntoBytes, Scan, Ttl,
-    upload::content::{PART_BYTES, PartReader, StreamParts},
+    upload::content::{BoxedPartReader, PART_BYTES, PartReader},
     upload::part_sender::{PartWindow, SentParts},
     write::put,
 };
@@ -122,7 +122,7 @@ impl LeasedUpload {
         if let Content::Parts(parts) = self.upload.content
             && (parts.has_surplus || !is_joined)
         {
-            Box::pin(client.unfinished_uploads().end_if_possible(parts.ticket.name)).await;
+            client.unfinished_uploads().end_if_possible(parts.ticket.name).await;
         }
     }
 }
@@ -208,7 +208,7 @@ impl Client {
         options: PutOptions,
         attributes: Bytes,
     ) -> Result<Revision, Error> {
-        ValueUpload::new(self, key, options).put(StreamParts::new(content), attributes).await
+        ValueUpload::new(self, key, options).put(BoxedPartReader::of_stream(content), attributes).await
     }
 
     /// [`put_stream_with`](Client::put_stream_with) for a server that passes on the content of its own client. The upload is
@@ -226,7 +226,7 @@ impl Client {
         attributes: Bytes,
         window: &PartWindow,
     ) -> Result<Revision, Error> {
-        ValueUpload::leased(self, key, options, window).put(reader, attributes).await
+        ValueUpload::leased(self, key, options, window).put(BoxedPartReader::new(reader), attributes).await
     }
 
     /// [`upload`](Client::upload) as [`put_leased`](Client::put_leased) does it, for a server that decides about the write
@@ -243,7 +243,7 @@ impl Client {
         window: &PartWindow,
     ) -> Result<LeasedUpload, Error> {
         let options = PutOptions { length, ..PutOptions::new() };
-        ValueUpload::leased(self, key, options, window).store_leased(reader).await
+        ValueUpload::leased(self, key, options, window).store_leased(BoxedPartReader::new(reader)).await
     }
 
     /// Stores content as [`put_stream`](Client::put_stream) does, but does not change the key yet. So a long value can
@@ -265,7 +265,9 @@ impl Client {
         key: impl IntoBytes<F>,
         content: impl Stream<Item = Result<Bytes, E>> + Send,
     ) -> Result<Upload, Error> {
-        ValueUpload::new(self, key.into_bytes(), PutOptions::new()).store(StreamParts::new(content)).await
+        ValueUpload::new(self, key.into_bytes(), PutOptions::new())
+            .store(BoxedPartReader::of_stream(content))
+            .await
     }
 
     /// Returns the unfinished uploads of a range of keys, by key. A node that runs an older version has none.

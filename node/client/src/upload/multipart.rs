@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, sync::OnceLock};
 
 use bytes::Bytes;
-use futures::{Stream, stream};
+use futures::{Stream, future::BoxFuture, stream};
 use kv_api::{
     Limit,
     kv::{KvRequest, KvResponse, WriteReply},
@@ -19,7 +19,7 @@ use crate::{
     Attributes, Batch, Client, Error, PartReader, PartWindow, Scan, ValuePart,
     group::call::{read_from_owner, reply_of},
     upload::before_join,
-    upload::content::PART_BYTES,
+    upload::content::{BoxedPartReader, PART_BYTES},
     upload::part_sender::{PartFailure, PartSender},
     upload::piece_plan::{OtherParts, PiecePlan},
     write::upload_is_gone,
@@ -90,7 +90,7 @@ impl Multipart {
         let Self { client, ticket } = self;
         let (first, last) = parts.into_inner();
         let request = |_: &_| Ok(KvRequest::Receipts { name: ticket.name.clone(), first, last });
-        let page = read_from_owner(client, &ticket.name.key, request, reply_of!(Receipts)).await?;
+        let page = read_from_owner(client, &ticket.name.key, &request, reply_of!(Receipts)).await?;
         page.filter(|page| page.token == ticket.token).ok_or_else(upload_is_gone)
     }
 
@@ -149,27 +149,40 @@ impl PartAttempt<'_> {
         length: u64,
         window: &PartWindow,
     ) -> Result<(), Error> {
-        let Multipart { client, ticket } = self.upload;
-        let value_bytes_max = u64::from(client.limits_for(&ticket.name.key).await?.value_bytes_max.max(1));
-        let max = PART_BYTES.min(value_bytes_max) * u64::from(RECEIPT);
-        if length > max {
-            return Err(Error::TooLarge { limit: Limit::Value, max, actual: length });
-        }
-        let first = PiecePlace { index: 0, ..self.receipt }.number();
-        let sender = PartSender::new(
-            client.clone(),
-            ticket.clone(),
-            first..self.receipt.number(),
-            Some(window.clone()),
-        );
-        match sender.send_all(self.pieces(reader, PiecePlan::new(length, value_bytes_max)), &[]).await {
-            Ok(_) => {
-                self.stored_bytes.get_or_init(|| length);
-                Ok(())
+        self.store_pieces(BoxedPartReader::new(reader), length, window).await
+    }
+
+    #[inline(never)]
+    fn store_pieces<'a>(
+        &'a self,
+        reader: BoxedPartReader<'a>,
+        length: u64,
+        window: &'a PartWindow,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Multipart { client, ticket } = self.upload;
+            let value_bytes_max =
+                u64::from(client.limits_for(&ticket.name.key).await?.value_bytes_max.max(1));
+            let max = PART_BYTES.min(value_bytes_max) * u64::from(RECEIPT);
+            if length > max {
+                return Err(Error::TooLarge { limit: Limit::Value, max, actual: length });
             }
-            Err(PartFailure::Gone) => Err(upload_is_gone()),
-            Err(PartFailure::Other(error)) => Err(before_join(error)),
-        }
+            let first = PiecePlace { index: 0, ..self.receipt }.number();
+            let sender = PartSender::new(
+                client.clone(),
+                ticket.clone(),
+                first..self.receipt.number(),
+                Some(window.clone()),
+            );
+            match sender.send_all(self.pieces(reader, PiecePlan::new(length, value_bytes_max)), &[]).await {
+                Ok(_) => {
+                    self.stored_bytes.get_or_init(|| length);
+                    Ok(())
+                }
+                Err(PartFailure::Gone) => Err(upload_is_gone()),
+                Err(PartFailure::Other(error)) => Err(before_join(error)),
+            }
+        })
     }
 
     /// Makes this attempt the part. The receipt gets these attributes, and the length of the part.
@@ -190,7 +203,7 @@ impl PartAttempt<'_> {
     /// Returns the pieces of the part, at least one.
     fn pieces(
         &self,
-        reader: impl PartReader,
+        reader: BoxedPartReader<'_>,
         plan: PiecePlan,
     ) -> impl Stream<Item = Result<ValuePart, Error>> {
         stream::try_unfold((Some(reader), plan), move |(reader, mut plan)| async move {

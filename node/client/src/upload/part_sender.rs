@@ -172,7 +172,7 @@ impl PartSender {
             self.has_progress.store(true, Ordering::Relaxed);
             Ok(sent)
         };
-        in_background(sending).await?
+        in_background(Box::pin(sending)).await?
     }
 
     async fn send(&self, number: u32, value: Bytes) -> Result<(), PartFailure> {

@@ -8,7 +8,7 @@ use crate::{
     routing::{PlacedRange, Sought},
 };
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 use kv_api::{
     KvError,
     kv::{KvRequest, KvResponse},
@@ -30,42 +30,60 @@ impl<'a> UnfinishedUploads<'a> {
     }
 
     /// See [`Client::uploads`].
-    pub(super) async fn list(self, range: Scan) -> Result<Vec<UnfinishedUpload>, Error> {
-        let take = |response| match response {
-            KvResponse::Uploads(Ok(UploadsReply::Listed(uploads))) => Some(Ok(uploads)),
-            KvResponse::Uploads(reply) => Some(reply.map(|_| Vec::new())),
-            _ => None,
-        };
-        let listed = self.uploads_in(
-            range.span(),
-            |request| KvRequest::Uploads { request },
-            take,
-            |upload| &upload.name,
-        );
-        let mut all = match listed.try_collect().await {
-            // The node does not know the call.
-            Err(Error::Protocol { .. }) => Vec::new(),
-            uploads => uploads?,
-        };
-        match Multipart::list(self.client, range).map_ok(|found| found.upload).try_collect::<Vec<_>>().await {
-            // The node does not know the call.
-            Err(Error::Protocol { .. }) => {}
-            multiparts => all.extend(multiparts?),
-        }
-        all.sort_by(|a: &UnfinishedUpload, b| (&a.name.key, a.revision).cmp(&(&b.name.key, b.revision)));
-        Ok(all)
+    #[inline(never)]
+    pub(super) fn list(self, range: Scan) -> BoxFuture<'a, Result<Vec<UnfinishedUpload>, Error>> {
+        Box::pin(async move {
+            let take = |response| match response {
+                KvResponse::Uploads(Ok(UploadsReply::Listed(uploads))) => Some(Ok(uploads)),
+                KvResponse::Uploads(reply) => Some(reply.map(|_| Vec::new())),
+                _ => None,
+            };
+            let listed = self.uploads_in(
+                range.span(),
+                |request| KvRequest::Uploads { request },
+                take,
+                |upload| &upload.name,
+            );
+            let mut all = match listed.try_collect().await {
+                // The node does not know the call.
+                Err(Error::Protocol { .. }) => Vec::new(),
+                uploads => uploads?,
+            };
+            match Multipart::list(self.client, range)
+                .map_ok(|found| found.upload)
+                .try_collect::<Vec<_>>()
+                .await
+            {
+                // The node does not know the call.
+                Err(Error::Protocol { .. }) => {}
+                multiparts => all.extend(multiparts?),
+            }
+            all.sort_by(|a: &UnfinishedUpload, b| (&a.name.key, a.revision).cmp(&(&b.name.key, b.revision)));
+            Ok(all)
+        })
     }
 
-    pub(super) async fn end(self, name: UploadName) -> Result<(), Error> {
-        let take = reply_of!(EndUpload);
-        self.call_leader(&name.key, Repeat::WriteAgain, || KvRequest::EndUpload { name: name.clone() }, take)
+    #[inline(never)]
+    pub(super) fn end(self, name: UploadName) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let take = reply_of!(EndUpload);
+            self.call_leader(
+                &name.key,
+                Repeat::WriteAgain,
+                || KvRequest::EndUpload { name: name.clone() },
+                take,
+            )
             .await
+        })
     }
 
-    pub(super) async fn end_if_possible(self, name: UploadName) {
-        if let Err(error) = self.end(name).await {
-            tracing::warn!(%error, "unused parts remain until they expire");
-        }
+    #[inline(never)]
+    pub(super) fn end_if_possible(self, name: UploadName) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Err(error) = self.end(name).await {
+                tracing::warn!(%error, "unused parts remain until they expire");
+            }
+        })
     }
 
     pub(super) async fn stored_parts(self, name: &UploadName) -> Result<Vec<PartSummary>, Error> {
@@ -91,23 +109,29 @@ impl<'a> UnfinishedUploads<'a> {
     }
 
     /// Lists the uploads of one key.
-    pub(super) async fn list_of_key(self, request: &UploadsRequest) -> Result<UploadsReply, Error> {
-        let take = reply_of!(Uploads);
-        match self
-            .call_leader(
-                &request.from,
-                Repeat::Read,
-                || KvRequest::Uploads { request: request.clone() },
-                take,
-            )
-            .await
-        {
-            // The node does not know the call.
-            Err(Error::Protocol { endpoint, .. }) => {
-                Ok(UploadsReply::Off(format!("the node at {endpoint} runs an older version of kvnode")))
+    #[inline(never)]
+    pub(super) fn list_of_key(
+        self,
+        request: &'a UploadsRequest,
+    ) -> BoxFuture<'a, Result<UploadsReply, Error>> {
+        Box::pin(async move {
+            let take = reply_of!(Uploads);
+            match self
+                .call_leader(
+                    &request.from,
+                    Repeat::Read,
+                    || KvRequest::Uploads { request: request.clone() },
+                    take,
+                )
+                .await
+            {
+                // The node does not know the call.
+                Err(Error::Protocol { endpoint, .. }) => {
+                    Ok(UploadsReply::Off(format!("the node at {endpoint} runs an older version of kvnode")))
+                }
+                reply => reply,
             }
-            reply => reply,
-        }
+        })
     }
 
     /// Lists uploads of one kind, range after range. `take` returns the page in the response to `call`.
@@ -142,12 +166,12 @@ impl<'a> UnfinishedUploads<'a> {
     }
 
     /// Makes a call that may be repeated, in the group of a key. `take` returns the reply in the response to this call.
-    async fn call_leader<T>(
+    async fn call_leader<T: Send>(
         self,
         key: &[u8],
         repeat: Repeat,
-        request: impl Fn() -> KvRequest,
-        take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
+        request: impl Fn() -> KvRequest + Sync,
+        take: impl Fn(KvResponse) -> Option<Result<T, KvError>> + Sync,
     ) -> Result<T, Error> {
         let until = self.client.until();
         self.client
@@ -157,12 +181,12 @@ impl<'a> UnfinishedUploads<'a> {
     }
 }
 
-async fn ask_leader<T>(
+async fn ask_leader<T: Send>(
     owner: Arc<PlacedRange>,
     repeat: Repeat,
     until: Instant,
-    request: impl Fn() -> KvRequest,
-    take: impl Fn(KvResponse) -> Option<Result<T, KvError>>,
+    request: impl Fn() -> KvRequest + Sync,
+    take: impl Fn(KvResponse) -> Option<Result<T, KvError>> + Sync,
 ) -> Result<T, Error> {
     let take = |response| match take(response)? {
         // The call may run twice, so it follows its key even after an attempt without an answer.
@@ -170,7 +194,7 @@ async fn ask_leader<T>(
         reply => Some(reply.map(Some)),
     };
     let call = GroupCall { route: Route::Leader, size: Size::Bulk, repeat, until };
-    call.send(&owner, |_| Ok(request()), take).await?.ok_or_else(Error::moved)
+    call.send(&owner, &|_| Ok(request()), &take).await?.ok_or_else(Error::moved)
 }
 
 pub(super) fn uploads_of(key: &Bytes) -> UploadsRequest {

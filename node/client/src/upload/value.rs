@@ -2,12 +2,12 @@
 
 use crate::{
     Batch, Cause, Client, Error, Ttl,
-    upload::content::{IN_FLIGHT_MAX, PartReader, ValuePart, ValueParts},
+    upload::content::{BoxedPartReader, IN_FLIGHT_MAX, ValuePart, ValueParts},
     upload::part_sender::{PartFailure, PartSender, PartWindow, SentParts},
     write::{put, upload_is_gone},
 };
 use bytes::{Bytes, BytesMut};
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, TryStreamExt as _, future::BoxFuture};
 use kv_api::{
     KvError,
     cause::texts,
@@ -35,12 +35,12 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Result of the first step of an upload.
-enum Started<R> {
+enum Started<'r> {
     /// The content is shorter than a part.
     Short(ValuePart),
     Stored(SentParts),
     /// The cluster cannot join parts, for this reason.
-    Unsupported(String, ValueParts<R>),
+    Unsupported(String, ValueParts<'r>),
 }
 
 /// The upload of one value.
@@ -68,113 +68,132 @@ impl<'a> ValueUpload<'a> {
     }
 
     /// Stores the content, and makes it the value of the key.
-    pub(super) async fn put(&self, reader: impl PartReader, attributes: Bytes) -> Result<Revision, Error> {
-        let PutOptions { ttl, expect, length, .. } = self.options;
-        let key = &self.key;
-        let mut batch = Batch::new();
-        // A wrong time to live or attribute must not cost a whole upload.
-        let ttl = ttl.unwrap_or(Ttl::Never);
-        kv_api::limits::check_ttl(kv_api::once::PutTtl::from(ttl).ms()).map_err(|error| match error {
-            KvError::TooLarge { limit, max, actual } => Error::TooLarge { limit, max, actual },
-            KvError::Invalid(why) => Error::Invalid(why),
-            other => Error::Invalid(other.to_string()),
-        })?;
-        kv_api::attributes::Attributes::decode(&attributes).map_err(Error::Invalid)?;
-        match expect {
-            Some(expect) => batch = batch.check(key.clone(), expect),
-            None if ttl == Ttl::Keep => {
-                return Err(Error::Invalid(
-                    "a put that keeps the time to live needs a condition on its key".into(),
-                ));
-            }
-            None => {}
-        }
-        let (content, _reservation) = match self.start(reader).await? {
-            Started::Short(part) if self.window.is_some() => {
-                return self
-                    .client
-                    .commit(batch.with(put(key.clone(), part.bytes, ttl)).described(attributes))
-                    .await;
-            }
-            Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
-            Started::Stored(parts) => (Content::Parts(parts), None),
-            Started::Unsupported(why, parts) => {
-                let bytes_max = self.client.limits_for(key).await?.value_bytes_max.into();
-                let part_bytes = parts.part_bytes();
-                if (ttl, expect) == (Ttl::Never, None)
-                    && attributes.is_empty()
-                    && length.is_none_or(|length| length > bytes_max)
-                {
-                    return Box::pin(self.client.object_writer().put_object(
-                        key,
-                        parts.into_stream(),
-                        part_bytes,
-                    ))
-                    .await;
+    #[inline(never)]
+    pub(super) fn put<'b>(
+        &'b self,
+        reader: BoxedPartReader<'b>,
+        attributes: Bytes,
+    ) -> BoxFuture<'b, Result<Revision, Error>> {
+        Box::pin(async move {
+            let PutOptions { ttl, expect, length, .. } = self.options;
+            let key = &self.key;
+            let mut batch = Batch::new();
+            // A wrong time to live or attribute must not cost a whole upload.
+            let ttl = ttl.unwrap_or(Ttl::Never);
+            kv_api::limits::check_ttl(kv_api::once::PutTtl::from(ttl).ms()).map_err(|error| match error {
+                KvError::TooLarge { limit, max, actual } => Error::TooLarge { limit, max, actual },
+                KvError::Invalid(why) => Error::Invalid(why),
+                other => Error::Invalid(other.to_string()),
+            })?;
+            kv_api::attributes::Attributes::decode(&attributes).map_err(Error::Invalid)?;
+            match expect {
+                Some(expect) => batch = batch.check(key.clone(), expect),
+                None if ttl == Ttl::Keep => {
+                    return Err(Error::Invalid(
+                        "a put that keeps the time to live needs a condition on its key".into(),
+                    ));
                 }
-                let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
-                    return Err(Error::Failed(format!(
-                        "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
-                    )));
-                };
-                (Content::Short(value), None)
+                None => {}
             }
-        };
-        let batch = batch
-            .put_upload(Upload { key: key.clone(), content: content.clone() }, ttl)
-            .described(attributes);
-        let written =
-            Box::pin(self.client.object_writer().commit_over_object(key, batch, Expect::Revision)).await;
-        if let Content::Parts(SentParts { ticket, has_surplus, .. }) = content {
-            match &written {
-                Ok(_) if !has_surplus => {}
-                // Another writer may have continued the upload.
-                Err(Error::Failed(_)) if self.window.is_none() => {}
-                Ok(_) => Box::pin(self.client.unfinished_uploads().end_if_possible(ticket.name)).await,
-                Err(error) => Box::pin(self.end_after(error, ticket.name)).await,
+            let (content, _reservation) = match self.start(reader).await? {
+                Started::Short(part) if self.window.is_some() => {
+                    return self
+                        .client
+                        .commit(batch.with(put(key.clone(), part.bytes, ttl)).described(attributes))
+                        .await;
+                }
+                Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
+                Started::Stored(parts) => (Content::Parts(parts), None),
+                Started::Unsupported(why, parts) => {
+                    let bytes_max = self.client.limits_for(key).await?.value_bytes_max.into();
+                    let part_bytes = parts.part_bytes();
+                    if (ttl, expect) == (Ttl::Never, None)
+                        && attributes.is_empty()
+                        && length.is_none_or(|length| length > bytes_max)
+                    {
+                        return Box::pin(self.client.object_writer().put_object(
+                            key,
+                            parts.into_stream(),
+                            part_bytes,
+                        ))
+                        .await;
+                    }
+                    let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
+                        return Err(Error::Failed(format!(
+                            "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
+                        )));
+                    };
+                    (Content::Short(value), None)
+                }
+            };
+            let batch = batch
+                .put_upload(Upload { key: key.clone(), content: content.clone() }, ttl)
+                .described(attributes);
+            let written = self.client.object_writer().commit_over_object(key, batch, Expect::Revision).await;
+            if let Content::Parts(SentParts { ticket, has_surplus, .. }) = content {
+                match &written {
+                    Ok(_) if !has_surplus => {}
+                    // Another writer may have continued the upload.
+                    Err(Error::Failed(_)) if self.window.is_none() => {}
+                    Ok(_) => self.client.unfinished_uploads().end_if_possible(ticket.name).await,
+                    Err(error) => self.end_after(error, ticket.name).await,
+                }
             }
-        }
-        written
+            written
+        })
     }
 
     /// Stores the content, and leaves the key unchanged.
-    pub(super) async fn store(&self, reader: impl PartReader) -> Result<Upload, Error> {
-        let content = match self.start(reader).await? {
-            Started::Short(part) => Content::Short(part.bytes),
-            Started::Stored(parts) => Content::Parts(parts),
-            Started::Unsupported(why, _) => return Err(Error::Failed(why)),
-        };
-        Ok(Upload { key: self.key.clone(), content })
+    #[inline(never)]
+    pub(super) fn store<'b>(&'b self, reader: BoxedPartReader<'b>) -> BoxFuture<'b, Result<Upload, Error>> {
+        Box::pin(async move {
+            let content = match self.start(reader).await? {
+                Started::Short(part) => Content::Short(part.bytes),
+                Started::Stored(parts) => Content::Parts(parts),
+                Started::Unsupported(why, _) => return Err(Error::Failed(why)),
+            };
+            Ok(Upload { key: self.key.clone(), content })
+        })
     }
 
     /// Stores the content, and makes it a version with these properties.
-    pub(crate) async fn put_stamped(
-        &self,
-        reader: impl PartReader,
+    #[inline(never)]
+    pub(crate) fn put_stamped<'b>(
+        &'b self,
+        reader: BoxedPartReader<'b>,
         attributes: Bytes,
         terms: VersionTerms,
-    ) -> Result<Revision, Error> {
-        let upload = self.store(reader).await?;
-        let batch = Batch::new().put_upload(upload.clone(), Ttl::Never).described(attributes).stamped(terms);
-        let written = self.client.commit(batch).await;
-        // Also after a success: a version that exists already takes no parts.
-        if let Content::Parts(parts) = upload.content {
-            self.client.unfinished_uploads().end_if_possible(parts.ticket.name).await;
-        }
-        written
+    ) -> BoxFuture<'b, Result<Revision, Error>> {
+        Box::pin(async move {
+            let upload = self.store(reader).await?;
+            let batch =
+                Batch::new().put_upload(upload.clone(), Ttl::Never).described(attributes).stamped(terms);
+            let written = self.client.commit(batch).await;
+            // Also after a success: a version that exists already takes no parts.
+            if let Content::Parts(parts) = upload.content {
+                self.client.unfinished_uploads().end_if_possible(parts.ticket.name).await;
+            }
+            written
+        })
     }
 
     /// [`store`](Self::store) for a leased upload.
-    pub(super) async fn store_leased(&self, reader: impl PartReader) -> Result<LeasedUpload, Error> {
-        let (content, _reservation) = match self.start(reader).await? {
-            Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
-            Started::Stored(parts) => (Content::Parts(parts), None),
-            Started::Unsupported(why, _) => return Err(Error::Failed(texts::without_feature(&why))),
-        };
-        Ok(LeasedUpload { upload: Upload { key: self.key.clone(), content }, _reservation })
+    #[inline(never)]
+    pub(super) fn store_leased<'b>(
+        &'b self,
+        reader: BoxedPartReader<'b>,
+    ) -> BoxFuture<'b, Result<LeasedUpload, Error>> {
+        Box::pin(async move {
+            let (content, _reservation) = match self.start(reader).await? {
+                Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
+                Started::Stored(parts) => (Content::Parts(parts), None),
+                Started::Unsupported(why, _) => return Err(Error::Failed(texts::without_feature(&why))),
+            };
+            Ok(LeasedUpload { upload: Upload { key: self.key.clone(), content }, _reservation })
+        })
     }
 
-    async fn start<R: PartReader>(&self, reader: R) -> Result<Started<R>, Error> {
+    async fn start<'r>(&self, reader: BoxedPartReader<'r>) -> Result<Started<'r>, Error> {
         let bytes_max = self.client.limits_for(&self.key).await?.value_bytes_max;
         let mut parts =
             ValueParts::begin(reader, self.options.length, bytes_max, self.window.is_none()).await?;
@@ -186,7 +205,7 @@ impl<'a> ValueUpload<'a> {
     }
 
     /// Begins or continues an upload, and sends the parts that it lacks.
-    async fn start_long<R: PartReader>(&self, mut parts: ValueParts<R>) -> Result<Started<R>, Error> {
+    async fn start_long<'r>(&self, mut parts: ValueParts<'r>) -> Result<Started<'r>, Error> {
         let key = &self.key;
         // A condition that is false now must not cost a whole upload.
         if let Some(expect) = self.options.expect {

@@ -28,7 +28,7 @@ use crate::{
     group::call::GroupCall,
     group::endpoints::{Endpoint, Route, Size},
     group::in_background,
-    group::retry::SILENCE_MAX,
+    group::retry::{Repeat, SILENCE_MAX},
     object::object_of_part,
     routing::{GroupSearch, PlacedRange, Sought},
 };
@@ -113,28 +113,31 @@ impl ChangeFeed {
     }
 
     /// Returns the feeds that have the next changes, after the group has refused this one. Needs a map.
-    pub(crate) async fn successors(&self) -> Result<Vec<Self>, Error> {
-        let (router, span) = (&self.client.router, self.span());
-        let group = router.owner(Sought::Group(self.group.id()));
-        let is_removed = self.group.is_from_map() && group.id() != self.group.id();
-        let Some(after) = self.after.filter(|_| !is_removed && !span.is_empty()) else {
-            return Ok(self.placed());
-        };
-        // A restored group may have lost changes, and gives their revisions to others.
-        if !group.identity().may_be(self.group.identity()) {
-            return Err(Error::ForeignCluster { endpoint: group.endpoint_addresses().join(", ") });
-        }
-        let parts = match self.locate(&group, after).await {
-            Err(error) if error.is_moved() => vec![(span, group.id())],
-            parts => parts?,
-        };
-        let known = |id| Some(router.owner(Sought::Group(id))).filter(|group| group.id() == id);
-        if parts.iter().any(|(_, id)| known(*id).is_none()) {
-            router.fresh_table(self.client.until()).await?;
-        }
-        let feeds = parts.into_iter().map(|(span, id)| Some(self.part((span, known(id)?))));
-        // The group that had the next changes was removed.
-        feeds.collect::<Option<_>>().ok_or(Error::Compacted { oldest: after.saturating_add(1) })
+    #[inline(never)]
+    pub(crate) fn successors(&self) -> BoxFuture<'_, Result<Vec<Self>, Error>> {
+        Box::pin(async move {
+            let (router, span) = (&self.client.router, self.span());
+            let group = router.owner(Sought::Group(self.group.id()));
+            let is_removed = self.group.is_from_map() && group.id() != self.group.id();
+            let Some(after) = self.after.filter(|_| !is_removed && !span.is_empty()) else {
+                return Ok(self.placed());
+            };
+            // A restored group may have lost changes, and gives their revisions to others.
+            if !group.identity().may_be(self.group.identity()) {
+                return Err(Error::ForeignCluster { endpoint: group.endpoint_addresses().join(", ") });
+            }
+            let parts = match self.locate(&group, after).await {
+                Err(error) if error.is_moved() => vec![(span, group.id())],
+                parts => parts?,
+            };
+            let known = |id| Some(router.owner(Sought::Group(id))).filter(|group| group.id() == id);
+            if parts.iter().any(|(_, id)| known(*id).is_none()) {
+                router.fresh_table(self.client.until()).await?;
+            }
+            let feeds = parts.into_iter().map(|(span, id)| Some(self.part((span, known(id)?))));
+            // The group that had the next changes was removed.
+            feeds.collect::<Option<_>>().ok_or(Error::Compacted { oldest: after.saturating_add(1) })
+        })
     }
 
     async fn locate(&self, group: &PlacedRange, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, Error> {
@@ -145,7 +148,7 @@ impl ChangeFeed {
             _ => None,
         };
         let call = GroupCall::read(self.client.read_route(group), Size::Small, until);
-        call.send(group, |_| Ok(KvRequest::Locate { span: span.clone(), after }), take).await
+        call.send(group, &|_| Ok(KvRequest::Locate { span: span.clone(), after }), &take).await
     }
 
     /// Returns the newest position of the node at the first endpoint.
@@ -179,31 +182,34 @@ impl ChangeFeed {
     }
 
     /// Returns the next page, after `wait` if nothing changes. [`WAIT`] may become [`LONG_WAIT`].
-    pub(crate) async fn next_page(&mut self, wait: Duration) -> Result<WatchPage, Error> {
-        let group = Arc::clone(&self.group);
-        let short_wait = (wait == WAIT).then(|| group.short_waits.try_acquire());
-        let wait = if matches!(short_wait, Some(Err(_))) { LONG_WAIT } else { wait };
-        let answer = {
-            let (route, time) =
-                (self.client.read_route(&group), Instant::now() + wait..self.client.until() + wait);
-            // Only this group has the changes up to its hand-over.
-            let sought = self.after.map_or(Sought::Key(&self.range.from), |_| Sought::Group(group.id()));
-            let asking = pin!(self.ask(&route, wait, time.end));
-            self.client.router.attend(&group, sought, time, &|| true, asking).await
-        };
-        let (mut page, cluster) = match answer {
-            Err(Error::Compacted { oldest }) => self.ask_all(oldest).await?,
-            answer => answer?,
-        };
-        // Each page from before a hand-over is behind its group.
-        if page.through < page.newest && self.client.router.has_map() {
-            Box::pin(self.add_moved_values(&mut page.changes)).await?;
-        }
-        self.after = Some(page.through);
-        // A node may tell less about its cluster than an earlier one.
-        self.cluster = [self.cluster, cluster].into_iter().flatten().max_by_key(|cluster| cluster.number);
-        self.hide_parts(&mut page.changes);
-        Ok(page)
+    #[inline(never)]
+    pub(crate) fn next_page(&mut self, wait: Duration) -> BoxFuture<'_, Result<WatchPage, Error>> {
+        Box::pin(async move {
+            let group = Arc::clone(&self.group);
+            let short_wait = (wait == WAIT).then(|| group.short_waits.try_acquire());
+            let wait = if matches!(short_wait, Some(Err(_))) { LONG_WAIT } else { wait };
+            let answer = {
+                let (route, time) =
+                    (self.client.read_route(&group), Instant::now() + wait..self.client.until() + wait);
+                // Only this group has the changes up to its hand-over.
+                let sought = self.after.map_or(Sought::Key(&self.range.from), |_| Sought::Group(group.id()));
+                let asking = pin!(self.ask(&route, wait, time.end));
+                self.client.router.attend(&group, sought, time, &|| true, asking).await
+            };
+            let (mut page, cluster) = match answer {
+                Err(Error::Compacted { oldest }) => self.ask_all(oldest).await?,
+                answer => answer?,
+            };
+            // Each page from before a hand-over is behind its group.
+            if page.through < page.newest && self.client.router.has_map() {
+                self.add_moved_values(&mut page.changes).await?;
+            }
+            self.after = Some(page.through);
+            // A node may tell less about its cluster than an earlier one.
+            self.cluster = [self.cluster, cluster].into_iter().flatten().max_by_key(|cluster| cluster.number);
+            self.hide_parts(&mut page.changes);
+            Ok(page)
+        })
     }
 
     /// Adds the requested values that the group has deleted after a move. No later change would bring them.
@@ -216,7 +222,7 @@ impl ChangeFeed {
                 put.as_mut().filter(|put| put.value.is_none() && put.value_bytes <= u64::from(bytes_max))
             {
                 let reading = async move {
-                    let found = Box::pin(client.get_range(key, 0, put.value_bytes)).await?;
+                    let found = client.get_range(key, 0, put.value_bytes).await?;
                     put.value = found.filter(|found| found.revision == *revision).map(|found| found.bytes);
                     Ok::<_, Error>(())
                 };
@@ -242,32 +248,39 @@ impl ChangeFeed {
         Err(Error::Compacted { oldest })
     }
 
-    async fn ask(
-        &self,
-        route: &Route,
+    #[inline(never)]
+    fn ask<'a>(
+        &'a self,
+        route: &'a Route,
         wait: Duration,
         until: Instant,
-    ) -> Result<(WatchPage, Option<BootstrapId>), Error> {
-        let (request, wait_end) = (self.request()?, Instant::now() + wait);
-        let attempt = async |endpoint: Arc<Endpoint>| {
-            let connection = self.group.connect(&endpoint, Size::Waiting, until).await?;
-            let cluster = self.client.router.store_identity().or(connection.cluster());
-            let is_foreign = self.cluster.zip(cluster).is_some_and(|(ours, theirs)| !ours.may_be(theirs));
-            let wait_ms = wait_end.saturating_duration_since(Instant::now()).as_millis() as u32;
-            let request = WatchRequest { wait_ms: if is_foreign { 0 } else { wait_ms }, ..request.clone() };
-            let KvResponse::Watch(page) = connection.call(KvRequest::Watch { request }, until).await? else {
-                return Err(mismatch(&connection.endpoint));
-            };
-            match page.map_err(AttemptFailure::from) {
-                // Without a map, only this answer shows that the node may be of another group of the same store.
-                Err(failure) if failure.is_moved() && !self.group.is_from_map() => Err(failure),
-                _ if is_foreign => {
-                    Err(AttemptFailure::Final(Error::ForeignCluster { endpoint: endpoint.address.clone() }))
+    ) -> BoxFuture<'a, Result<(WatchPage, Option<BootstrapId>), Error>> {
+        Box::pin(async move {
+            let (request, wait_end) = (self.request()?, Instant::now() + wait);
+            let attempt = async |endpoint: Arc<Endpoint>| {
+                let connection = self.group.connect(&endpoint, Size::Waiting, until).await?;
+                let cluster = self.client.router.store_identity().or(connection.cluster());
+                let is_foreign = self.cluster.zip(cluster).is_some_and(|(ours, theirs)| !ours.may_be(theirs));
+                let wait_ms = wait_end.saturating_duration_since(Instant::now()).as_millis() as u32;
+                let request =
+                    WatchRequest { wait_ms: if is_foreign { 0 } else { wait_ms }, ..request.clone() };
+                let KvResponse::Watch(page) = connection.call(KvRequest::Watch { request }, until).await?
+                else {
+                    return Err(mismatch(&connection.endpoint));
+                };
+                match page.map_err(AttemptFailure::from) {
+                    // Without a map, only this answer shows that the node may be of another group of the same store.
+                    Err(failure) if failure.is_moved() && !self.group.is_from_map() => Err(failure),
+                    _ if is_foreign => Err(AttemptFailure::Final(Error::ForeignCluster {
+                        endpoint: endpoint.address.clone(),
+                    })),
+                    page => Ok((page?, cluster)),
                 }
-                page => Ok((page?, cluster)),
-            }
-        };
-        self.group.run_waiting(route, wait_end.min(Instant::now() + WAIT), until, attempt).await
+            };
+            self.group
+                .run_within(route, Repeat::Read, wait_end.min(Instant::now() + WAIT)..until, attempt)
+                .await
+        })
     }
 
     /// Lists the keys from `from` on, as of the position or later.
@@ -281,10 +294,8 @@ impl ChangeFeed {
                 _ => Err(mismatch(&connection.endpoint)),
             }
         };
-        let mut page = self
-            .group
-            .run_waiting(&self.client.read_route(&self.group), Instant::now(), until, attempt)
-            .await?;
+        let mut page =
+            self.group.run(&self.client.read_route(&self.group), Repeat::Read, until, attempt).await?;
         self.hide_parts(&mut page.puts);
         Ok(page)
     }
@@ -330,7 +341,7 @@ impl<S, T: Send + 'static> FeedTasks<S, T> {
         request: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) {
         let key = from.clone();
-        let (request, handle) = abortable(in_background(request).map(|result| (key, result)).boxed());
+        let (request, handle) = abortable(in_background(request.boxed()).map(|result| (key, result)).boxed());
         self.requests.push(request);
         self.states.insert(from, (state, handle));
     }

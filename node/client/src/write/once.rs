@@ -14,6 +14,7 @@
 
 use std::{pin::pin, sync::Arc};
 
+use futures::future::BoxFuture;
 use kv_api::{
     Cause, KvError, Limit,
     cause::texts,
@@ -110,38 +111,48 @@ impl Attempts {
 
 impl KeyRouter {
     /// Makes a write in the group of its keys. `turn`: see [`OnceRequest::turn`].
-    pub(crate) async fn write(
-        self: &Arc<Self>,
-        write: &AtomicWrite,
+    #[inline(never)]
+    pub(crate) fn write<'a>(
+        self: &'a Arc<Self>,
+        write: &'a AtomicWrite,
         turn: Option<u64>,
         until: Instant,
-    ) -> Result<Answered, Error> {
-        let (size, state) = (Size::of(write.payload_bytes()), &Mutex::<Attempts>::default());
-        let call = |client| OnceCall { client, write, turn, is_each: false, size, until, state }.run();
-        self.follow_write(first_key(write), until, &|| state.lock().open == 0, call).await
+    ) -> BoxFuture<'a, Result<Answered, Error>> {
+        Box::pin(async move {
+            let (size, state) = (Size::of(write.payload_bytes()), &Mutex::<Attempts>::default());
+            let call = |client| OnceCall { client, write, turn, is_each: false, size, until, state }.run();
+            self.follow_write(first_key(write), until, &|| state.lock().open == 0, call).await
+        })
     }
 
     /// Makes independent changes in one group, all or none. If it lacks a key, the caller must divide them anew.
-    pub(crate) async fn write_each(
-        self: &Arc<Self>,
-        owner: &Arc<PlacedRange>,
-        write: &AtomicWrite,
+    #[inline(never)]
+    pub(crate) fn write_each<'a>(
+        self: &'a Arc<Self>,
+        owner: &'a Arc<PlacedRange>,
+        write: &'a AtomicWrite,
         until: Instant,
-    ) -> Result<Answered, Error> {
-        let (size, state) = (Size::of(write.payload_bytes()), &Mutex::<Attempts>::default());
-        let call =
-            OnceCall { client: Arc::clone(owner), write, turn: None, is_each: true, size, until, state };
-        let may_leave = || state.lock().open == 0;
-        self.attend(owner, first_key(write), Instant::now()..until, &may_leave, pin!(call.run())).await
+    ) -> BoxFuture<'a, Result<Answered, Error>> {
+        Box::pin(async move {
+            let (size, state) = (Size::of(write.payload_bytes()), &Mutex::<Attempts>::default());
+            let call =
+                OnceCall { client: Arc::clone(owner), write, turn: None, is_each: true, size, until, state };
+            let may_leave = || state.lock().open == 0;
+            self.attend(owner, first_key(write), Instant::now()..until, &may_leave, pin!(call.run())).await
+        })
     }
 
     /// Compares the conditions of a write without changes with the newest state.
-    pub(crate) async fn verify(
-        self: &Arc<Self>,
-        write: &AtomicWrite,
+    #[inline(never)]
+    pub(crate) fn verify<'a>(
+        self: &'a Arc<Self>,
+        write: &'a AtomicWrite,
         until: Instant,
-    ) -> Result<Answered, Error> {
-        self.follow(first_key(write), until, |owner| async move { owner.verify(write, until).await }).await
+    ) -> BoxFuture<'a, Result<Answered, Error>> {
+        Box::pin(async move {
+            self.follow(first_key(write), until, |owner| async move { owner.verify(write, until).await })
+                .await
+        })
     }
 }
 

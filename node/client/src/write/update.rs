@@ -1,6 +1,7 @@
 //! Calls that read a key, and then write it.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kv_api::{
     kv::{Revision, WriteReply},
     once::{AtomicWrite, Condition, KeyChange},
@@ -135,57 +136,65 @@ impl<'a> KeyUpdate<'a> {
         }
     }
 
-    async fn touch(mut self, ttl: Ttl) -> Result<Option<Revision>, Error> {
-        let raw = self.client.linearizable().raw();
-        let short_bytes = SMALL_BYTES.min(self.client.limits_for(&self.key).await?.value_bytes_max.into());
-        // A joined value needs no byte, and its first part may be in object storage.
-        while let Some(head) = raw.reader().get_if_short(&self.key).await? {
-            if head.value_bytes > short_bytes {
-                match self.touch_parts(head.revision, ttl, None).await? {
-                    Some(revision) => return Ok(Some(revision)),
-                    None if raw.reader().revision_of(&self.key).await? != Some(head.revision) => continue,
-                    None => {}
+    #[inline(never)]
+    fn touch(mut self, ttl: Ttl) -> BoxFuture<'a, Result<Option<Revision>, Error>> {
+        Box::pin(async move {
+            let raw = self.client.linearizable().raw();
+            let short_bytes =
+                SMALL_BYTES.min(self.client.limits_for(&self.key).await?.value_bytes_max.into());
+            // A joined value needs no byte, and its first part may be in object storage.
+            while let Some(head) = raw.reader().get_if_short(&self.key).await? {
+                if head.value_bytes > short_bytes {
+                    match self.touch_parts(head.revision, ttl, None).await? {
+                        Some(revision) => return Ok(Some(revision)),
+                        None if raw.reader().revision_of(&self.key).await? != Some(head.revision) => continue,
+                        None => {}
+                    }
+                }
+                let is_whole = head.bytes.len() as u64 == head.value_bytes;
+                let Some(found) = (if is_whole { Some(head) } else { raw.get(self.key.clone()).await? })
+                else {
+                    break;
+                };
+                if Object::behind(&raw, &self.key, NEWEST, &found).await?.is_some() {
+                    let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
+                    return Err(Error::Invalid(why.into()));
+                }
+                // If these belong to a newer version, the write is refused.
+                let attributes =
+                    raw.stored_info(self.key.clone()).await?.map(|info| info.attributes).unwrap_or_default();
+                let Batch(write) = Batch(replacement(&self.key, Some(&found), found.bytes.clone(), ttl))
+                    .described(attributes);
+                if let Some(revision) = self.conflicts.submit(&write).await? {
+                    return Ok(Some(revision));
                 }
             }
-            let is_whole = head.bytes.len() as u64 == head.value_bytes;
-            let Some(found) = (if is_whole { Some(head) } else { raw.get(self.key.clone()).await? }) else {
-                break;
-            };
-            if Object::behind(&raw, &self.key, NEWEST, &found).await?.is_some() {
-                let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
-                return Err(Error::Invalid(why.into()));
-            }
-            // If these belong to a newer version, the write is refused.
-            let attributes =
-                raw.stored_info(self.key.clone()).await?.map(|info| info.attributes).unwrap_or_default();
-            let Batch(write) =
-                Batch(replacement(&self.key, Some(&found), found.bytes.clone(), ttl)).described(attributes);
-            if let Some(revision) = self.conflicts.submit(&write).await? {
-                return Ok(Some(revision));
-            }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
-    async fn touch_parts(
+    #[inline(never)]
+    fn touch_parts(
         &self,
         revision: Revision,
         ttl: Ttl,
         attributes: Option<Bytes>,
-    ) -> Result<Option<Revision>, Error> {
-        if !self.client.can_join_parts(self.key.clone()).await? {
-            return Ok(None);
-        }
-        let conditions = vec![Condition::unchanged(self.key.clone(), Some(revision))];
-        let mut write = AtomicWrite {
-            conditions,
-            changes: vec![KeyChange::Touch { key: self.key.clone(), ttl: ttl.into() }],
-        };
-        write
-            .changes
-            .extend(attributes.map(|attributes| KeyChange::Describe { key: self.key.clone(), attributes }));
-        let written = self.client.router.write(&write, None, self.client.until()).await?;
-        Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
+    ) -> BoxFuture<'_, Result<Option<Revision>, Error>> {
+        Box::pin(async move {
+            if !self.client.can_join_parts(self.key.clone()).await? {
+                return Ok(None);
+            }
+            let conditions = vec![Condition::unchanged(self.key.clone(), Some(revision))];
+            let mut write = AtomicWrite {
+                conditions,
+                changes: vec![KeyChange::Touch { key: self.key.clone(), ttl: ttl.into() }],
+            };
+            write.changes.extend(
+                attributes.map(|attributes| KeyChange::Describe { key: self.key.clone(), attributes }),
+            );
+            let written = self.client.router.write(&write, None, self.client.until()).await?;
+            Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
+        })
     }
 }
 
