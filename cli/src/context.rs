@@ -2,10 +2,12 @@
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use futures::future::{BoxFuture, Either, LocalBoxFuture, select};
 use futures::stream::FuturesUnordered;
 use kv_api::ranges::GroupId;
 use kv_client::{Admin, Builder, Client, Error, Tls, Token};
@@ -110,30 +112,33 @@ impl Context {
     ///
     /// # Errors
     /// No node answers, or the certificates or the token cannot be used.
-    pub async fn chosen_node(&mut self) -> Result<(u64, Admin), Failure> {
-        let client = self.client()?;
-        let (id, address) = match self.node.take() {
-            Some(chosen) => chosen,
-            None => {
-                // Later endpoints begin later, and then all wait for their node.
-                let ask = |(turn, endpoint): (u32, &String)| {
-                    let (node, endpoint) = (client.admin().on(endpoint), endpoint.clone());
-                    Box::pin(async move {
-                        tokio::time::sleep(TURN * turn).await;
-                        let id = match node.cluster_health().await {
-                            // An older node does not have this call.
-                            Err(Error::Protocol { .. }) => node.stats().await?.node_id,
-                            health => health?.node_id,
-                        };
-                        Ok::<_, Error>((id, endpoint))
-                    })
-                };
-                futures::future::select_ok((0..).zip(&self.global.endpoints).map(ask)).await?.0
-            }
-        };
-        let node = client.admin().on(&address);
-        self.node = Some((id, address));
-        Ok((id, node))
+    #[inline(never)]
+    pub fn chosen_node(&mut self) -> LocalBoxFuture<'_, Result<(u64, Admin), Failure>> {
+        Box::pin(async move {
+            let client = self.client()?;
+            let (id, address) = match self.node.take() {
+                Some(chosen) => chosen,
+                None => {
+                    // Later endpoints begin later, and then all wait for their node.
+                    let ask = |(turn, endpoint): (u32, &String)| {
+                        let (node, endpoint) = (client.admin().on(endpoint), endpoint.clone());
+                        Box::pin(async move {
+                            tokio::time::sleep(TURN * turn).await;
+                            let id = match node.cluster_health().await {
+                                // An older node does not have this call.
+                                Err(Error::Protocol { .. }) => node.stats().await?.node_id,
+                                health => health?.node_id,
+                            };
+                            Ok::<_, Error>((id, endpoint))
+                        })
+                    };
+                    futures::future::select_ok((0..).zip(&self.global.endpoints).map(ask)).await?.0
+                }
+            };
+            let node = client.admin().on(&address);
+            self.node = Some((id, address));
+            Ok((id, node))
+        })
     }
 
     /// Makes a request that may take hours. The inner result is that of the request, or an error if no node answers
@@ -157,23 +162,26 @@ impl Context {
         group: Option<GroupId>,
         request: impl AsyncFnOnce(Admin) -> Result<T, Error>,
     ) -> Result<Result<T, Error>, Failure> {
-        let (mut short, mut long) = (self.client()?, build(builder(&self.global, Some(LONG_TIMEOUT))?)?);
-        if let Some(group) = group {
-            (short, long) = (short.of_group(group).await?, long.of_group(group).await?);
-        }
-        let admin =
-            |client: &Client| self.node.iter().fold(client.admin(), |admin, (_, address)| admin.on(address));
-        let unreachable = async {
-            loop {
-                if let Err(error) = admin(&short).cluster_status().await {
-                    return error;
-                }
-                tokio::time::sleep(SHORT_REQUEST_INTERVAL).await;
+        let (short, long) = self.short_and_long(group).await?;
+        Ok(match select(pin!(request(long)), wait_for_outage(short)).await {
+            Either::Left((done, _)) => done,
+            Either::Right((error, _)) => Err(error),
+        })
+    }
+
+    /// Returns the calls to the chosen node with the usual deadline, and with [`LONG_TIMEOUT`].
+    #[inline(never)]
+    fn short_and_long(&self, group: Option<GroupId>) -> LocalBoxFuture<'_, Result<(Admin, Admin), Failure>> {
+        Box::pin(async move {
+            let mut short = self.client()?;
+            let mut long = build(builder(&self.global, Some(LONG_TIMEOUT))?)?;
+            if let Some(group) = group {
+                (short, long) = (short.of_group(group).await?, long.of_group(group).await?);
             }
-        };
-        Ok(tokio::select! {
-            done = request(admin(&long)) => done,
-            error = unreachable => Err(error),
+            let admin = |client: &Client| {
+                self.node.iter().fold(client.admin(), |admin, (_, address)| admin.on(address))
+            };
+            Ok((admin(&short), admin(&long)))
         })
     }
 
@@ -208,21 +216,40 @@ impl Context {
     }
 }
 
+/// Makes short requests until one fails, and returns its error.
+#[inline(never)]
+fn wait_for_outage(node: Admin) -> LocalBoxFuture<'static, Error> {
+    Box::pin(async move {
+        loop {
+            if let Err(error) = node.cluster_status().await {
+                return error;
+            }
+            tokio::time::sleep(SHORT_REQUEST_INTERVAL).await;
+        }
+    })
+}
+
 /// Returns the first of these nodes that answers.
 ///
 /// # Errors
 /// No node answers.
-pub async fn first_answering(client: &Client, endpoints: &[String]) -> Result<String, Failure> {
-    let quick = client.with_deadline(QUICK_TIMEOUT);
-    for endpoint in endpoints {
-        if quick.admin().on(endpoint).members().await.is_ok() {
-            return Ok(endpoint.clone());
+#[inline(never)]
+pub fn first_answering<'a>(
+    client: &'a Client,
+    endpoints: &'a [String],
+) -> LocalBoxFuture<'a, Result<String, Failure>> {
+    Box::pin(async move {
+        let quick = client.with_deadline(QUICK_TIMEOUT);
+        for endpoint in endpoints {
+            if quick.admin().on(endpoint).members().await.is_ok() {
+                return Ok(endpoint.clone());
+            }
         }
-    }
-    // No node has answered quickly. Wait longer for the first endpoint.
-    let first = endpoints.first().cloned().unwrap_or_default();
-    client.admin().on(&first).members().await?;
-    Ok(first)
+        // No node has answered quickly. Wait longer for the first endpoint.
+        let first = endpoints.first().cloned().unwrap_or_default();
+        client.admin().on(&first).members().await?;
+        Ok(first)
+    })
 }
 
 /// Prepares a client. `timeout` applies unless the user has set one; `None`: the default of the client.
@@ -321,28 +348,34 @@ fn certificates(global: &Global) -> Option<Tls> {
 
 /// Prints a message each time the nodes stop answering, so that the user knows what a long command waits for.
 /// Never returns: run it beside a command that uses [`Context::patient_client`].
-pub async fn announce_outages(global: Global) {
-    let mut did_answer = true;
-    loop {
-        tokio::time::sleep(OUTAGE_CHECK).await;
-        let answers = any_answers(&global, QUICK_TIMEOUT).await;
-        if did_answer && !answers {
-            say_waiting(&global, global.timeout.unwrap_or(PATIENT_TIMEOUT));
+#[inline(never)]
+pub fn announce_outages(global: Global) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut did_answer = true;
+        loop {
+            tokio::time::sleep(OUTAGE_CHECK).await;
+            let answers = any_answers(&global, QUICK_TIMEOUT).await;
+            if did_answer && !answers {
+                say_waiting(&global, global.timeout.unwrap_or(PATIENT_TIMEOUT));
+            }
+            did_answer = answers;
         }
-        did_answer = answers;
-    }
+    })
 }
 
 /// Prints a message if no node can be reached for [`ANNOUNCED_AFTER`], because the address may be wrong.
-async fn announce_wait(global: Global, timeout: Duration) {
-    tokio::time::sleep(ANNOUNCED_AFTER).await;
-    if timeout < 2 * ANNOUNCED_AFTER {
-        // The command soon fails with an error that says the same.
-        return;
-    }
-    if !any_answers(&global, ANNOUNCED_AFTER / 2).await {
-        say_waiting(&global, timeout);
-    }
+#[inline(never)]
+fn announce_wait(global: Global, timeout: Duration) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        tokio::time::sleep(ANNOUNCED_AFTER).await;
+        if timeout < 2 * ANNOUNCED_AFTER {
+            // The command soon fails with an error that says the same.
+            return;
+        }
+        if !any_answers(&global, ANNOUNCED_AFTER / 2).await {
+            say_waiting(&global, timeout);
+        }
+    })
 }
 
 /// Returns false if no new connection to a node can be opened in this time.

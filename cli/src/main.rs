@@ -31,6 +31,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use exit::{Exit, Failure};
+use futures::future::BoxFuture;
 use output::{Format, Output};
 
 /// Values of 64 KiB and more are allocated and freed for each call. The system's allocator returns such memory to the
@@ -61,30 +62,34 @@ fn main() -> ExitCode {
 
 /// Waits for a signal that ends the process. Deletes temporary files, and exits with 128 + the signal number,
 /// the code that a shell reports for a killed process.
-async fn end_on_signal() {
-    use tokio::signal::unix::{SignalKind, signal};
-    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-    // `nohup`, or a shell without job control, starts this process with some signals ignored. They stay
-    // ignored.
-    let kinds: Vec<_> = kinds.into_iter().filter(|kind| !local::is_ignored(kind.as_raw_value())).collect();
-    if kinds.is_empty() {
-        return;
-    }
-    let wait = |kind: SignalKind| async move {
-        match signal(kind) {
-            Ok(mut signal) => signal.recv().await,
-            Err(_) => std::future::pending().await,
+#[inline(never)]
+fn end_on_signal() -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        use tokio::signal::unix::{SignalKind, signal};
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        // `nohup`, or a shell without job control, starts this process with some signals ignored. They stay
+        // ignored.
+        let kinds: Vec<_> =
+            kinds.into_iter().filter(|kind| !local::is_ignored(kind.as_raw_value())).collect();
+        if kinds.is_empty() {
+            return;
+        }
+        let wait = |kind: SignalKind| async move {
+            match signal(kind) {
+                Ok(mut signal) => signal.recv().await,
+                Err(_) => std::future::pending().await,
+            };
+            kind.as_raw_value()
         };
-        kind.as_raw_value()
-    };
-    let next = || futures::future::select_all(kinds.iter().map(|kind| Box::pin(wait(*kind))));
-    let (mut number, ..) = next().await;
-    if interruption::is_left_to_command(number) {
-        number = next().await.0;
-    }
-    local::delete_unfinished();
-    terminal::restore();
-    std::process::exit(128 + number);
+        let next = || futures::future::select_all(kinds.iter().map(|kind| Box::pin(wait(*kind))));
+        let (mut number, ..) = next().await;
+        if interruption::is_left_to_command(number) {
+            number = next().await.0;
+        }
+        local::delete_unfinished();
+        terminal::restore();
+        std::process::exit(128 + number);
+    })
 }
 
 fn run(cli: args::Cli) -> Result<Exit, Failure> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::views::count;
@@ -135,19 +136,27 @@ fn template(unit: Unit, has_total: bool) -> &'static str {
     }
 }
 
-async fn write_lines(label: &'static str, unit: Unit, bar: ProgressBar, files: Arc<AtomicU64>) {
-    let started = Instant::now();
-    loop {
-        tokio::time::sleep(LINE_INTERVAL).await;
-        let seconds = started.elapsed().as_secs_f64();
-        let done = bar.position();
-        let text = match unit {
-            Unit::Bytes => bytes_line(label, files.load(Ordering::Relaxed), done, seconds),
-            Unit::Operations => format!("{label}: {done} operations in {seconds:.0} s"),
-            Unit::Milliseconds => format!("{label}: {seconds:.0} s"),
-        };
-        message(&text);
-    }
+#[inline(never)]
+fn write_lines(
+    label: &'static str,
+    unit: Unit,
+    bar: ProgressBar,
+    files: Arc<AtomicU64>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let started = Instant::now();
+        loop {
+            tokio::time::sleep(LINE_INTERVAL).await;
+            let seconds = started.elapsed().as_secs_f64();
+            let done = bar.position();
+            let text = match unit {
+                Unit::Bytes => bytes_line(label, files.load(Ordering::Relaxed), done, seconds),
+                Unit::Operations => format!("{label}: {done} operations in {seconds:.0} s"),
+                Unit::Milliseconds => format!("{label}: {seconds:.0} s"),
+            };
+            message(&text);
+        }
+    })
 }
 
 /// Returns a line of progress. If `files` is 0, the command does not count files, and the line does not show

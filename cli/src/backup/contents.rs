@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use kv_lsm::offline::segment_input;
 use kv_lsm::table::TableReader;
 use kv_lsm::{ManifestError, StoreError, TableError, VlogError};
@@ -156,21 +157,25 @@ impl BackupFileCheck {
     ///
     /// # Errors
     /// The target cannot be read.
-    pub async fn run(self, downloads: &Arc<PartDownloads>) -> Result<Option<String>, Failure> {
-        let Self { file, segment, backup } = self;
-        let name = file.name.clone();
-        let path = PathBuf::from(&name);
-        let verify = move |vfs: Arc<dyn Vfs>| -> Result<(), StoreError> {
-            let Some(segment) = segment else {
-                return Ok(TableReader::open_without_manifest(&vfs, &path)?.verify()?);
+    #[inline(never)]
+    pub fn run(self, downloads: &Arc<PartDownloads>) -> LocalBoxFuture<'_, Result<Option<String>, Failure>> {
+        Box::pin(async move {
+            let Self { file, segment, backup } = self;
+            let name = file.name.clone();
+            let path = PathBuf::from(&name);
+            let verify = move |vfs: Arc<dyn Vfs>| -> Result<(), StoreError> {
+                let Some(segment) = segment else {
+                    return Ok(TableReader::open_without_manifest(&vfs, &path)?.verify()?);
+                };
+                let verified = walk_segment(&*vfs, &segment, &mut |_| {})?;
+                // A backup has only whole groups, so this is no torn write.
+                let Some(why) = verified.torn else { return Ok(()) };
+                Err(VlogError::Corruption { file: path.display().to_string(), offset: verified.end, why }
+                    .into())
             };
-            let verified = walk_segment(&*vfs, &segment, &mut |_| {})?;
-            // A backup has only whole groups, so this is no torn write.
-            let Some(why) = verified.torn else { return Ok(()) };
-            Err(VlogError::Corruption { file: path.display().to_string(), offset: verified.end, why }.into())
-        };
-        let error = downloads.read_files(vec![file], verify).await?.and_then(Result::err);
-        Ok(error.and_then(|error| describe(&name, &backup, &error)))
+            let error = downloads.read_files(vec![file], verify).await?.and_then(Result::err);
+            Ok(error.and_then(|error| describe(&name, &backup, &error)))
+        })
     }
 }
 

@@ -13,11 +13,11 @@
 //! and other commands ignore all of them from then on.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use futures::future::LocalBoxFuture;
 use kv_objects::{PutPayload, StoredObject};
 use tokio::time::{sleep, timeout};
 
@@ -88,19 +88,22 @@ impl Lease {
     }
 
     /// Extends the lease. Fails if the lease may have expired: other commands may have ignored it since then.
-    async fn renew(&self) -> Result<(), Failure> {
-        self.check()?;
-        let now = SystemTime::now();
-        let replaced = match self.further.load(Ordering::Relaxed) {
-            0 => self.write(&self.object).await,
-            _ => Err(Failure::error("cannot be replaced")),
-        };
-        if replaced.is_err() {
-            let number = self.further.fetch_add(1, Ordering::Relaxed) + 1;
-            self.write(&format!("{}.{number}", self.object)).await?;
-        }
-        *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = now;
-        Ok(())
+    #[inline(never)]
+    fn renew(&self) -> LocalBoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            self.check()?;
+            let now = SystemTime::now();
+            let replaced = match self.further.load(Ordering::Relaxed) {
+                0 => self.write(&self.object).await,
+                _ => Err(Failure::error("cannot be replaced")),
+            };
+            if replaced.is_err() {
+                let number = self.further.fetch_add(1, Ordering::Relaxed) + 1;
+                self.write(&format!("{}.{number}", self.object)).await?;
+            }
+            *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = now;
+            Ok(())
+        })
     }
 
     async fn write(&self, object: &str) -> Result<(), Failure> {
@@ -111,8 +114,7 @@ impl Lease {
     ///
     /// # Errors
     /// Those of `work`, or the target cannot be written.
-    pub async fn during<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        let mut work = pin!(work);
+    pub async fn during<T>(&self, mut work: LocalBoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
         loop {
             match timeout(RENEWAL, work.as_mut()).await {
                 Ok(done) => return done,
@@ -197,34 +199,39 @@ impl Lease {
     }
 
     /// Returns the objects of other commands that have not expired, each with the seconds since its last write.
-    async fn others(&self) -> Result<Vec<(StoredObject, i64)>, Failure> {
-        // This writes the own object again. Its new modification time is the current time by the clock of the
-        // target.
-        self.renew().await?;
-        let objects = self.target.list(RUNNING).await?;
-        let now = self.now(&objects);
-        let ended: Vec<String> =
-            objects.iter().filter_map(|object| Some(object.name.strip_suffix(ENDED)?.to_owned())).collect();
-        let is_other = |object: &StoredObject| {
-            !belongs_to(&self.object, object) && !ended.iter().any(|lease| belongs_to(lease, object))
-        };
-        let mut others = Vec::new();
-        for object in objects.into_iter().filter(is_other) {
-            let age = now.saturating_sub(object.modified);
-            // A clock was wrong, and the object would not expire before its date. Its owner may still run, so the
-            // object is not deleted, but gets the current time.
-            if now != i64::MIN
-                && age < -EXPIRES_AFTER
-                && let Some(contents) = self.target.get(&object.name).await?
-            {
-                // Without the right to replace it, the object stays as it is.
-                let _ = self.target.put(&object.name, contents.into()).await;
+    #[inline(never)]
+    fn others(&self) -> LocalBoxFuture<'_, Result<Vec<(StoredObject, i64)>, Failure>> {
+        Box::pin(async move {
+            // This writes the own object again. Its new modification time is the current time by the clock of the
+            // target.
+            self.renew().await?;
+            let objects = self.target.list(RUNNING).await?;
+            let now = self.now(&objects);
+            let ended: Vec<String> = objects
+                .iter()
+                .filter_map(|object| Some(object.name.strip_suffix(ENDED)?.to_owned()))
+                .collect();
+            let is_other = |object: &StoredObject| {
+                !belongs_to(&self.object, object) && !ended.iter().any(|lease| belongs_to(lease, object))
+            };
+            let mut others = Vec::new();
+            for object in objects.into_iter().filter(is_other) {
+                let age = now.saturating_sub(object.modified);
+                // A clock was wrong, and the object would not expire before its date. Its owner may still run, so the
+                // object is not deleted, but gets the current time.
+                if now != i64::MIN
+                    && age < -EXPIRES_AFTER
+                    && let Some(contents) = self.target.get(&object.name).await?
+                {
+                    // Without the right to replace it, the object stays as it is.
+                    let _ = self.target.put(&object.name, contents.into()).await;
+                }
+                if age < EXPIRES_AFTER {
+                    others.push((object, age));
+                }
             }
-            if age < EXPIRES_AFTER {
-                others.push((object, age));
-            }
-        }
-        Ok(others)
+            Ok(others)
+        })
     }
 
     /// Returns the time by the clock of the target: that of the last write of this lease. If the own objects are not
@@ -318,7 +325,7 @@ mod tests {
             sleep(RENEWAL * 3 / 2).await;
             lease.check()
         };
-        lease.during(work).await.unwrap();
+        lease.during(Box::pin(work)).await.unwrap();
         assert!(*lease.renewed.lock().unwrap() > before);
         // An expired lease cannot be renewed, and stays expired after the attempt.
         *lease.renewed.lock().unwrap() -= VALID_FOR;

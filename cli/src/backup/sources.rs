@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use futures::future::join_all;
 use kv_api::admin::{BackupFile, BackupPart, PinnedBackup};
 use kv_api::ranges::{GroupId, SpanSet, StoreStatus};
@@ -58,43 +59,47 @@ impl BackupSource {
         })
     }
 
-    async fn begin_between_moves(
-        client: &Client,
-        node: &str,
-        context: &Context,
-    ) -> Result<Vec<Self>, Failure> {
-        for _ in 0..ATTEMPTS {
-            let before = status_between_moves(client, context).await?;
-            let begin = async |group, keys: SpanSet| {
-                let node = match group == before.group {
-                    true => node.to_owned(),
-                    false => groups::addresses_of(client, &before, group)
-                        .await?
-                        .into_iter()
-                        .next()
-                        .unwrap_or_default(),
+    #[inline(never)]
+    fn begin_between_moves<'a>(
+        client: &'a Client,
+        node: &'a str,
+        context: &'a Context,
+    ) -> LocalBoxFuture<'a, Result<Vec<Self>, Failure>> {
+        Box::pin(async move {
+            for _ in 0..ATTEMPTS {
+                let before = status_between_moves(client, context).await?;
+                let begin = async |group, keys: SpanSet| {
+                    let node = match group == before.group {
+                        true => node.to_owned(),
+                        false => groups::addresses_of(client, &before, group)
+                            .await?
+                            .into_iter()
+                            .next()
+                            .unwrap_or_default(),
+                    };
+                    let begun =
+                        Self::begin(client.of_group(group).await?, node, Some((group, keys)), context).await;
+                    begun.map_err(|failure| failure.of(format!("group {group}")))
                 };
-                let begun =
-                    Self::begin(client.of_group(group).await?, node, Some((group, keys)), context).await;
-                begun.map_err(|failure| failure.of(format!("group {group}")))
-            };
-            let (mut sources, mut failed) = (Vec::new(), None);
-            for begun in
-                join_all(answers(&before).map(|(group, answer)| begin(group, answer.owned.clone()))).await
-            {
-                match begun {
-                    Ok(source) => sources.push(source),
-                    Err(failure) => failed = Some(failure),
+                let (mut sources, mut failed) = (Vec::new(), None);
+                for begun in
+                    join_all(answers(&before).map(|(group, answer)| begin(group, answer.owned.clone()))).await
+                {
+                    match begun {
+                        Ok(source) => sources.push(source),
+                        Err(failure) => failed = Some(failure),
+                    }
                 }
+                let after =
+                    if let Some(failure) = failed { Err(failure) } else { groups::status(client).await };
+                if after.as_ref().is_ok_and(|after| last_moves(after) == last_moves(&before)) {
+                    return Ok(sources);
+                }
+                Self::end_all(&sources, after.is_err()).await;
+                after?;
             }
-            let after = if let Some(failure) = failed { Err(failure) } else { groups::status(client).await };
-            if after.as_ref().is_ok_and(|after| last_moves(after) == last_moves(&before)) {
-                return Ok(sources);
-            }
-            Self::end_all(&sources, after.is_err()).await;
-            after?;
-        }
-        Err(Failure::error("new moves begin all the time: wait for the end of `kvadmin range move`"))
+            Err(Failure::error("new moves begin all the time: wait for the end of `kvadmin range move`"))
+        })
     }
 
     async fn begin(

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
+use futures::future::LocalBoxFuture;
 use kv_objects::{ObjectStorage, PutPayload, StorageUrl, StoredObject};
 use kv_vfs::{ObjectError, ObjectErrorKind, RealVfs, Vfs as _};
 
@@ -95,11 +96,17 @@ impl Target {
     ///
     /// # Errors
     /// The object cannot be read.
-    pub async fn part(&self, part: &super::CataloguePart) -> Result<Result<Bytes, &'static str>, Failure> {
-        Ok(match self.get(&part.object).await? {
-            Some(bytes) if super::checksum(&bytes) == part.checksum => Ok(bytes),
-            Some(_) => Err("the checksum does not match"),
-            None => Err("the object is missing"),
+    #[inline(never)]
+    pub fn part<'a>(
+        &'a self,
+        part: &'a super::CataloguePart,
+    ) -> LocalBoxFuture<'a, Result<Result<Bytes, &'static str>, Failure>> {
+        Box::pin(async move {
+            Ok(match self.get(&part.object).await? {
+                Some(bytes) if super::checksum(&bytes) == part.checksum => Ok(bytes),
+                Some(_) => Err("the checksum does not match"),
+                None => Err("the object is missing"),
+            })
         })
     }
 
@@ -139,14 +146,17 @@ impl Target {
     ///
     /// # Errors
     /// The target cannot be listed.
-    pub async fn backups(&self) -> Result<Vec<String>, Failure> {
-        let objects = self.list(BACKUPS).await?;
-        let name =
-            |object: StoredObject| Some(object.name.strip_prefix(BACKUPS)?.strip_prefix('/')?.to_owned());
-        let mut names: Vec<String> =
-            objects.into_iter().filter_map(name).filter(|name| is_backup(name)).collect();
-        names.sort_unstable();
-        Ok(names)
+    #[inline(never)]
+    pub fn backups(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Failure>> {
+        Box::pin(async move {
+            let objects = self.list(BACKUPS).await?;
+            let name =
+                |object: StoredObject| Some(object.name.strip_prefix(BACKUPS)?.strip_prefix('/')?.to_owned());
+            let mut names: Vec<String> =
+                objects.into_iter().filter_map(name).filter(|name| is_backup(name)).collect();
+            names.sort_unstable();
+            Ok(names)
+        })
     }
 
     /// Returns the error for a command that needs a backup, on a target without backups.
@@ -206,14 +216,17 @@ impl Target {
     ///
     /// # Errors
     /// There is no such backup, or its catalogue is damaged.
-    pub async fn catalogue(&self, backup: &str) -> Result<Catalogue, Failure> {
-        let name = format!("{BACKUPS}/{backup}");
-        let Some(bytes) = self.get(&name).await? else {
-            let why = format!("there is no backup {backup}; `kvadmin backup list` shows all");
-            return Err(Failure::new(Exit::NotFound, why).of(&self.location));
-        };
-        let read = Catalogue::decode(&bytes);
-        read.map_err(|why| Failure::new(Exit::Corruption, why).of(format!("{}/{name}", self.location)))
+    #[inline(never)]
+    pub fn catalogue<'a>(&'a self, backup: &'a str) -> LocalBoxFuture<'a, Result<Catalogue, Failure>> {
+        Box::pin(async move {
+            let name = format!("{BACKUPS}/{backup}");
+            let Some(bytes) = self.get(&name).await? else {
+                let why = format!("there is no backup {backup}; `kvadmin backup list` shows all");
+                return Err(Failure::new(Exit::NotFound, why).of(&self.location));
+            };
+            let read = Catalogue::decode(&bytes);
+            read.map_err(|why| Failure::new(Exit::Corruption, why).of(format!("{}/{name}", self.location)))
+        })
     }
 }
 

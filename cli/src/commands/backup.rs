@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::admin::{BackupFile, READ_BYTES_MAX};
@@ -233,30 +234,37 @@ async fn plan(
 }
 
 /// Deletes old backups, and parts that no other backup needs.
-async fn delete_old(target: &Target, retention: BackupRetention, lease: &Lease) -> Result<Pruned, Failure> {
-    // Read the leases before the catalogues: a running backup writes its catalogue before it ends its lease. So
-    // its files are in `in_use`, or in its catalogue.
-    let in_use = lease.folders_in_use().await?;
-    let pruned = plan(target, retention, &in_use).await?;
-    let old: Vec<_> = pruned.rules.iter().filter(|(_, rules)| rules.is_empty()).collect();
-    lease.check()?;
-    // Delete the catalogues first, and make the deletion durable. So no catalogue names a deleted part, even after
-    // a power failure.
-    target.delete(old.iter().map(|(backup, _)| format!("{BACKUPS}/{backup}")).collect()).await?;
-    if !old.is_empty() {
-        target.sync_deletions(BACKUPS).await?;
-    }
-    for names in pruned.unused.chunks(DELETED_AT_ONCE) {
+#[inline(never)]
+fn delete_old<'a>(
+    target: &'a Target,
+    retention: BackupRetention,
+    lease: &'a Lease,
+) -> LocalBoxFuture<'a, Result<Pruned, Failure>> {
+    Box::pin(async move {
+        // Read the leases before the catalogues: a running backup writes its catalogue before it ends its lease. So
+        // its files are in `in_use`, or in its catalogue.
+        let in_use = lease.folders_in_use().await?;
+        let pruned = plan(target, retention, &in_use).await?;
+        let old: Vec<_> = pruned.rules.iter().filter(|(_, rules)| rules.is_empty()).collect();
         lease.check()?;
-        target.delete(names.to_vec()).await?;
-    }
-    // `other_prunes` also deletes the leases of killed prunes, for which new backups would wait.
-    lease.other_prunes().await?;
-    lease.delete_expired().await;
-    if !in_use.is_empty() {
-        message("a backup is being written, or was interrupted lately: its files were kept");
-    }
-    Ok(pruned)
+        // Delete the catalogues first, and make the deletion durable. So no catalogue names a deleted part, even after
+        // a power failure.
+        target.delete(old.iter().map(|(backup, _)| format!("{BACKUPS}/{backup}")).collect()).await?;
+        if !old.is_empty() {
+            target.sync_deletions(BACKUPS).await?;
+        }
+        for names in pruned.unused.chunks(DELETED_AT_ONCE) {
+            lease.check()?;
+            target.delete(names.to_vec()).await?;
+        }
+        // `other_prunes` also deletes the leases of killed prunes, for which new backups would wait.
+        lease.other_prunes().await?;
+        lease.delete_expired().await;
+        if !in_use.is_empty() {
+            message("a backup is being written, or was interrupted lately: its files were kept");
+        }
+        Ok(pruned)
+    })
 }
 
 /// Number of parts that are copied, or files that are verified, at the same time. Each needs memory for one or two parts.
@@ -339,7 +347,7 @@ impl Job<'_> {
         }
         let backup = new_name(now, backups.last());
         let lease = Lease::of_backup(&self.target, &backup, &folders).await?;
-        let written = lease.during(async {
+        let written = lease.during(Box::pin(async {
             let copying = async {
                 lease.wait_for_prunes().await?;
                 self.copy(&files, context).await
@@ -352,7 +360,7 @@ impl Job<'_> {
             // If this process was suspended, a prune may have deleted some of the parts.
             lease.check()?;
             Ok((self.write_catalogue(&backup, stored).await?, copied))
-        });
+        }));
         let written = written.await;
         lease.release().await;
         written
@@ -360,76 +368,86 @@ impl Job<'_> {
 
     /// Copies all parts that the target does not have. Returns the files of each source with the checksums of their parts,
     /// and the number of bytes that were copied.
-    async fn copy(
-        &self,
-        files: &[Vec<BackupFile>],
-        context: &Context,
-    ) -> Result<(Vec<Vec<StoredFile>>, u64), Failure> {
-        let progress = ProgressLine::start(context.progress(), "backup", Unit::Bytes, TOTAL_FOLLOWS);
-        let mut copied = 0;
-        for _ in 0..ROUNDS {
-            // A copied part counts only when the target lists it.
-            let mut stored = StoredParts::default();
-            let objects = self.target.list(backup::FILES).await?;
-            objects.iter().for_each(|object| stored.add(&object.name, object.bytes));
-            if let Some(files) = files.iter().map(|files| backup::stored_files(files, &stored)).collect() {
-                return Ok((files, copied));
-            }
-            let mut missing = Vec::new();
-            for (source, files) in self.sources.iter().zip(files) {
-                missing.extend(
-                    backup::missing(files, &stored)
-                        .into_iter()
-                        .enumerate()
-                        .map(|(turn, part)| (turn, source, part)),
-                );
-            }
-            // The groups take turns, so that their disks work at the same time.
-            missing.sort_by_key(|(turn, ..)| *turn);
-            let bytes: u64 = missing.iter().map(|(.., part)| part.bytes).sum();
-            progress.add_total(bytes);
-            let copies = missing.iter().map(async |(turn, source, part)| {
-                self.copy_part(source, part, &progress).await.map(|()| (*turn, *source, part))
-            });
-            // In order: when a part is done, so are all earlier files of its source.
-            let copied_parts = futures::stream::iter(copies).buffered(PARALLEL);
-            let release = async |(turn, source, part): (usize, &BackupSource, &MissingPart)| {
-                if turn % RELEASE_PARTS == 0 {
-                    source.release_before(&part.file).await;
+    #[inline(never)]
+    fn copy<'a>(
+        &'a self,
+        files: &'a [Vec<BackupFile>],
+        context: &'a Context,
+    ) -> LocalBoxFuture<'a, Result<(Vec<Vec<StoredFile>>, u64), Failure>> {
+        Box::pin(async move {
+            let progress = ProgressLine::start(context.progress(), "backup", Unit::Bytes, TOTAL_FOLLOWS);
+            let mut copied = 0;
+            for _ in 0..ROUNDS {
+                // A copied part counts only when the target lists it.
+                let mut stored = StoredParts::default();
+                let objects = self.target.list(backup::FILES).await?;
+                objects.iter().for_each(|object| stored.add(&object.name, object.bytes));
+                if let Some(files) = files.iter().map(|files| backup::stored_files(files, &stored)).collect()
+                {
+                    return Ok((files, copied));
                 }
-                Ok(())
-            };
-            copied_parts.try_for_each_concurrent(PARALLEL, release).await?;
-            copied += bytes;
-        }
-        Err(Failure::error("does not list objects that were just written; run the command again later")
-            .of(self.target.location()))
+                let mut missing = Vec::new();
+                for (source, files) in self.sources.iter().zip(files) {
+                    missing.extend(
+                        backup::missing(files, &stored)
+                            .into_iter()
+                            .enumerate()
+                            .map(|(turn, part)| (turn, source, part)),
+                    );
+                }
+                // The groups take turns, so that their disks work at the same time.
+                missing.sort_by_key(|(turn, ..)| *turn);
+                let bytes: u64 = missing.iter().map(|(.., part)| part.bytes).sum();
+                progress.add_total(bytes);
+                let copies = missing.iter().map(async |(turn, source, part)| {
+                    self.copy_part(source, part, &progress).await.map(|()| (*turn, *source, part))
+                });
+                // In order: when a part is done, so are all earlier files of its source.
+                let copied_parts = futures::stream::iter(copies).buffered(PARALLEL);
+                let release = async |(turn, source, part): (usize, &BackupSource, &MissingPart)| {
+                    if turn % RELEASE_PARTS == 0 {
+                        source.release_before(&part.file).await;
+                    }
+                    Ok(())
+                };
+                copied_parts.try_for_each_concurrent(PARALLEL, release).await?;
+                copied += bytes;
+            }
+            Err(Failure::error("does not list objects that were just written; run the command again later")
+                .of(self.target.location()))
+        })
     }
 
-    async fn copy_part(
-        &self,
-        source: &BackupSource,
-        part: &MissingPart,
-        progress: &ProgressLine,
-    ) -> Result<(), Failure> {
-        let (mut hash, mut pieces) = (Xxh3::new(), Vec::new());
-        let (mut offset, end) = (part.offset, part.offset + part.bytes);
-        while offset < end {
-            let length = (end - offset).min(u64::from(READ_BYTES_MAX));
-            self.rate_limit.wait(length).await;
-            let read = source.read(&part.file, offset, length as u32).await?;
-            if read.bytes.len() as u64 != length || xxh3_64(&read.bytes) != read.checksum {
-                let why =
-                    format!("bytes {offset} to {} have changed on the way from the node", offset + length);
-                return Err(Failure::error(why).of(&part.file));
+    #[inline(never)]
+    fn copy_part<'a>(
+        &'a self,
+        source: &'a BackupSource,
+        part: &'a MissingPart,
+        progress: &'a ProgressLine,
+    ) -> LocalBoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let (mut hash, mut pieces) = (Xxh3::new(), Vec::new());
+            let (mut offset, end) = (part.offset, part.offset + part.bytes);
+            while offset < end {
+                let length = (end - offset).min(u64::from(READ_BYTES_MAX));
+                self.rate_limit.wait(length).await;
+                let read = source.read(&part.file, offset, length as u32).await?;
+                if read.bytes.len() as u64 != length || xxh3_64(&read.bytes) != read.checksum {
+                    let why = format!(
+                        "bytes {offset} to {} have changed on the way from the node",
+                        offset + length
+                    );
+                    return Err(Failure::error(why).of(&part.file));
+                }
+                hash.update(&read.bytes);
+                pieces.push(read.bytes);
+                offset += length;
+                progress.advance(length);
             }
-            hash.update(&read.bytes);
-            pieces.push(read.bytes);
-            offset += length;
-            progress.advance(length);
-        }
-        let object = backup::object_name(&part.folder, part.number, &format!("{:032x}", hash.digest128()));
-        self.target.put(&object, pieces.into_iter().collect::<PutPayload>()).await
+            let object =
+                backup::object_name(&part.folder, part.number, &format!("{:032x}", hash.digest128()));
+            self.target.put(&object, pieces.into_iter().collect::<PutPayload>()).await
+        })
     }
 
     async fn write_catalogue(&self, backup: &str, files: Vec<Vec<StoredFile>>) -> Result<Catalogue, Failure> {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, TryStreamExt as _};
 use kv_api::stats::Written;
 use kv_client::{Client, Error, Scan};
@@ -308,28 +309,31 @@ impl Running {
         }
     }
 
-    async fn run_client(self: Arc<Self>, client: Client) {
-        let mut errors_in_a_row = 0;
-        while errors_in_a_row < ERRORS_IN_A_ROW_MAX
-            && let Some(due) = self.next_operation().await
-        {
-            let begun = self.started.elapsed();
-            match self.job.execute(&client, due.operation).await {
-                Ok(done) => {
-                    let from = due.measured_from.unwrap_or(done.sent);
-                    self.counts().success(done.kind, done.answered.duration_since(from), done.bytes);
-                    self.record_answer();
-                    errors_in_a_row = 0;
-                }
-                Err(failed) => {
-                    self.fail(&failed, begun);
-                    errors_in_a_row += 1;
+    #[inline(never)]
+    fn run_client(self: Arc<Self>, client: Client) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut errors_in_a_row = 0;
+            while errors_in_a_row < ERRORS_IN_A_ROW_MAX
+                && let Some(due) = self.next_operation().await
+            {
+                let begun = self.started.elapsed();
+                match self.job.execute(&client, due.operation).await {
+                    Ok(done) => {
+                        let from = due.measured_from.unwrap_or(done.sent);
+                        self.counts().success(done.kind, done.answered.duration_since(from), done.bytes);
+                        self.record_answer();
+                        errors_in_a_row = 0;
+                    }
+                    Err(failed) => {
+                        self.fail(&failed, begun);
+                        errors_in_a_row += 1;
+                    }
                 }
             }
-        }
-        if errors_in_a_row >= ERRORS_IN_A_ROW_MAX {
-            self.counts().gave_up = true;
-        }
+            if errors_in_a_row >= ERRORS_IN_A_ROW_MAX {
+                self.counts().gave_up = true;
+            }
+        })
     }
 
     /// Takes the next operation, and waits until it is due. Returns `None` at the end of the phase.

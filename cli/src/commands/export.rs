@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::overview::short_size;
@@ -211,22 +212,25 @@ impl Export {
         Ok(())
     }
 
-    async fn write(&self, item: Item, file: PathBuf) -> Result<Done, Failure> {
-        let written = self.try_write(&item, file).await;
-        match written {
-            Ok(Some(bytes)) => {
-                self.progress.count_file();
-                Ok(Done::Written(bytes))
+    #[inline(never)]
+    fn write(&self, item: Item, file: PathBuf) -> LocalBoxFuture<'_, Result<Done, Failure>> {
+        Box::pin(async move {
+            let written = self.try_write(&item, file).await;
+            match written {
+                Ok(Some(bytes)) => {
+                    self.progress.count_file();
+                    Ok(Done::Written(bytes))
+                }
+                Ok(None) => Ok(Done::Gone),
+                Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(keys::format(&item.key))),
+                // The other keys would fail, too.
+                Err(failure) if failure.exit == Exit::Refused => Err(failure),
+                Err(failure) => {
+                    self.note(&item.key, &failure.to_string());
+                    Ok(if failure.exit == Exit::Corruption { Done::Damaged } else { Done::Failed })
+                }
             }
-            Ok(None) => Ok(Done::Gone),
-            Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(keys::format(&item.key))),
-            // The other keys would fail, too.
-            Err(failure) if failure.exit == Exit::Refused => Err(failure),
-            Err(failure) => {
-                self.note(&item.key, &failure.to_string());
-                Ok(if failure.exit == Exit::Corruption { Done::Damaged } else { Done::Failed })
-            }
-        }
+        })
     }
 
     /// Returns the length of the file; `None` if the key was deleted after it was listed.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::short_size;
 use kv_client::Cause;
@@ -119,14 +120,14 @@ async fn check_directory(root: &Path) -> Result<(), Failure> {
 /// the import has ended and dropped `progress`.
 fn count_ahead(root: PathBuf, progress: &Arc<ProgressLine>) {
     let progress = Arc::downgrade(progress);
-    tokio::task::spawn_blocking(move || {
+    local::spawn_blocking(Box::new(move || {
         for found in Walk::new(&root) {
             let Some(progress) = progress.upgrade() else { return };
             if let FoundFile::File(path) = found {
                 progress.add_total(local::length_or_zero(&root.join(path)));
             }
         }
-    });
+    }));
 }
 
 /// Result for one directory entry.
@@ -155,18 +156,21 @@ impl Import {
         Ok(())
     }
 
-    async fn import(&self, found: FoundFile) -> Result<Done, Failure> {
-        match found {
-            FoundFile::File(path) => self.store(path).await,
-            FoundFile::Skipped(path, why) => {
-                self.progress.note(&format!("{}: skipped: {why}", name(&path)));
-                Ok(Done::Skipped(why))
+    #[inline(never)]
+    fn import(&self, found: FoundFile) -> LocalBoxFuture<'_, Result<Done, Failure>> {
+        Box::pin(async move {
+            match found {
+                FoundFile::File(path) => self.store(path).await,
+                FoundFile::Skipped(path, why) => {
+                    self.progress.note(&format!("{}: skipped: {why}", name(&path)));
+                    Ok(Done::Skipped(why))
+                }
+                FoundFile::Failed(path, error) => {
+                    self.progress.note(&format!("{}: {error}", name(&path)));
+                    Ok(Done::Failed)
+                }
             }
-            FoundFile::Failed(path, error) => {
-                self.progress.note(&format!("{}: {error}", name(&path)));
-                Ok(Done::Failed)
-            }
-        }
+        })
     }
 
     async fn store(&self, path: PathBuf) -> Result<Done, Failure> {
@@ -192,13 +196,13 @@ impl Import {
 /// Walks the tree on a separate thread. Dropping the stream ends the walk.
 fn walk(root: PathBuf) -> impl Stream<Item = FoundFile> {
     let (sender, mut receiver) = mpsc::channel(WALK_AHEAD);
-    tokio::task::spawn_blocking(move || {
+    local::spawn_blocking(Box::new(move || {
         for found in Walk::new(&root) {
             if sender.blocking_send(found).is_err() {
                 return;
             }
         }
-    });
+    }));
     stream::poll_fn(move |context| receiver.poll_recv(context))
 }
 

@@ -41,6 +41,7 @@ mod vlog_gc;
 mod watch;
 
 use clap::CommandFactory as _;
+use futures::future::LocalBoxFuture;
 
 use crate::args::{self, Cli, Cluster, Command};
 use crate::context::Context;
@@ -54,15 +55,18 @@ pub use node::{failure_of_new_call, failure_with_advice};
 /// # Errors
 /// The command has no result. Problems that the result reports, such as damage, are no error: for them, the
 /// function returns another [`Exit`] than [`Exit::Ok`].
-pub async fn run(cli: Cli) -> Result<Exit, Failure> {
-    let out = Output::new(cli.global.output);
-    let mut context = Context { global: cli.global, out, node: None };
-    let result = dispatch(cli.command, &mut context).await;
-    match &result {
-        Ok(_) => context.out.finish()?,
-        Err(failure) => context.out.failure(failure)?,
-    }
-    result
+#[inline(never)]
+pub fn run(cli: Cli) -> LocalBoxFuture<'static, Result<Exit, Failure>> {
+    Box::pin(async move {
+        let out = Output::new(cli.global.output);
+        let mut context = Context { global: cli.global, out, node: None };
+        let result = dispatch(cli.command, &mut context).await;
+        match &result {
+            Ok(_) => context.out.finish()?,
+            Err(failure) => context.out.failure(failure)?,
+        }
+        result
+    })
 }
 
 /// Returns true if a command concerns only the cluster in `--endpoints`, or does so with `--group`.
@@ -101,53 +105,61 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         crate::groups::enter(group, context).await?;
     }
     match command {
-        Command::Put(args) => put::run(args, context).await,
-        Command::Get(args) => get::run(args, context).await,
-        Command::Stat(args) => stat::run(args, context).await,
-        Command::Share(args) => share::run(args, context).await,
-        Command::Delete(args) => put::delete(args, context).await,
-        Command::Add(args) => put::add(&args, context).await,
-        Command::Touch(args) => put::touch(&args, context).await,
-        Command::Scan(args) if args.long || args.folders => browse::run(&args, context).await,
-        Command::Scan(args) => scan::run(args, context).await,
-        Command::History(args) => inventory::history(&args, context).await,
-        Command::Undo(args) => undo::run(args, context).await,
-        Command::Du(args) => inventory::du(&args, context).await,
-        Command::Top(args) => top::run(&args, context).await,
+        Command::Put(args) => boxed(put::run(args, context)).await,
+        Command::Get(args) => boxed(get::run(args, context)).await,
+        Command::Stat(args) => boxed(stat::run(args, context)).await,
+        Command::Share(args) => boxed(share::run(args, context)).await,
+        Command::Delete(args) => boxed(put::delete(args, context)).await,
+        Command::Add(args) => boxed(put::add(&args, context)).await,
+        Command::Touch(args) => boxed(put::touch(&args, context)).await,
+        Command::Scan(args) if args.long || args.folders => boxed(browse::run(&args, context)).await,
+        Command::Scan(args) => boxed(scan::run(args, context)).await,
+        Command::History(args) => boxed(inventory::history(&args, context)).await,
+        Command::Undo(args) => boxed(undo::run(args, context)).await,
+        Command::Du(args) => boxed(inventory::du(&args, context)).await,
+        Command::Top(args) => boxed(top::run(&args, context)).await,
         Command::Report(args) => report::run(&args, context),
-        Command::Watch(args) => watch::run(args, context).await,
-        Command::Uploads(args) => uploads::run(&args, context).await,
-        Command::Import(args) => import::run(args, context).await,
-        Command::Export(args) => export::run(args, context).await,
-        Command::Bench(args) => bench::run(args, context).await,
-        Command::Cluster(args) => cluster::run(&args, context).await,
-        Command::Group(action) => ranges::group(action, context).await,
-        Command::Range(action) => ranges::range(action, context).await,
-        Command::User(command) => users::run(command, context).await,
-        Command::Bucket(command) => buckets::run(command, context).await,
-        Command::Status => cluster::run(&Cluster::Status, context).await,
-        Command::Stats(args) => stats::run(&args, context).await,
-        Command::SupportBundle(args) => node::support_bundle(&args, context).await,
+        Command::Watch(args) => boxed(watch::run(args, context)).await,
+        Command::Uploads(args) => boxed(uploads::run(&args, context)).await,
+        Command::Import(args) => boxed(import::run(args, context)).await,
+        Command::Export(args) => boxed(export::run(args, context)).await,
+        Command::Bench(args) => boxed(bench::run(args, context)).await,
+        Command::Cluster(args) => boxed(cluster::run(&args, context)).await,
+        Command::Group(action) => boxed(ranges::group(action, context)).await,
+        Command::Range(action) => boxed(ranges::range(action, context)).await,
+        Command::User(command) => boxed(users::run(command, context)).await,
+        Command::Bucket(command) => boxed(buckets::run(command, context)).await,
+        Command::Status => boxed(cluster::run(&Cluster::Status, context)).await,
+        Command::Stats(args) => boxed(stats::run(&args, context)).await,
+        Command::SupportBundle(args) => boxed(node::support_bundle(&args, context)).await,
         Command::Completions(args) => completions(&args, context),
         Command::Certs(command) => certs::run(&command, context),
         Command::ManPages(args) => man_pages(&args),
-        Command::Flush(nodes) => node::on_nodes(nodes, context, node::flush).await,
-        Command::Compact(args) => node::compact(args, context).await,
-        Command::Checkpoint(args) => node::checkpoint(&args, context).await,
-        Command::Backup(args) => backup::run(args, context).await,
-        Command::Restore(args) if args.data_dir.is_none() => restore_keys::run(args, context).await,
-        Command::Restore(args) => restore::run(args, context).await,
-        Command::Verify(args) => verify::run(args, context).await,
-        Command::Cold(command) => cold::run(command, context).await,
-        Command::Scrub(command) => node::scrub(&command, context).await,
+        Command::Flush(nodes) => boxed(node::on_nodes(nodes, context, node::flush)).await,
+        Command::Compact(args) => boxed(node::compact(args, context)).await,
+        Command::Checkpoint(args) => boxed(node::checkpoint(&args, context)).await,
+        Command::Backup(args) => boxed(backup::run(args, context)).await,
+        Command::Restore(args) if args.data_dir.is_none() => boxed(restore_keys::run(args, context)).await,
+        Command::Restore(args) => boxed(restore::run(args, context)).await,
+        Command::Verify(args) => boxed(verify::run(args, context)).await,
+        Command::Cold(command) => boxed(cold::run(command, context)).await,
+        Command::Scrub(command) => boxed(node::scrub(&command, context)).await,
         Command::Manifest(args) => manifest::run(&args, context),
-        Command::Vlog(args) => vlog::run(&args, context).await,
+        Command::Vlog(args) => boxed(vlog::run(&args, context)).await,
         Command::Sst(args) => sst::run(&args, context),
         Command::Find(args) => find::run(&args, context),
         Command::Check(args) => check::run(&args, context),
         Command::Repair(args) => repair::run(&args, context),
         Command::Recover(command) => recover::run(&command, context),
     }
+}
+
+/// Hides the type of a command's future, so that its code is compiled once, and not as a part of [`dispatch`].
+#[inline(never)]
+fn boxed<'a>(
+    command: impl Future<Output = Result<Exit, Failure>> + 'a,
+) -> LocalBoxFuture<'a, Result<Exit, Failure>> {
+    Box::pin(command)
 }
 
 /// Prints the completion script of a shell.

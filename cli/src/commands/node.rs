@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
+use futures::future::LocalBoxFuture;
 use kv_api::admin::{CheckpointReport, CompactReport, NodeStatus, Role, ScrubReport, TableSum};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Browse, Client, Error};
@@ -62,41 +63,66 @@ pub async fn on_nodes(
     context: &mut Context,
     command: impl AsyncFn(u64, &mut Context) -> Result<Exit, Failure>,
 ) -> Result<Exit, Failure> {
-    if !nodes.all_nodes {
-        let (id, _) = context.chosen_node().await?;
-        return command(id, context).await;
+    visit_nodes(nodes, context, &command).await
+}
+
+/// The command of [`on_nodes`] without its type.
+trait NodeCommand {
+    fn run<'a>(&'a self, id: u64, context: &'a mut Context) -> LocalBoxFuture<'a, Result<Exit, Failure>>;
+}
+
+impl<F: AsyncFn(u64, &mut Context) -> Result<Exit, Failure>> NodeCommand for F {
+    fn run<'a>(&'a self, id: u64, context: &'a mut Context) -> LocalBoxFuture<'a, Result<Exit, Failure>> {
+        Box::pin(self(id, context))
     }
-    let (members, mut exit) = (context.client()?.admin().cluster_status().await?.nodes, Exit::Ok);
-    let is_json = context.out.is_json();
-    for (position, NodeStatus { id, addr, role, .. }) in members.into_iter().enumerate() {
-        if is_json {
-            context.out.line(if position == 0 { "[" } else { "," })?;
+}
+
+#[inline(never)]
+fn visit_nodes<'a>(
+    nodes: args::Nodes,
+    context: &'a mut Context,
+    command: &'a dyn NodeCommand,
+) -> LocalBoxFuture<'a, Result<Exit, Failure>> {
+    Box::pin(async move {
+        if !nodes.all_nodes {
+            let (id, _) = context.chosen_node().await?;
+            return command.run(id, context).await;
         }
-        context.node = Some((id, addr));
-        // Whatever answers at the address of such a member may belong to another cluster.
-        let done = match role {
-            Role::Down => {
-                Err(Failure::new(Exit::Unreachable, "it is down, or refused: see `kvadmin cluster health`"))
+        let (members, mut exit) = (context.client()?.admin().cluster_status().await?.nodes, Exit::Ok);
+        let is_json = context.out.is_json();
+        for (position, NodeStatus { id, addr, role, .. }) in members.into_iter().enumerate() {
+            if is_json {
+                context.out.line(if position == 0 { "[" } else { "," })?;
             }
-            _ => command(id, context).await,
-        };
-        let ended = match done {
-            Ok(ended) => ended,
-            Err(failure) => {
-                message(&format!("node {id}: {failure}"));
-                if is_json {
-                    context.out.json(&json!({ "node_id": id, "error": failure.to_string(), "exit_code": failure.exit as u8 }))?;
+            context.node = Some((id, addr));
+            // Whatever answers at the address of such a member may belong to another cluster.
+            let done = match role {
+                Role::Down => Err(Failure::new(
+                    Exit::Unreachable,
+                    "it is down, or refused: see `kvadmin cluster health`",
+                )),
+                _ => command.run(id, context).await,
+            };
+            let ended = match done {
+                Ok(ended) => ended,
+                Err(failure) => {
+                    message(&format!("node {id}: {failure}"));
+                    if is_json {
+                        let error = failure.to_string();
+                        let json = json!({ "node_id": id, "error": error, "exit_code": failure.exit as u8 });
+                        context.out.json(&json)?;
+                    }
+                    failure.exit
                 }
-                failure.exit
-            }
-        };
-        context.out.finish()?;
-        exit = if exit == Exit::Ok { ended } else { exit };
-    }
-    if is_json {
-        context.out.line(if context.node.is_some() { "]" } else { "[]" })?;
-    }
-    Ok(exit)
+            };
+            context.out.finish()?;
+            exit = if exit == Exit::Ok { ended } else { exit };
+        }
+        if is_json {
+            context.out.line(if context.node.is_some() { "]" } else { "[]" })?;
+        }
+        Ok(exit)
+    })
 }
 
 /// Runs `flush`.
@@ -240,24 +266,27 @@ pub async fn support_bundle(args: &args::SupportBundle, context: &mut Context) -
 }
 
 /// Collects all reports of a node. A request that fails is represented by its error.
-async fn ask(node: &Admin) -> BTreeMap<&'static str, Value> {
-    let as_if_disk_space_were_low = false;
-    let (status, health, stats, gc, segments, overview) = tokio::join!(
-        node.cluster_status(),
-        node.cluster_health(),
-        node.stats(),
-        node.gc_status(as_if_disk_space_were_low),
-        node.segments(),
-        node.overview(false)
-    );
-    BTreeMap::from([
-        ("status", to_json(status)),
-        ("health", to_json(health)),
-        ("stats", to_json(stats)),
-        ("gc", to_json(gc)),
-        ("segments", to_json(segments)),
-        ("overview", to_json(overview.map(|json| serde_json::from_str::<Value>(&json).ok()))),
-    ])
+#[inline(never)]
+fn ask(node: &Admin) -> LocalBoxFuture<'_, BTreeMap<&'static str, Value>> {
+    Box::pin(async move {
+        let as_if_disk_space_were_low = false;
+        let (status, health, stats, gc, segments, overview) = tokio::join!(
+            node.cluster_status(),
+            node.cluster_health(),
+            node.stats(),
+            node.gc_status(as_if_disk_space_were_low),
+            node.segments(),
+            node.overview(false)
+        );
+        BTreeMap::from([
+            ("status", to_json(status)),
+            ("health", to_json(health)),
+            ("stats", to_json(stats)),
+            ("gc", to_json(gc)),
+            ("segments", to_json(segments)),
+            ("overview", to_json(overview.map(|json| serde_json::from_str::<Value>(&json).ok()))),
+        ])
+    })
 }
 
 fn to_json(answer: Result<impl Serialize, Error>) -> Value {

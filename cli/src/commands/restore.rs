@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use futures::future::LocalBoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::{FIRST_GROUP, GroupId};
 use kv_lsm::cold::ColdOptions;
@@ -345,22 +346,25 @@ fn record_clock_offset(catalogue: &Catalogue, dir: &Path) -> Result<(), Failure>
 }
 
 /// Copies a file. Its contents are durable on return.
-async fn copy(
-    target: &Target,
-    file: &StoredFile,
-    dir: &Path,
-    progress: &ProgressLine,
-) -> Result<(), Failure> {
-    let written = RealVfs.create(&dir.join(&file.name), IoMode::Buffered)?;
-    for part in file.parts() {
-        let bytes = target.part_of(&file.name, &part).await?;
-        let (written, offset, length) = (written.clone(), part.offset, part.bytes);
-        blocking(move || written.write_at(&bytes, offset)).await?;
-        progress.advance(length);
-    }
-    blocking(move || written.sync_data()).await?;
-    progress.count_file();
-    Ok(())
+#[inline(never)]
+fn copy<'a>(
+    target: &'a Target,
+    file: &'a StoredFile,
+    dir: &'a Path,
+    progress: &'a ProgressLine,
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let written = RealVfs.create(&dir.join(&file.name), IoMode::Buffered)?;
+        for part in file.parts() {
+            let bytes = target.part_of(&file.name, &part).await?;
+            let (written, offset, length) = (written.clone(), part.offset, part.bytes);
+            blocking(move || written.write_at(&bytes, offset)).await?;
+            progress.advance(length);
+        }
+        blocking(move || written.sync_data()).await?;
+        progress.count_file();
+        Ok(())
+    })
 }
 
 #[cfg(test)]

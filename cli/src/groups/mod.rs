@@ -4,6 +4,7 @@ pub mod waiting;
 
 use std::collections::BTreeMap;
 
+use futures::future::LocalBoxFuture;
 use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, KeySpan, PlannedMove, RangeCommand, StoreStatus};
 use kv_client::Client;
 
@@ -21,16 +22,18 @@ pub const NO_RANGES: &str =
 ///
 /// # Errors
 /// No node answers, or the store has no ranges.
-pub async fn status(client: &Client) -> Result<StoreStatus, Failure> {
-    client.admin().store_status().await?.ok_or_else(|| Failure::error(NO_RANGES))
+#[inline(never)]
+pub fn status(client: &Client) -> LocalBoxFuture<'_, Result<StoreStatus, Failure>> {
+    Box::pin(async move { client.admin().store_status().await?.ok_or_else(|| Failure::error(NO_RANGES)) })
 }
 
 /// Makes the first group run a command.
 ///
 /// # Errors
 /// The group refuses, or does not answer.
-pub async fn change(client: &Client, command: RangeCommand) -> Result<(), Failure> {
-    client.admin().change_ranges(command).await.map_err(failure_of_change)
+#[inline(never)]
+pub fn change(client: &Client, command: RangeCommand) -> LocalBoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move { client.admin().change_ranges(command).await.map_err(failure_of_change) })
 }
 
 /// Adds advice to the error of a command for the first group.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use kv_api::overview::running_moves;
 use kv_api::ranges::{GroupId, MOVE_BEHIND, MoveStatus, RangeCommand, StoreStatus};
 use kv_client::Client;
@@ -30,7 +31,7 @@ const HOLD_RENEWAL: Duration = Duration::from_secs(3);
 /// Those of `work`, or the first group refuses.
 pub async fn holding_planner<T>(
     client: &Client,
-    work: impl Future<Output = Result<T, Failure>>,
+    work: LocalBoxFuture<'_, Result<T, Failure>>,
 ) -> Result<T, Failure> {
     change(client, RangeCommand::Hold(HOLD_SECONDS)).await?;
     // Failures only cost time: callers check for other moves, and a hold expires.

@@ -17,6 +17,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 pub use new_files::{
     AtomicFile, NewFile, SecretFile, UnfinishedDirectory, create_all, delete_unfinished, is_temporary,
@@ -334,7 +336,16 @@ fn changed() -> io::Error {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    let (sender, mut result) = oneshot::channel();
+    // Without a receiver, the caller has stopped waiting.
+    spawn_blocking(Box::new(move || drop(sender.send(work())))).await.map_err(io::Error::other)?;
+    result.try_recv().map_err(io::Error::other)?
+}
+
+/// Starts blocking work. It is in a box, because tokio's code for a task is compiled again for each type.
+#[inline(never)]
+pub fn spawn_blocking(work: Box<dyn FnOnce() + Send>) -> JoinHandle<()> {
+    tokio::task::spawn_blocking(work)
 }
 
 /// Returns true if the parent process made this one ignore a signal.

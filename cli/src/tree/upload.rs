@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use futures::future::LocalBoxFuture;
 use kv_client::{Batch, Cause, Client, ContentHeader, Error, PutOptions};
 
 use super::{Budget, STREAM_BYTES, content_type, mtime};
@@ -48,15 +49,18 @@ impl Uploader {
     ///
     /// # Errors
     /// The file cannot be read, or changes meanwhile; or the cluster refuses the write.
-    pub async fn store(&self, path: PathBuf, key: Bytes) -> Result<Stored, Failure> {
-        let content_type = content_type::of(&path).filter(|_| self.stores_types.load(Ordering::Relaxed));
-        match self.store_as(path.clone(), key.clone(), content_type).await {
-            Err(failure) if content_type.is_some() && failure.cause == Some(Cause::FeatureOff) => {
-                self.stores_types.store(false, Ordering::Relaxed);
-                self.store_as(path, key, None).await
+    #[inline(never)]
+    pub fn store(&self, path: PathBuf, key: Bytes) -> LocalBoxFuture<'_, Result<Stored, Failure>> {
+        Box::pin(async move {
+            let content_type = content_type::of(&path).filter(|_| self.stores_types.load(Ordering::Relaxed));
+            match self.store_as(path.clone(), key.clone(), content_type).await {
+                Err(failure) if content_type.is_some() && failure.cause == Some(Cause::FeatureOff) => {
+                    self.stores_types.store(false, Ordering::Relaxed);
+                    self.store_as(path, key, None).await
+                }
+                stored => stored,
             }
-            stored => stored,
-        }
+        })
     }
 
     async fn store_as(

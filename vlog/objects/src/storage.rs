@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use kv_vfs::{ObjectEntry, ObjectError, ObjectErrorKind, Patience, RealVfs, Vfs as _, Yielder};
 use object_store::local::LocalFileSystem;
@@ -81,25 +82,35 @@ impl ObjectStorage {
     ///
     /// # Errors
     /// The object cannot be written.
-    pub async fn put(&self, name: &str, contents: PutPayload) -> Result<(), ObjectError> {
-        let (path, is_short) = (Path::from(name), contents.content_length() <= SHORT_BYTES_MAX);
-        let request = async {
-            let store = self.store(Patience::Background).await?;
-            let put = store.put(&path, contents);
-            if is_short { within(Patience::Background, put).await } else { self.while_alive(name, put).await }
-        };
-        self.named("put", name, request.await.map(drop))
+    #[inline(never)]
+    pub fn put<'a>(&'a self, name: &'a str, contents: PutPayload) -> BoxFuture<'a, Result<(), ObjectError>> {
+        Box::pin(async move {
+            let (path, is_short) = (Path::from(name), contents.content_length() <= SHORT_BYTES_MAX);
+            let request = async {
+                let store = self.store(Patience::Background).await?;
+                let put = store.put(&path, contents);
+                if is_short {
+                    within(Patience::Background, put).await
+                } else {
+                    self.while_alive(name, put).await
+                }
+            };
+            self.named("put", name, request.await.map(drop))
+        })
     }
 
     /// Reads a whole object.
     ///
     /// # Errors
     /// The object cannot be read, or does not exist.
-    pub async fn get(&self, name: &str) -> Result<Bytes, ObjectError> {
-        let request = async {
-            body(self.begin_get(name, None, Patience::Background).await?, Patience::Background).await
-        };
-        self.named("get", name, request.await.map(Bytes::from))
+    #[inline(never)]
+    pub fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
+        Box::pin(async move {
+            let request = async {
+                body(self.begin_get(name, None, Patience::Background).await?, Patience::Background).await
+            };
+            self.named("get", name, request.await.map(Bytes::from))
+        })
     }
 
     /// Reads the bytes of `range` that the object has.
@@ -141,17 +152,20 @@ impl ObjectStorage {
     ///
     /// # Errors
     /// The folder cannot be listed.
-    pub async fn list(&self, folder: &str) -> Result<Vec<StoredObject>, ObjectError> {
-        let request = async {
-            let mut listing = self.store(Patience::Background).await?.list(Some(&Path::from(folder)));
-            let mut objects = Vec::new();
-            while let Some(found) = next(&mut listing, Patience::Background).await? {
-                let (name, modified) = (found.location.to_string(), found.last_modified.timestamp());
-                objects.push(StoredObject { name, bytes: found.size, modified });
-            }
-            Ok(objects)
-        };
-        self.named("list", folder, request.await)
+    #[inline(never)]
+    pub fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<StoredObject>, ObjectError>> {
+        Box::pin(async move {
+            let request = async {
+                let mut listing = self.store(Patience::Background).await?.list(Some(&Path::from(folder)));
+                let mut objects = Vec::new();
+                while let Some(found) = next(&mut listing, Patience::Background).await? {
+                    let (name, modified) = (found.location.to_string(), found.last_modified.timestamp());
+                    objects.push(StoredObject { name, bytes: found.size, modified });
+                }
+                Ok(objects)
+            };
+            self.named("list", folder, request.await)
+        })
     }
 
     /// Returns the objects and folders directly in a folder, sorted by name.
@@ -198,20 +212,23 @@ impl ObjectStorage {
     ///
     /// # Errors
     /// An object cannot be deleted.
-    pub async fn delete(&self, names: Vec<String>) -> Result<(), ObjectError> {
-        let first = names.first().cloned().unwrap_or_default();
-        let request = async {
-            let paths = futures::stream::iter(names).map(|name| Ok(Path::from(name)));
-            let mut deleted = self.store(Patience::Background).await?.delete_stream(paths.boxed());
-            loop {
-                match next(&mut deleted, Patience::Background).await {
-                    Ok(None) => return Ok(()),
-                    Err(failed) if failed.kind != ObjectErrorKind::NotFound => return Err(failed),
-                    _ => {}
+    #[inline(never)]
+    pub fn delete(&self, names: Vec<String>) -> BoxFuture<'_, Result<(), ObjectError>> {
+        Box::pin(async move {
+            let first = names.first().cloned().unwrap_or_default();
+            let request = async {
+                let paths = futures::stream::iter(names).map(|name| Ok(Path::from(name)));
+                let mut deleted = self.store(Patience::Background).await?.delete_stream(paths.boxed());
+                loop {
+                    match next(&mut deleted, Patience::Background).await {
+                        Ok(None) => return Ok(()),
+                        Err(failed) if failed.kind != ObjectErrorKind::NotFound => return Err(failed),
+                        _ => {}
+                    }
                 }
-            }
-        };
-        self.named("delete", &first, request.await)
+            };
+            self.named("delete", &first, request.await)
+        })
     }
 
     /// Deletes the files that killed uploads of an object have left in a directory. Listings do not show them.
@@ -237,15 +254,18 @@ impl ObjectStorage {
     ///
     /// # Errors
     /// The folder cannot be synced.
-    pub async fn sync_deletions(&self, folder: &str) -> Result<(), ObjectError> {
-        let Place::Directory(directory) = &self.place else { return Ok(()) };
-        let path = directory.join(folder);
-        let sync = move || {
-            // A folder is deleted with its last object.
-            let existing = path.ancestors().find(|path| !matches!(RealVfs.exists(path), Ok(false)));
-            Ok(RealVfs.sync_dir(existing.unwrap_or(&path))?)
-        };
-        self.named("sync", folder, on_disk(Patience::Background, sync).await)
+    #[inline(never)]
+    pub fn sync_deletions<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
+        Box::pin(async move {
+            let Place::Directory(directory) = &self.place else { return Ok(()) };
+            let path = directory.join(folder);
+            let sync = move || {
+                // A folder is deleted with its last object.
+                let existing = path.ancestors().find(|path| !matches!(RealVfs.exists(path), Ok(false)));
+                Ok(RealVfs.sync_dir(existing.unwrap_or(&path))?)
+            };
+            self.named("sync", folder, on_disk(Patience::Background, sync).await)
+        })
     }
 
     /// Waits for a request whose progress is not visible, as long as the store answers other requests. The kernel ends
@@ -294,20 +314,24 @@ impl ObjectStorage {
         })
     }
 
-    async fn store(&self, patience: Patience) -> Result<Arc<dyn ObjectStore>, Failed> {
-        let directory = match &self.place {
-            Place::Server(store) => return Ok(store.clone()),
-            Place::Directory(directory) => directory.clone(),
-        };
-        let open = move || {
-            // With `.`, a regular file is an error.
-            if !RealVfs.exists(&directory.join("."))? {
-                let cause = format!("there is no directory {}; is its disk mounted?", directory.display());
-                return Err(Failed { kind: ObjectErrorKind::Denied, cause });
-            }
-            Ok(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true).with_automatic_cleanup(true))
-        };
-        Ok(Arc::new(on_disk(patience, open).await?))
+    #[inline(never)]
+    fn store(&self, patience: Patience) -> BoxFuture<'_, Result<Arc<dyn ObjectStore>, Failed>> {
+        Box::pin(async move {
+            let directory = match &self.place {
+                Place::Server(store) => return Ok(store.clone()),
+                Place::Directory(directory) => directory.clone(),
+            };
+            let open = move || {
+                // With `.`, a regular file is an error.
+                if !RealVfs.exists(&directory.join("."))? {
+                    let cause =
+                        format!("there is no directory {}; is its disk mounted?", directory.display());
+                    return Err(Failed { kind: ObjectErrorKind::Denied, cause });
+                }
+                Ok(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true).with_automatic_cleanup(true))
+            };
+            Ok(Arc::new(on_disk(patience, open).await?))
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! `range move` and `group drain`, which wait for their moves.
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use kv_api::overview::running_moves;
 use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_client::Client;
@@ -44,40 +45,45 @@ pub(super) async fn move_keys(args: MoveKeys, context: &mut Context) -> Result<E
 }
 
 /// Moves one part after the other, and waits until the sources have deleted their copies.
-async fn move_all(
-    client: &Client,
-    span: &KeySpan,
+#[inline(never)]
+fn move_all<'a>(
+    client: &'a Client,
+    span: &'a KeySpan,
     target: GroupId,
     mut wait: MoveWait,
-) -> Result<(), Failure> {
-    // Source and first key of the last part that was seen moving.
-    let mut begun = None;
-    loop {
-        let status = groups::status(client).await?;
-        let receiver = answer_of(&status, target)?;
-        let is_moving = running_moves(&status)
-            .iter()
-            .any(|running| running.planned.target == target && running.planned.span.overlap(span).is_some());
-        if receiver.is_some_and(|receiver| receiver.owned.covers(span)) && !is_moving {
-            return Ok(());
-        }
-        if let Some(receiver) = receiver
-            && let Some((source, sender, key)) = next_part(&status, span, receiver)
-        {
-            let part = Some((source, key.clone()));
-            match &sender.moving {
-                Some(running) if running.planned.target == target && running.planned.span.contains(&key) => {
-                    begun = part
-                }
-                None if begun == part => return Err(aborted(source, sender)),
-                None if receiver.moving.is_none() && begin(client, span, target, &status).await? => {
-                    begun = part
-                }
-                _ => {}
+) -> LocalBoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        // Source and first key of the last part that was seen moving.
+        let mut begun = None;
+        loop {
+            let status = groups::status(client).await?;
+            let receiver = answer_of(&status, target)?;
+            let is_moving = running_moves(&status).iter().any(|running| {
+                running.planned.target == target && running.planned.span.overlap(span).is_some()
+            });
+            if receiver.is_some_and(|receiver| receiver.owned.covers(span)) && !is_moving {
+                return Ok(());
             }
+            if let Some(receiver) = receiver
+                && let Some((source, sender, key)) = next_part(&status, span, receiver)
+            {
+                let part = Some((source, key.clone()));
+                match &sender.moving {
+                    Some(running)
+                        if running.planned.target == target && running.planned.span.contains(&key) =>
+                    {
+                        begun = part
+                    }
+                    None if begun == part => return Err(aborted(source, sender)),
+                    None if receiver.moving.is_none() && begin(client, span, target, &status).await? => {
+                        begun = part
+                    }
+                    _ => {}
+                }
+            }
+            wait.pause(&status, &[]).await?;
         }
-        wait.pause(&status, &[]).await?;
-    }
+    })
 }
 
 /// Returns the first key that the receiver lacks, after number and state of its owner.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::ranges::{KeySpan, STILL_LOST, SpanSet};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
@@ -370,12 +371,12 @@ impl Copier {
     fn keys(self: &Arc<Self>) -> impl Stream<Item = Result<(Bytes, bool), Failure>> + use<> {
         let (sender, mut receiver) = mpsc::channel(KEYS_AHEAD);
         let copier = self.clone();
-        tokio::task::spawn_blocking(move || {
+        crate::local::spawn_blocking(Box::new(move || {
             if let Err(error) = copier.visit_keys(|found| sender.blocking_send(Ok(found)).is_ok()) {
                 // Without a receiver, the command has failed already.
                 _ = sender.blocking_send(Err(failure(error)));
             }
-        });
+        }));
         stream::poll_fn(move |context| receiver.poll_recv(context))
     }
 
@@ -427,51 +428,56 @@ impl Copier {
     }
 
     /// Copies a key, and returns the length of its value.
-    async fn copy(self: &Arc<Self>, key: &Bytes) -> Result<(Done, u64), Failure> {
-        let (head, bytes) = self.head(key).await?;
-        let Some(ttl) = self.ttl_of(&head) else { return Ok((Done::Expired, 0)) };
-        let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
-        for _ in 0..ATTEMPTS {
-            let (done, expect) = match self.client.get_stream(key.clone()).await {
-                Err(error) if error.cause() == Some(Cause::KeysLost) => (Done::Written, STILL_LOST),
-                Err(error) => return Err(error.into()),
-                Ok(None) => (Done::Written, Expect::Absent),
-                Ok(Some(current)) => {
-                    let expect = Expect::Revision(current.revision);
-                    match Self::is_same(current, self.content(key, &head), bytes, &head.attributes).await? {
-                        None => continue,
-                        Some(true) => return Ok((Done::Unchanged, bytes)),
-                        Some(false) if self.overwrite => (Done::Replaced, expect),
-                        Some(false) => return Ok((Done::Different, bytes)),
+    #[inline(never)]
+    fn copy<'a>(self: &'a Arc<Self>, key: &'a Bytes) -> LocalBoxFuture<'a, Result<(Done, u64), Failure>> {
+        Box::pin(async move {
+            let (head, bytes) = self.head(key).await?;
+            let Some(ttl) = self.ttl_of(&head) else { return Ok((Done::Expired, 0)) };
+            let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
+            for _ in 0..ATTEMPTS {
+                let (done, expect) = match self.client.get_stream(key.clone()).await {
+                    Err(error) if error.cause() == Some(Cause::KeysLost) => (Done::Written, STILL_LOST),
+                    Err(error) => return Err(error.into()),
+                    Ok(None) => (Done::Written, Expect::Absent),
+                    Ok(Some(current)) => {
+                        let expect = Expect::Revision(current.revision);
+                        match Self::is_same(current, self.content(key, &head), bytes, &head.attributes)
+                            .await?
+                        {
+                            None => continue,
+                            Some(true) => return Ok((Done::Unchanged, bytes)),
+                            Some(false) if self.overwrite => (Done::Replaced, expect),
+                            Some(false) => return Ok((Done::Different, bytes)),
+                        }
                     }
+                };
+                // Damage that showed only during the upload would leave its parts in the cluster.
+                if head.found.value.len() as u64 != bytes {
+                    self.content(key, &head).try_for_each(async |_| Ok(())).await?;
                 }
-            };
-            // Damage that showed only during the upload would leave its parts in the cluster.
-            if head.found.value.len() as u64 != bytes {
-                self.content(key, &head).try_for_each(async |_| Ok(())).await?;
-            }
-            if self.dry_run {
-                return Ok((done, bytes));
-            }
-            let mut options = PutOptions::new().ttl(ttl).length(bytes);
-            // A cluster with older nodes has no conditions for objects.
-            if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
-                options = options.expect(expect);
-            }
-            let (content, attributes) = (self.content(key, &head), head.attributes.clone());
-            match self.client.put_described(key.clone(), content, options, attributes).await {
-                Ok(_) => return Ok((done, bytes)),
-                // Another client has changed the key, or the outcome is unknown: compare again.
-                Err(Error::Refused { .. } | Error::Unknown(_)) => {}
-                Err(error) if error.cause() == Some(Cause::BucketState) => {
-                    message(&format!("{}: {error}", keys::format(key)));
-                    return Ok((Done::Refused, bytes));
+                if self.dry_run {
+                    return Ok((done, bytes));
                 }
-                Err(error) if head.attributes.is_empty() => return Err(error.into()),
-                Err(error) => return Err(failure_of_new_call(error)),
+                let mut options = PutOptions::new().ttl(ttl).length(bytes);
+                // A cluster with older nodes has no conditions for objects.
+                if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
+                    options = options.expect(expect);
+                }
+                let (content, attributes) = (self.content(key, &head), head.attributes.clone());
+                match self.client.put_described(key.clone(), content, options, attributes).await {
+                    Ok(_) => return Ok((done, bytes)),
+                    // Another client has changed the key, or the outcome is unknown: compare again.
+                    Err(Error::Refused { .. } | Error::Unknown(_)) => {}
+                    Err(error) if error.cause() == Some(Cause::BucketState) => {
+                        message(&format!("{}: {error}", keys::format(key)));
+                        return Ok((Done::Refused, bytes));
+                    }
+                    Err(error) if head.attributes.is_empty() => return Err(error.into()),
+                    Err(error) => return Err(failure_of_new_call(error)),
+                }
             }
-        }
-        Err(Failure::error("other clients change this key all the time"))
+            Err(Failure::error("other clients change this key all the time"))
+        })
     }
 
     /// Compares a value with content of this length and these attributes. Returns `None` if the value is replaced meanwhile.
@@ -507,10 +513,13 @@ impl Copier {
     }
 
     /// Returns true if the value of this key, or a part of it, is damaged in the backup.
-    async fn is_damaged(self: &Arc<Self>, key: &Bytes) -> bool {
-        let reading =
-            async { self.content(key, &self.head(key).await?.0).try_for_each(async |_| Ok(())).await };
-        reading.await.is_err_and(|failure| failure.exit == Exit::Corruption)
+    #[inline(never)]
+    fn is_damaged<'a>(self: &'a Arc<Self>, key: &'a Bytes) -> LocalBoxFuture<'a, bool> {
+        Box::pin(async move {
+            let reading =
+                async { self.content(key, &self.head(key).await?.0).try_for_each(async |_| Ok(())).await };
+            reading.await.is_err_and(|failure| failure.exit == Exit::Corruption)
+        })
     }
 
     /// Returns the first bytes of a key's value in the backup, and the length of its content.
@@ -527,8 +536,7 @@ impl Copier {
         read: impl FnOnce(&Self) -> Result<Option<T>, StoreError> + Send + 'static,
     ) -> Result<T, Failure> {
         let copier = self.clone();
-        let read = tokio::task::spawn_blocking(move || read(&copier)).await;
-        let found = read.map_err(|error| Failure::error(error.to_string()))?.map_err(failure)?;
+        let found = blocking(move || Ok(read(&copier))).await?.map_err(failure)?;
         found.ok_or_else(|| Failure::new(Exit::Corruption, "the backup lacks a part of the value"))
     }
 

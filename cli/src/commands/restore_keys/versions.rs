@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
 use kv_api::ranges::KeySpan;
@@ -103,43 +104,48 @@ impl<'a> VersionCopy<'a> {
     }
 
     /// Inserts the versions that the cluster lacks. Also returns the result for the current value, if that was one of them.
-    pub(super) async fn run(mut self) -> Result<(VersionCounts, Option<(Done, u64)>), Failure> {
-        let mut backup = self.in_backup().await?;
-        // A repair may have lost the latest version, and left the older ones.
-        let has_latest = backup.first().is_some_and(|first| {
-            !self.is_withheld(&first.facts) && (first.facts.is_marker || first.facts.is_current())
-        });
-        backup.retain(|version| !self.is_withheld(&version.facts));
-        let cluster = self.in_cluster(&backup).await?;
-        if backup.len().max(cluster.len()) > VERSIONS_MAX {
-            return Err(Failure::error(format!("the key has over {VERSIONS_MAX} versions. {ALTERNATIVE}")));
-        }
-        let mut merged = merge(&backup, &cluster, has_latest, self.copier.overwrite);
-        if let Some(latest) = merged.in_front.first()
-            && !self.is_usable(&latest.facts).await?
-        {
-            merged = merge(&backup, &cluster, false, self.copier.overwrite);
-        }
-        let VersionMerge { in_front, behind, left_out } = merged;
-        self.counts.unchanged = (backup.len() - in_front.len() - behind.len()) as u64 - left_out;
-        self.counts.left_out = left_out;
-        if left_out > 0 {
-            message(&format!(
-                "{}: left out {left_out} of its versions, which conflict with its present state",
-                keys::format(self.key)
-            ));
-        }
-        self.insert_in_front(in_front).await?;
-        let done = if cluster.first().is_none_or(|latest| !latest.facts.is_current()) {
-            Done::Written
-        } else {
-            Done::Replaced
-        };
-        let current = self.current_bytes.map(|bytes| (done, bytes));
-        for version in &behind {
-            self.insert(version).await?;
-        }
-        Ok((self.counts, current))
+    #[inline(never)]
+    pub(super) fn run(mut self) -> LocalBoxFuture<'a, Result<(VersionCounts, Option<(Done, u64)>), Failure>> {
+        Box::pin(async move {
+            let mut backup = self.in_backup().await?;
+            // A repair may have lost the latest version, and left the older ones.
+            let has_latest = backup.first().is_some_and(|first| {
+                !self.is_withheld(&first.facts) && (first.facts.is_marker || first.facts.is_current())
+            });
+            backup.retain(|version| !self.is_withheld(&version.facts));
+            let cluster = self.in_cluster(&backup).await?;
+            if backup.len().max(cluster.len()) > VERSIONS_MAX {
+                return Err(Failure::error(format!(
+                    "the key has over {VERSIONS_MAX} versions. {ALTERNATIVE}"
+                )));
+            }
+            let mut merged = merge(&backup, &cluster, has_latest, self.copier.overwrite);
+            if let Some(latest) = merged.in_front.first()
+                && !self.is_usable(&latest.facts).await?
+            {
+                merged = merge(&backup, &cluster, false, self.copier.overwrite);
+            }
+            let VersionMerge { in_front, behind, left_out } = merged;
+            self.counts.unchanged = (backup.len() - in_front.len() - behind.len()) as u64 - left_out;
+            self.counts.left_out = left_out;
+            if left_out > 0 {
+                message(&format!(
+                    "{}: left out {left_out} of its versions, which conflict with its present state",
+                    keys::format(self.key)
+                ));
+            }
+            self.insert_in_front(in_front).await?;
+            let done = if cluster.first().is_none_or(|latest| !latest.facts.is_current()) {
+                Done::Written
+            } else {
+                Done::Replaced
+            };
+            let current = self.current_bytes.map(|bytes| (done, bytes));
+            for version in &behind {
+                self.insert(version).await?;
+            }
+            Ok((self.counts, current))
+        })
     }
 
     fn calls(&self) -> VersionCalls<'a> {
@@ -241,42 +247,45 @@ impl<'a> VersionCopy<'a> {
         Ok(())
     }
 
-    async fn insert(&mut self, version: &ComparedVersion) -> Result<(), Failure> {
-        let Self { copier, key, .. } = *self;
-        let facts = version.facts;
-        let stored = self.stored_key(&facts);
-        if copier.is_damaged(&stored).await {
-            message(&format!("{}: the value is damaged in the backup", key_text(&stored)));
-            self.counts.damaged += 1;
-            return Ok(());
-        }
-        let (head, bytes) = copier.head(&stored).await?;
-        let Some(ttl) = copier.ttl_of(&head) else { return Ok(()) };
-        if !copier.dry_run {
-            let _share = copier.budget.take(bytes.min(STREAM_BYTES)).await;
-            let content = copier.content(&stored, &head);
-            // The ETag of a native value must not depend on a new id.
-            let named =
-                ObjectLabels::with_etag_revision(&head.attributes, facts.id).filter(|_| !facts.is_marker);
-            let attributes = named.unwrap_or(head.attributes);
-            let written_at = version.written_at.and_then(|time| time.try_into().ok());
-            let terms = VersionTerms::Restored { facts, written_at };
-            let revision = if ttl == Ttl::Never {
-                self.calls().put(key.clone(), content, bytes, attributes, terms).await?
-            } else {
-                let upload = copier.client.upload(key.clone(), content).await?;
-                copier
-                    .client
-                    .commit(Batch::new().put_upload(upload, ttl).described(attributes).stamped(terms))
-                    .await?
-            };
-            self.counts.renumbered += u64::from(revision < facts.id);
-        }
-        self.counts.written += 1;
-        self.counts.bytes += bytes;
-        if facts.replaced_at.is_none() {
-            self.current_bytes = Some(bytes);
-        }
-        Ok(())
+    #[inline(never)]
+    fn insert<'b>(&'b mut self, version: &'b ComparedVersion) -> LocalBoxFuture<'b, Result<(), Failure>> {
+        Box::pin(async move {
+            let Self { copier, key, .. } = *self;
+            let facts = version.facts;
+            let stored = self.stored_key(&facts);
+            if copier.is_damaged(&stored).await {
+                message(&format!("{}: the value is damaged in the backup", key_text(&stored)));
+                self.counts.damaged += 1;
+                return Ok(());
+            }
+            let (head, bytes) = copier.head(&stored).await?;
+            let Some(ttl) = copier.ttl_of(&head) else { return Ok(()) };
+            if !copier.dry_run {
+                let _share = copier.budget.take(bytes.min(STREAM_BYTES)).await;
+                let content = copier.content(&stored, &head);
+                // The ETag of a native value must not depend on a new id.
+                let named =
+                    ObjectLabels::with_etag_revision(&head.attributes, facts.id).filter(|_| !facts.is_marker);
+                let attributes = named.unwrap_or(head.attributes);
+                let written_at = version.written_at.and_then(|time| time.try_into().ok());
+                let terms = VersionTerms::Restored { facts, written_at };
+                let revision = if ttl == Ttl::Never {
+                    self.calls().put(key.clone(), content, bytes, attributes, terms).await?
+                } else {
+                    let upload = copier.client.upload(key.clone(), content).await?;
+                    copier
+                        .client
+                        .commit(Batch::new().put_upload(upload, ttl).described(attributes).stamped(terms))
+                        .await?
+                };
+                self.counts.renumbered += u64::from(revision < facts.id);
+            }
+            self.counts.written += 1;
+            self.counts.bytes += bytes;
+            if facts.replaced_at.is_none() {
+                self.current_bytes = Some(bytes);
+            }
+            Ok(())
+        })
     }
 }

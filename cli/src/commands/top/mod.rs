@@ -4,6 +4,8 @@ mod frame;
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use kv_api::overview::Overview;
 use kv_client::Admin;
 use tokio::sync::mpsc;
@@ -23,11 +25,17 @@ const DEFAULT_SIZE: (usize, usize) = (80, 24);
 ///
 /// # Errors
 /// The node does not answer, or is older than this call.
-pub async fn overview(node: &Admin, recount: bool) -> Result<(Overview, serde_json::Value), Failure> {
-    let json = node.overview(recount).await.map_err(super::node::failure_of_new_call)?;
-    let decoded =
-        serde_json::from_str(&json).and_then(|overview| Ok((overview, serde_json::from_str(&json)?)));
-    decoded.map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))
+#[inline(never)]
+pub fn overview(
+    node: &Admin,
+    recount: bool,
+) -> BoxFuture<'_, Result<(Overview, serde_json::Value), Failure>> {
+    Box::pin(async move {
+        let json = node.overview(recount).await.map_err(super::node::failure_of_new_call)?;
+        let decoded =
+            serde_json::from_str(&json).and_then(|overview| Ok((overview, serde_json::from_str(&json)?)));
+        decoded.map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))
+    })
 }
 
 /// Runs the command.
@@ -49,16 +57,20 @@ pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failur
         return Ok(Exit::Ok);
     }
     let (answer, mut answers) = mpsc::channel(1);
-    tokio::spawn(async move {
-        loop {
-            tokio::time::sleep(INTERVAL).await;
-            let late = |_| Err(Failure::error("no answer in time"));
-            let asked = tokio::time::timeout(2 * INTERVAL, overview(&node, false)).await.unwrap_or_else(late);
-            if answer.send(asked).await.is_err() {
-                return;
+    tokio::spawn(
+        async move {
+            loop {
+                tokio::time::sleep(INTERVAL).await;
+                let late = |_| Err(Failure::error("no answer in time"));
+                let asked =
+                    tokio::time::timeout(2 * INTERVAL, overview(&node, false)).await.unwrap_or_else(late);
+                if answer.send(asked).await.is_err() {
+                    return;
+                }
             }
         }
-    });
+        .boxed(),
+    );
     let (mut screen, mut notice) = (FullScreen::open()?, None);
     loop {
         let (width, height) = terminal_size().unwrap_or(DEFAULT_SIZE);

@@ -8,6 +8,7 @@ mod plan;
 use std::pin::pin;
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::overview::short_size;
@@ -262,29 +263,35 @@ impl Undoer {
     }
 
     /// Returns false if a client has changed the key.
-    async fn write(&self, step: &UndoStep) -> Result<bool, Failure> {
-        let UndoStep { key, expect, wanted, is_overtaken } = step;
-        let written = match wanted {
-            _ if *is_overtaken => return Ok(false),
-            None => self.client.commit(Batch::new().check(key.clone(), *expect).delete(key.clone())).await,
-            Some(wanted) => {
-                let id = wanted.facts.id;
-                let stored = &wanted.stored;
-                let _share = self.budget.take(stored.value_bytes.min(STREAM_BYTES)).await;
-                let opened = VersionCalls::new(&self.client)
-                    .open(key.clone(), VersionChoice::Id(id), 0..u64::MAX)
-                    .await?;
-                let (_, content) = opened.ok_or_else(|| no_such_version(key, id, false))?;
-                let attributes =
-                    attributes_of_copy(&stored.attributes, id).unwrap_or_else(|| stored.attributes.clone());
-                let options = PutOptions::new().expect(*expect).length(stored.value_bytes).discard_on_error();
-                self.client.put_described(key.clone(), content, options, attributes).await
+    #[inline(never)]
+    fn write<'a>(&'a self, step: &'a UndoStep) -> LocalBoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(async move {
+            let UndoStep { key, expect, wanted, is_overtaken } = step;
+            let written = match wanted {
+                _ if *is_overtaken => return Ok(false),
+                None => {
+                    self.client.commit(Batch::new().check(key.clone(), *expect).delete(key.clone())).await
+                }
+                Some(wanted) => {
+                    let id = wanted.facts.id;
+                    let stored = &wanted.stored;
+                    let _share = self.budget.take(stored.value_bytes.min(STREAM_BYTES)).await;
+                    let opened = VersionCalls::new(&self.client)
+                        .open(key.clone(), VersionChoice::Id(id), 0..u64::MAX)
+                        .await?;
+                    let (_, content) = opened.ok_or_else(|| no_such_version(key, id, false))?;
+                    let attributes = attributes_of_copy(&stored.attributes, id)
+                        .unwrap_or_else(|| stored.attributes.clone());
+                    let options =
+                        PutOptions::new().expect(*expect).length(stored.value_bytes).discard_on_error();
+                    self.client.put_described(key.clone(), content, options, attributes).await
+                }
+            };
+            match written {
+                Ok(_) => Ok(true),
+                Err(Error::Refused { .. }) => Ok(false),
+                Err(error) => Err(error.into()),
             }
-        };
-        match written {
-            Ok(_) => Ok(true),
-            Err(Error::Refused { .. }) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        })
     }
 }
