@@ -113,6 +113,26 @@ impl From<Error> for Failure {
     }
 }
 
+/// Converts the error of a command. The message ends with `advice` if the node may have executed a part of
+/// the command.
+pub fn failure_with_advice(error: Error, advice: &str) -> Failure {
+    // After a deadline, the node may still execute the command.
+    let may_go_on = error.may_have_happened() || matches!(error, Error::Deadline { .. });
+    let text = error.to_string();
+    let failure = Failure::from(error);
+    if may_go_on { Failure::new(failure.exit, format!("{text}; {advice}")) } else { failure }
+}
+
+/// Converts the error of a call that older nodes do not have.
+pub fn failure_of_new_call(error: Error) -> Failure {
+    match error {
+        Error::Protocol { .. } => {
+            Failure::error(format!("the node is older than this command: upgrade it ({error})"))
+        }
+        error => error.into(),
+    }
+}
+
 impl From<kv_objects::InvalidStorage> for Failure {
     fn from(error: kv_objects::InvalidStorage) -> Self {
         Self::new(Exit::Usage, error.to_string())

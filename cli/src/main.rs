@@ -7,6 +7,7 @@
 
 mod args;
 mod backup;
+mod bucket_text;
 mod cold_storage;
 mod commands;
 mod context;

@@ -5,8 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use kv_client::Client;
 use serde::Deserialize;
 
-use crate::commands::failure_of_new_call;
-use crate::exit::Failure;
+use crate::exit::{Failure, failure_of_new_call};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLLS_MAX: u32 = 300;

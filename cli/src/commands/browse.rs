@@ -5,9 +5,8 @@ use kv_client::object::object_of_part;
 use kv_client::{Browse, BrowseEntry, KeyInfo};
 use serde::Serialize;
 
-use super::node::failure_of_new_call;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::{Align, Base64, JsonArray, Output, TextTable};
 use crate::progress::message;
 use crate::{args, keys, views};

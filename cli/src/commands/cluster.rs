@@ -14,10 +14,9 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::node::failure_with_advice;
 use crate::args::{Change, Cluster};
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::keys;
 use crate::output::{Align, TextTable};
 use crate::views::count;
@@ -93,10 +92,7 @@ async fn trust_clock(context: &mut Context) -> Result<Exit, Failure> {
 
 fn failure_of_change(error: kv_client::Error) -> Failure {
     match error.may_have_happened() {
-        true => super::node::failure_with_advice(
-            error,
-            "ask `kvadmin cluster status` before you repeat the command",
-        ),
+        true => failure_with_advice(error, "ask `kvadmin cluster status` before you repeat the command"),
         false => error.into(),
     }
 }

@@ -15,10 +15,10 @@ use kv_objects::{BlockingObjects, ObjectStorage, StorageUrl};
 use serde::Serialize;
 use serde_json::json;
 
-use super::node::{failure_of_new_call, failure_with_advice, on_nodes};
+use super::node::on_nodes;
 use crate::args::{Cold, ColdUrl};
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::progress::message;

@@ -10,9 +10,8 @@ use kv_api::versions::VersionChoice;
 use kv_client::{Client, Error, Value, VersionCalls};
 use serde::Serialize;
 
-use super::failure_of_new_call;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::Base64;
 use crate::progress::message;
 use crate::tree::download::{ATTEMPTS, is_replaced, write_all};

@@ -12,10 +12,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::key_versions::NewestVersions;
-use super::node::{failure_of_new_call, require_attributes};
+use super::node::require_attributes;
 use super::version_sizes::VersionSizes;
 use crate::context::{Context, SHORT_REQUEST_INTERVAL};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::views::{self, count};

@@ -47,8 +47,6 @@ use crate::args::{self, Cli, Cluster, Command};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
-pub use buckets::bucket_lines;
-pub use node::{failure_of_new_call, failure_with_advice};
 
 /// Runs a command.
 ///

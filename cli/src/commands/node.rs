@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::args::{self, Key};
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::keys::{self, Range};
 use crate::local;
 use crate::progress::message;
@@ -22,26 +22,6 @@ use crate::views::{self, count};
 
 /// Advice after an unknown outcome of a command that can safely be repeated.
 const REPEAT: &str = "the node may still be working on it; you can repeat the command";
-
-/// Converts the error of a command. The message ends with `advice` if the node may have executed a part of
-/// the command.
-pub fn failure_with_advice(error: kv_client::Error, advice: &str) -> Failure {
-    // After a deadline, the node may still execute the command.
-    let may_go_on = error.may_have_happened() || matches!(error, kv_client::Error::Deadline { .. });
-    let text = error.to_string();
-    let failure = Failure::from(error);
-    if may_go_on { Failure::new(failure.exit, format!("{text}; {advice}")) } else { failure }
-}
-
-/// Converts the error of a call that older nodes do not have.
-pub fn failure_of_new_call(error: Error) -> Failure {
-    match error {
-        Error::Protocol { .. } => {
-            Failure::error(format!("the node is older than this command: upgrade it ({error})"))
-        }
-        error => error.into(),
-    }
-}
 
 /// Checks that the node knows attributes, before a command does work in vain. Needs the right to read `prefix`.
 ///

@@ -12,9 +12,9 @@ use kv_api::uploads::is_leased;
 use kv_client::{Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload};
 use serde::Serialize;
 
-use super::node::{failure_with_advice, require_attributes};
+use super::node::require_attributes;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::local::{self, PIECE_BYTES, Source};
 use crate::progress::{ProgressLine, Unit, message};
 use crate::tree::upload::upload_failure;

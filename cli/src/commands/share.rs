@@ -6,11 +6,10 @@ use kv_api::presign::{PresignError, Presigner};
 use kv_client::own_user;
 use serde_json::json;
 
-use super::node::failure_of_new_call;
 use super::stat::no_such_key;
 use crate::args::{Origin, Share};
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::progress::message;
 use crate::views;
 

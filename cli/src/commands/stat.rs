@@ -7,10 +7,9 @@ use kv_api::versions::{VersionChoice, VersionFacts};
 use kv_client::{Attributes, Client, Error, KeyDetails, RuleExpiry, VersionCalls};
 use serde_json::{Value, json};
 
-use super::node::failure_of_new_call;
 use crate::args::Stat;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::Base64;
 use crate::versions::{is_plain, no_such_version, version_json, version_lines};
 use crate::{keys, views};

@@ -8,9 +8,8 @@ use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
 
-use super::node::{failure_of_new_call, failure_with_advice};
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::local::SecretFile;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;

@@ -5,10 +5,10 @@ use kv_api::overview::short_size;
 use serde::Serialize;
 
 use super::cold::status_of;
-use super::node::{failure_of_new_call, on_nodes};
+use super::node::on_nodes;
 use crate::args::Verify;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::progress::message;
 use crate::views::count;
 

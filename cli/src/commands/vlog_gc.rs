@@ -16,7 +16,7 @@ use super::cold;
 use super::node::on_nodes;
 use crate::args::{Gc, NumberOrFile};
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::views;
@@ -340,9 +340,7 @@ fn run_json(run: &GcRun) -> Ran<'_> {
 
 async fn set_paused(paused: bool, context: &mut Context) -> Result<Exit, Failure> {
     let (id, node) = context.chosen_node().await?;
-    node.gc_pause(paused)
-        .await
-        .map_err(|error| super::node::failure_with_advice(error, "repeat the command"))?;
+    node.gc_pause(paused).await.map_err(|error| failure_with_advice(error, "repeat the command"))?;
     let text = if paused { "paused until `vlog gc resume` or a restart of the node" } else { "resumed" };
     context.out.result(&json!({ "node_id": id, "paused": paused }), &format!("node {id}: {text}"))?;
     Ok(Exit::Ok)

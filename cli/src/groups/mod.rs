@@ -8,9 +8,8 @@ use futures::future::LocalBoxFuture;
 use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, KeySpan, PlannedMove, RangeCommand, StoreStatus};
 use kv_client::Client;
 
-use crate::commands::{failure_of_new_call, failure_with_advice};
 use crate::context::{Context, first_answering};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::keys;
 use crate::output::Base64;
 

@@ -15,7 +15,7 @@ use super::UNKNOWN_FORMAT;
 use super::group::group_lines;
 use super::kept::{key_text, rule_lines};
 use super::uploads::{RECORD, decode_record, role_in_upload};
-use crate::commands::bucket_lines;
+use crate::bucket_text::bucket_lines;
 use crate::keys;
 use crate::views::count;
 

@@ -4,8 +4,6 @@ mod edits;
 mod old_versions;
 mod view;
 
-pub use view::bucket_lines;
-
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
@@ -15,10 +13,9 @@ use kv_api::buckets::{
 use kv_api::overview::short_size;
 use kv_client::{Browse, BucketCalls, BucketStatus, Client, Error};
 
-use super::node::{failure_of_new_call, failure_with_advice};
 use crate::args;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::progress::message;
 
 /// Runs the command.

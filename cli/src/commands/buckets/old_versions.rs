@@ -11,9 +11,8 @@ use kv_client::{Batch, BrowseVersions, Cause, Client, Error, Expect, VersionCall
 use serde::Serialize;
 
 use crate::args::PruneBucket;
-use crate::commands::failure_of_new_call;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::progress::message;
 use crate::question::confirm;
 use crate::store_clock;

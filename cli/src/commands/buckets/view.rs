@@ -1,13 +1,12 @@
 //! Prints the settings of buckets.
 
 use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, ObjectFilter, PublicGrant, PublicPolicy, Tags};
-use kv_api::overview::short_size;
 use kv_client::BucketStatus;
 use serde::Serialize;
 
+use crate::bucket_text::{bucket_lines, public, quota, versions};
 use crate::exit::Failure;
 use crate::output::{Align, Output, TextTable};
-use crate::views::count;
 
 /// The document of `-o json`.
 #[derive(Serialize)]
@@ -118,54 +117,4 @@ pub(super) fn show(bucket: &BucketStatus, out: &mut Output) -> Result<(), Failur
         return out.json(&BucketJson::new(bucket));
     }
     bucket_lines(bucket).iter().try_for_each(|(name, text)| out.line(&format!("{name:<11}{text}")))
-}
-
-/// Returns name and text of each setting.
-pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
-    let settings = &bucket.settings;
-    let mut lines =
-        vec![("bucket", bucket.name.clone()), ("public", public(bucket)), ("quota", quota(bucket))];
-    if let Some(versioning) = settings.versioning {
-        lines.push(("versions", versions(bucket)));
-        lines.extend(versioning.default_retention.map(|retention| ("retention", retention.to_string())));
-    }
-    lines.extend(
-        settings
-            .cors
-            .iter()
-            .map(|rule| ("origins", format!("{}: {}", rule.origins.join(" "), rule.methods.join(" ")))),
-    );
-    lines.extend(settings.lifecycle.iter().map(|rule| ("lifecycle", rule.to_string())));
-    lines.extend(
-        settings
-            .is_paused
-            .then(|| ("lifecycle", "paused: nothing expires until `kvadmin bucket resume`".into())),
-    );
-    lines.extend(settings.tags.iter().map(|(key, value)| ("tag", format!("{key}={value}"))));
-    lines
-}
-
-fn public(bucket: &BucketStatus) -> String {
-    bucket.settings.policy.as_ref().map_or("no".into(), ToString::to_string)
-}
-
-fn versions(BucketStatus { settings, .. }: &BucketStatus) -> String {
-    let Some(versioning) = settings.versioning else { return "off".into() };
-    let limits = settings
-        .active_rules()
-        .filter_map(|rule| Some((rule.noncurrent_days?, rule.filter != ObjectFilter::default())));
-    let time = match limits.min() {
-        _ if versioning.is_suspended => "suspended".into(),
-        None => "forever".into(),
-        Some((days, is_partial)) => count(days, "day") + if is_partial { " or more" } else { "" },
-    };
-    if versioning.has_locks { time + ", object lock" } else { time }
-}
-
-fn quota(bucket: &BucketStatus) -> String {
-    match (bucket.settings.quota_bytes, bucket.used_bytes) {
-        (None, _) => "none".into(),
-        (Some(quota), None) => short_size(quota),
-        (Some(quota), Some(used)) => format!("{} of {}", short_size(used), short_size(quota)),
-    }
 }

@@ -23,7 +23,6 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use self::versions::{VersionCopy, VersionCounts, check_buckets};
-use super::node::failure_of_new_call;
 use super::restore::{check_space, chosen, fill_without_segments, finish, group_in};
 use super::restore_loss::LossRepair;
 use crate::args::{Key, Restore};
@@ -32,7 +31,7 @@ use crate::backup::losses::BackupLosses;
 use crate::backup::on_demand::OnDemandCopy;
 use crate::backup::target::Target;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};

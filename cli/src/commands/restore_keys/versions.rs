@@ -16,8 +16,7 @@ use serde::Serialize;
 
 use super::merge::{ComparedVersion, VersionMerge, merge};
 use super::{Copier, Done};
-use crate::commands::failure_of_new_call;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::keys;
 use crate::progress::message;
 use crate::stored::kept::{facts_of, key_text};

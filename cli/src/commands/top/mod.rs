@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::args;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::{terminal_size, wrap};
 use crate::terminal::FullScreen;
 
@@ -31,7 +31,7 @@ pub fn overview(
     recount: bool,
 ) -> BoxFuture<'_, Result<(Overview, serde_json::Value), Failure>> {
     Box::pin(async move {
-        let json = node.overview(recount).await.map_err(super::node::failure_of_new_call)?;
+        let json = node.overview(recount).await.map_err(failure_of_new_call)?;
         let decoded =
             serde_json::from_str(&json).and_then(|overview| Ok((overview, serde_json::from_str(&json)?)));
         decoded.map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))

@@ -17,10 +17,9 @@ use kv_client::{Batch, BrowseVersions, BucketCalls, Client, Error, Expect, PutOp
 use serde::Serialize;
 
 use self::plan::{UndoPlanner, UndoStep, gaps};
-use super::failure_of_new_call;
 use crate::args::Undo;
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::Output;
 use crate::progress::{ProgressLine, Unit, message};
 use crate::question::confirm;
