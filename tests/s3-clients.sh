@@ -118,7 +118,7 @@ start_cluster() {
     host=$(address $(($(kvadmin -o json cluster status | jq .leader_id) % 3 + 1)))
     export AWS_ENDPOINT_URL=$scheme://$host
     # The marker of the bucket, so that each client can run alone.
-    kvadmin put shop/ "" >/dev/null
+    kvadmin bucket create shop >/dev/null
 }
 
 s3() { aws --endpoint-url "$AWS_ENDPOINT_URL" s3 "$@"; }

@@ -7,9 +7,11 @@ use clap::{ArgGroup, Args, Subcommand};
 use super::keys::size;
 use super::versions::{KeepVersions, age, keep_versions};
 
-/// Settings of S3 buckets.
+/// S3 buckets and their settings.
 #[derive(Debug, Subcommand)]
 pub enum Bucket {
+    /// Create a bucket. An existing one keeps its objects and settings, and is no error.
+    Create(NamedBucket),
     /// List the buckets that have settings, and what is public in each.
     List,
     /// Show all settings of a bucket.

@@ -208,7 +208,7 @@ pub enum Command {
     /// Add, list and remove users.
     #[command(subcommand)]
     User(User),
-    /// Show and change the settings of S3 buckets: versions, public reads, CORS, expiry and quotas.
+    /// Create S3 buckets, and show and change their settings: versions, public reads, CORS, expiry and quotas.
     #[command(subcommand)]
     Bucket(Bucket),
     /// Show the cluster, as `cluster status` does.

@@ -5,6 +5,7 @@
 
 mod backup;
 mod bench;
+mod buckets;
 mod damaged;
 mod gc;
 mod golden;

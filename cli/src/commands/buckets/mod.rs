@@ -1,4 +1,4 @@
-//! `bucket list`, `show`, `set`, `prune`, `pause` and `resume`.
+//! `bucket create`, `list`, `show`, `set`, `prune`, `pause` and `resume`.
 
 mod edits;
 mod old_versions;
@@ -8,10 +8,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
 use kv_api::buckets::{
-    BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry, prefix_of,
+    BUCKET_NAME_RULE, BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry,
+    is_bucket_name, prefix_of,
 };
 use kv_api::overview::short_size;
-use kv_client::{Browse, BucketCalls, BucketStatus, Client, Error};
+use kv_client::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 
 use crate::args;
 use crate::context::Context;
@@ -25,6 +26,10 @@ use crate::progress::message;
 pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     let name = match command {
+        args::Bucket::Create(bucket) => {
+            let is_new = create(&client, &bucket.name).await?;
+            return view::created(&bucket.name, is_new, &mut context.out).map(|()| Exit::Ok);
+        }
         args::Bucket::List => {
             let buckets = BucketCalls::new(&client).list(None).await.map_err(failure_of_new_call)?;
             return view::list(&buckets, &mut context.out).map(|()| Exit::Ok);
@@ -74,19 +79,43 @@ async fn settings_of(client: &Client, name: &str) -> Result<BucketStatus, Failur
     }))
 }
 
+/// Returns the settings of a bucket that exists: one that has settings, or any key.
+async fn look_up(client: &Client, name: &str) -> Result<Option<BucketStatus>, Failure> {
+    let status = settings_of(client, name).await?;
+    let exists = status.settings != BucketSettings::default()
+        || client.browse_stored(Browse::prefix(prefix_of(name)).limit(1)).try_next().await?.is_some();
+    Ok(exists.then_some(status))
+}
+
 /// Refuses a bucket that does not exist, so that a misspelt name changes nothing.
 async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
-    let status = settings_of(client, name).await?;
-    let has_settings = status.settings != BucketSettings::default();
-    if has_settings
-        || client.browse_stored(Browse::prefix(prefix_of(name)).limit(1)).try_next().await?.is_some()
-    {
-        return Ok(status);
+    look_up(client, name).await?.ok_or_else(|| {
+        let why = format!("there is no bucket {name}: create it with `kvadmin bucket create {name}`");
+        Failure::new(Exit::NotFound, why)
+    })
+}
+
+/// Writes the empty key `NAME/` unless it exists, as `CreateBucket` of S3 does. Returns true if the bucket is new.
+async fn create(client: &Client, name: &str) -> Result<bool, Failure> {
+    let existed = look_up(client, name).await?.is_some();
+    if !existed && !is_bucket_name(name) {
+        return Err(Failure::new(
+            Exit::Usage,
+            format!("cannot create the bucket {name}: {BUCKET_NAME_RULE}"),
+        ));
     }
-    Err(Failure::new(
-        Exit::NotFound,
-        format!("there is no bucket {name}: create it with `kvadmin put {name}/ ''`"),
-    ))
+    let marker = prefix_of(name);
+    // A write would fail on a full disk, or over the quota, although nothing is missing.
+    if existed && client.exists(marker.clone()).await? {
+        return Ok(false);
+    }
+    // A bucket that has only objects gets the key, too, so that it remains after the last of them is deleted.
+    match client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
+        Ok(_) => Ok(!existed),
+        Err(Error::Refused { .. }) => Ok(false),
+        Err(Error::Denied(_)) if existed => Ok(false),
+        Err(error) => Err(failure_with_advice(error, "you can repeat the command")),
+    }
 }
 
 /// Makes all changes or none, and only if the settings are still those of `before`.

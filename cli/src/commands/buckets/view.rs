@@ -3,6 +3,7 @@
 use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, ObjectFilter, PublicGrant, PublicPolicy, Tags};
 use kv_client::BucketStatus;
 use serde::Serialize;
+use serde_json::json;
 
 use crate::bucket_text::{bucket_lines, public, quota, versions};
 use crate::exit::Failure;
@@ -79,6 +80,12 @@ impl<'a> BucketJson<'a> {
             default_retention: settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
         }
     }
+}
+
+pub(super) fn created(name: &str, is_new: bool, out: &mut Output) -> Result<(), Failure> {
+    let text =
+        if is_new { format!("created bucket {name}") } else { format!("bucket {name} exists already") };
+    out.result(&json!({ "name": name, "created": is_new }), &text)
 }
 
 pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Failure> {

@@ -124,6 +124,7 @@ const NODE: &[&str] = &[
     "bucket list",
     "bucket resume photos",
     "bucket show photos",
+    "bucket create Shop",
     "bucket show missing",
     "bucket prune missing",
     "undo photos/2024/ --to 2023-11-14",
