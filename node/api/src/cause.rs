@@ -63,62 +63,86 @@ pub enum Cause {
     BucketNotEmpty,
 }
 
-/// Starts of the texts of a missing right.
-const OF_DENIAL: [(&str, Cause); 3] = [
-    ("this node requires a token", Cause::NoToken),
-    ("no user has this token", Cause::UnknownToken),
-    ("the version is locked", Cause::VersionLocked),
-];
+/// Kind of error in which a text travels.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Carrier {
+    /// [`KvError::denied`].
+    Denial,
+    /// [`KvError::Failed`].
+    Failure,
+    /// [`KvError::Invalid`].
+    Invalid,
+}
 
-/// Starts of the texts of [`KvError::Failed`].
-const OF_FAILURE: [(&str, Cause); 17] = [
-    ("the value was replaced while it was read", Cause::Replaced),
-    ("the disk is nearly full", Cause::DiskFull),
-    ("the disk is full", Cause::DiskFull),
-    ("the disk has only ", Cause::DiskFull),
-    ("the disks of nodes ", Cause::DiskFull),
-    ("a user may have ", Cause::TooManyUploads),
-    ("the unfinished uploads of this user have ", Cause::TooManyUploadBytes),
-    ("the upload is no longer there", Cause::UploadEnded),
-    ("the cluster lacks a feature: ", Cause::FeatureOff),
-    ("the quota of the bucket ", Cause::QuotaReached),
-    (texts::NEEDS_MAP, Cause::Moved),
-    ("this is a restored copy of group ", Cause::GroupDetached),
-    ("this cluster has started without the data of group ", Cause::GroupDetached),
-    ("`kvadmin group attach` has replaced this cluster", Cause::GroupDetached),
-    ("these keys were lost with a group", Cause::KeysLost),
-    ("the bucket is being deleted", Cause::BucketClosed),
-    ("the bucket still has versions", Cause::BucketNotEmpty),
-];
+/// Defines a constant for each start, with which [`texts`] writes it, and the table by which [`Cause`] recognises it.
+macro_rules! starts {
+    ($($name:ident = ($carrier:ident, $cause:ident, $start:expr);)*) => {
+        $(const $name: &str = $start;)*
+        const STARTS: &[(Carrier, Cause, &str)] = &[$((Carrier::$carrier, Cause::$cause, $name)),*];
+    };
+}
 
-/// Starts of the texts of [`KvError::Invalid`].
-const OF_INVALID: [(&str, Cause); 4] = [
-    ("the request spans several units", Cause::SpansUnits),
-    ("the key has no such version", Cause::NoSuchVersion),
-    ("the version is a delete marker", Cause::DeleteMarker),
-    ("the settings of the bucket do not allow this", Cause::BucketState),
-];
+starts! {
+    NO_TOKEN = (Denial, NoToken, "this node requires a token");
+    UNKNOWN_TOKEN = (Denial, UnknownToken, "no user has this token");
+    VERSION_LOCKED = (Denial, VersionLocked, "the version is locked");
+    VALUE_REPLACED = (Failure, Replaced, before(b';', texts::REPLACED));
+    DISK_NEARLY_FULL = (Failure, DiskFull, "the disk is nearly full");
+    DISK_FULL = (Failure, DiskFull, "the disk is full");
+    FEW_INODES = (Failure, DiskFull, "the disk has only ");
+    DISKS_NEARLY_FULL = (Failure, DiskFull, "the disks of nodes ");
+    TOO_MANY_UPLOADS = (Failure, TooManyUploads, "a user may have ");
+    TOO_MANY_UPLOAD_BYTES = (Failure, TooManyUploadBytes, "the unfinished uploads of this user have ");
+    ENDED_UPLOAD = (Failure, UploadEnded, before(b':', texts::UPLOAD_ENDED));
+    FEATURE_OFF = (Failure, FeatureOff, "the cluster lacks a feature: ");
+    QUOTA_REACHED = (Failure, QuotaReached, "the quota of the bucket ");
+    MOVED = (Failure, Moved, texts::NEEDS_MAP);
+    RESTORED_GROUP = (Failure, GroupDetached, "this is a restored copy of group ");
+    EMPTIED_GROUP = (Failure, GroupDetached, "this cluster has started without the data of group ");
+    REPLACED_GROUP = (Failure, GroupDetached, before(b',', texts::GROUP_REPLACED));
+    KEYS_LOST = (Failure, KeysLost, "these keys were lost with a group");
+    BUCKET_CLOSED = (Failure, BucketClosed, "the bucket is being deleted");
+    BUCKET_NOT_EMPTY = (Failure, BucketNotEmpty, "the bucket still has versions");
+    SPANS_UNITS = (Invalid, SpansUnits, "the request spans several units");
+    NO_SUCH_VERSION = (Invalid, NoSuchVersion, "the key has no such version");
+    DELETE_MARKER = (Invalid, DeleteMarker, "the version is a delete marker");
+    BUCKET_STATE = (Invalid, BucketState, "the settings of the bucket do not allow this");
+}
+
+/// Start of the reason why a server is no kvnode. The bytes follow in quotes.
+const FIRST_BYTES: &str = "its first bytes are ";
+
+/// Returns the start of a constant text, up to the first such punctuation mark.
+const fn before(mark: u8, text: &str) -> &str {
+    let mut rest = text.as_bytes();
+    while let [first, others @ ..] = rest
+        && *first != mark
+    {
+        rest = others;
+    }
+    text.split_at(text.len() - rest.len()).0
+}
 
 impl Cause {
     /// Recognises the reason of a missing right.
     #[doc(hidden)]
     #[must_use]
     pub fn of_denial(why: &str) -> Option<Self> {
-        Self::by_start(&OF_DENIAL, why)
+        Self::by_start(Carrier::Denial, why)
     }
 
     /// Recognises the text of a failure.
     #[doc(hidden)]
     #[must_use]
     pub fn of_failure(why: &str) -> Option<Self> {
-        Self::by_start(&OF_FAILURE, why)
+        Self::by_start(Carrier::Failure, why)
     }
 
     /// Recognises the text of an invalid request.
     #[doc(hidden)]
     #[must_use]
     pub fn of_invalid(why: &str) -> Option<Self> {
-        Self::by_start(&OF_INVALID, why)
+        Self::by_start(Carrier::Invalid, why)
     }
 
     /// Recognises a text that quotes the last attempts of a call. The oldest nodes report a full disk as
@@ -126,7 +150,8 @@ impl Cause {
     #[doc(hidden)]
     #[must_use]
     pub fn of_attempts(text: &str) -> Option<Self> {
-        text.contains("unavailable: the disk is nearly full").then_some(Self::DiskFull)
+        let quoted = KvError::Unavailable(DISK_NEARLY_FULL.into()).to_string();
+        text.contains(&quoted).then_some(Self::DiskFull)
     }
 
     /// Recognises the reason why no node was reached.
@@ -140,18 +165,20 @@ impl Cause {
     #[doc(hidden)]
     #[must_use]
     pub fn of_greeting(why: &str) -> Option<Self> {
-        why.starts_with("its first bytes are \"HTTP/").then_some(Self::HttpServer)
+        why.strip_prefix(FIRST_BYTES)?.starts_with("\"HTTP/").then_some(Self::HttpServer)
     }
 
     /// Recognises a problem of the cluster.
     #[doc(hidden)]
     #[must_use]
     pub fn of_problem(problem: &Problem) -> Option<Self> {
-        problem.message.contains("is not a member of the cluster").then_some(Self::NotAMember)
+        // Any subject may precede the verb.
+        problem.message.contains(texts::NOT_A_MEMBER.trim_start_matches("it ")).then_some(Self::NotAMember)
     }
 
-    fn by_start(starts: &[(&str, Self)], text: &str) -> Option<Self> {
-        starts.iter().find(|(start, _)| text.starts_with(start)).map(|(_, cause)| *cause)
+    fn by_start(carrier: Carrier, text: &str) -> Option<Self> {
+        let row = STARTS.iter().find(|(of, _, start)| *of == carrier && text.starts_with(start));
+        row.map(|(_, cause, _)| *cause)
     }
 }
 
@@ -171,6 +198,12 @@ impl KvError {
 /// Errors and texts that have a cause.
 #[doc(hidden)]
 pub mod texts {
+    use super::{
+        BUCKET_CLOSED, BUCKET_NOT_EMPTY, BUCKET_STATE, DELETE_MARKER, DISK_FULL, DISK_NEARLY_FULL,
+        DISKS_NEARLY_FULL, EMPTIED_GROUP, FEATURE_OFF, FEW_INODES, FIRST_BYTES, KEYS_LOST, NO_SUCH_VERSION,
+        NO_TOKEN, QUOTA_REACHED, RESTORED_GROUP, SPANS_UNITS, TOO_MANY_UPLOAD_BYTES, TOO_MANY_UPLOADS,
+        UNKNOWN_TOKEN, VERSION_LOCKED,
+    };
     use crate::KvError;
     use crate::uploads::UPLOADS_MAX;
 
@@ -189,25 +222,25 @@ pub mod texts {
     /// Returns the error for a client without a token.
     #[must_use]
     pub fn no_token() -> KvError {
-        KvError::denied(
-            "this node requires a token; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
-             --token-file`, or to `Builder::token` of the client",
-        )
+        KvError::denied(format!(
+            "{NO_TOKEN}; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
+             --token-file`, or to `Builder::token` of the client"
+        ))
     }
 
     /// Returns the error for a client without a token, while no user exists who could create one.
     #[must_use]
     pub fn no_users(advice: &str) -> KvError {
-        KvError::denied(format!("this node requires a token, but there are no users yet: {advice}"))
+        KvError::denied(format!("{NO_TOKEN}, but there are no users yet: {advice}"))
     }
 
     /// Returns the error for a token of no user. Older nodes compare all of its text.
     #[must_use]
     pub fn unknown_token() -> KvError {
-        KvError::denied(
-            "no user has this token: the user was removed, or belongs to another cluster; an administrator creates \
-             a new token with `kvadmin user add`",
-        )
+        KvError::denied(format!(
+            "{UNKNOWN_TOKEN}: the user was removed, or belongs to another cluster; an administrator creates \
+             a new token with `kvadmin user add`"
+        ))
     }
 
     /// Returns the error for a put that lacks disk space. `why_not_cold`: reason why no file moves to object storage.
@@ -215,7 +248,7 @@ pub mod texts {
     pub fn disk_nearly_full(free_bytes: u64, needed_bytes: u64, why_not_cold: Option<&str>) -> KvError {
         let cold = why_not_cold.map(|why| format!("{why}; or ")).unwrap_or_default();
         KvError::Failed(format!(
-            "the disk is nearly full: {} MiB free, puts need {} MiB; {cold}free disk space or delete keys, and \
+            "{DISK_NEARLY_FULL}: {} MiB free, puts need {} MiB; {cold}free disk space or delete keys, and \
              puts resume automatically",
             free_bytes >> 20,
             needed_bytes >> 20
@@ -225,18 +258,17 @@ pub mod texts {
     /// Returns the error for a disk that has no space for any write.
     #[must_use]
     pub fn disk_full() -> KvError {
-        KvError::Failed(
-            "the disk is full, and there is no space even for deletes: remove or move other files, and writes \
+        KvError::Failed(format!(
+            "{DISK_FULL}, and there is no space even for deletes: remove or move other files, and writes \
              resume automatically"
-                .into(),
-        )
+        ))
     }
 
     /// Returns the error for a disk with too few free inodes.
     #[must_use]
     pub fn few_inodes(free: u64) -> KvError {
         KvError::Failed(format!(
-            "the disk has only {free} free inodes, so it can hold hardly any more files: delete files of other \
+            "{FEW_INODES}{free} free inodes, so it can hold hardly any more files: delete files of other \
              programs, and writes resume automatically"
         ))
     }
@@ -246,7 +278,7 @@ pub mod texts {
     pub fn disks_nearly_full(nodes: &[u64]) -> KvError {
         let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
         KvError::Failed(format!(
-            "the disks of nodes {} are nearly full, and puts need a majority with free space; free disk space \
+            "{DISKS_NEARLY_FULL}{} are nearly full, and puts need a majority with free space; free disk space \
              there, and puts resume automatically; `kvadmin cluster health` has the details",
             nodes.join(" and ")
         ))
@@ -265,7 +297,7 @@ pub mod texts {
     /// Returns the text of a failure with [`FeatureOff`](super::Cause::FeatureOff).
     #[must_use]
     pub fn without_feature(why: &str) -> String {
-        format!("the cluster lacks a feature: {why}")
+        format!("{FEATURE_OFF}{why}")
     }
 
     /// Start of each text with [`Moved`](super::Cause::Moved). Clients of all versions recognise the cause by it.
@@ -286,7 +318,7 @@ pub mod texts {
     #[must_use]
     pub fn restored_group(group: u8) -> KvError {
         KvError::Failed(format!(
-            "this is a restored copy of group {group}, whose keys may have moved since: it serves none until \
+            "{RESTORED_GROUP}{group}, whose keys may have moved since: it serves none until \
              `kvadmin group attach`"
         ))
     }
@@ -295,7 +327,7 @@ pub mod texts {
     #[must_use]
     pub fn emptied_group(group: u8) -> KvError {
         KvError::Failed(format!(
-            "this cluster has started without the data of group {group}, at its addresses, so it serves no keys: mount \
+            "{EMPTIED_GROUP}{group}, at its addresses, so it serves no keys: mount \
              the right disks, or restore the group from a backup, and run `kvadmin group attach`"
         ))
     }
@@ -303,16 +335,16 @@ pub mod texts {
     /// Returns the error for a request whose answer depends on lost keys.
     #[must_use]
     pub fn keys_lost() -> KvError {
-        KvError::Failed(
-            "these keys were lost with a group, and are not restored yet: `kvadmin group attach` prints the command".into(),
-        )
+        KvError::Failed(format!(
+            "{KEYS_LOST}, and are not restored yet: `kvadmin group attach` prints the command"
+        ))
     }
 
     /// Returns the text of an invalid request with [`SpansUnits`](super::Cause::SpansUnits). `keys` names them.
     #[must_use]
     pub fn spans_units(keys: impl std::fmt::Display) -> String {
         format!(
-            "the request spans several units ({keys}), which can be in different groups; batches, transactions and \
+            "{SPANS_UNITS} ({keys}), which can be in different groups; batches, transactions and \
              revisions work within one unit: see `kvadmin range list`"
         )
     }
@@ -320,14 +352,14 @@ pub mod texts {
     /// Returns the error for one upload too many.
     #[must_use]
     pub fn too_many_uploads() -> KvError {
-        KvError::Failed(format!("a user may have {UPLOADS_MAX} unfinished uploads; {UPLOADS_ADVICE}"))
+        KvError::Failed(format!("{TOO_MANY_UPLOADS}{UPLOADS_MAX} unfinished uploads; {UPLOADS_ADVICE}"))
     }
 
     /// Returns the error for one multipart upload too many.
     #[must_use]
     pub fn too_many_multiparts(max: u32) -> KvError {
         KvError::Failed(format!(
-            "a user may have {max} unfinished uploads of S3 (`limits.multipart_uploads_max`); {UPLOADS_ADVICE}"
+            "{TOO_MANY_UPLOADS}{max} unfinished uploads of S3 (`limits.multipart_uploads_max`); {UPLOADS_ADVICE}"
         ))
     }
 
@@ -335,7 +367,7 @@ pub mod texts {
     #[must_use]
     pub fn too_many_upload_bytes(bytes: u64, bytes_max: u64) -> KvError {
         KvError::Failed(format!(
-            "the unfinished uploads of this user have {bytes} bytes, and `limits.upload_bytes_max` allows \
+            "{TOO_MANY_UPLOAD_BYTES}{bytes} bytes, and `limits.upload_bytes_max` allows \
              {bytes_max}; {UPLOADS_ADVICE}"
         ))
     }
@@ -344,7 +376,7 @@ pub mod texts {
     #[must_use]
     pub fn quota_reached(bucket: &str, used_bytes: u64, quota_bytes: u64) -> KvError {
         KvError::Failed(format!(
-            "the quota of the bucket {bucket} has no space for this write: {used_bytes} of {quota_bytes} bytes are \
+            "{QUOTA_REACHED}{bucket} has no space for this write: {used_bytes} of {quota_bytes} bytes are \
              used, by the last count and the puts since; delete objects (with versions: `kvadmin bucket prune {bucket}`) and \
              wait for the next count, or raise it with `kvadmin bucket set {bucket} --quota SIZE`"
         ))
@@ -353,46 +385,81 @@ pub mod texts {
     /// Returns the error for the removal of a protected version, or for a weaker retention.
     #[must_use]
     pub fn version_locked() -> KvError {
-        KvError::denied(
-            "the version is locked by a retention or a legal hold, which `kvadmin history KEY` shows",
-        )
+        KvError::denied(format!(
+            "{VERSION_LOCKED} by a retention or a legal hold, which `kvadmin history KEY` shows"
+        ))
     }
 
     /// Returns the error for the change of a missing version.
     #[must_use]
     pub fn no_such_version() -> KvError {
-        KvError::Invalid("the key has no such version: `kvadmin history KEY` lists them".into())
+        KvError::Invalid(format!("{NO_SUCH_VERSION}: `kvadmin history KEY` lists them"))
     }
 
     /// Returns the error for a lock or tags on a delete marker.
     #[must_use]
     pub fn delete_marker() -> KvError {
-        KvError::Invalid("the version is a delete marker, which can only be removed".into())
+        KvError::Invalid(format!("{DELETE_MARKER}, which can only be removed"))
     }
 
     /// Returns the error for a request that does not suit the versioning of its bucket.
     #[must_use]
     pub fn bucket_state(why: &str) -> KvError {
-        KvError::Invalid(format!("the settings of the bucket do not allow this: {why}"))
+        KvError::Invalid(format!("{BUCKET_STATE}: {why}"))
     }
 
     /// Returns the error for a write during the deletion of its bucket.
     #[must_use]
     pub fn bucket_closed() -> KvError {
-        KvError::Failed(
-            "the bucket is being deleted, so nothing was written: try again in a few seconds".into(),
-        )
+        KvError::Failed(format!("{BUCKET_CLOSED}, so nothing was written: try again in a few seconds"))
     }
 
     /// Returns the error for the deletion of a bucket with versions.
     #[must_use]
     pub fn bucket_not_empty() -> KvError {
-        KvError::Failed("the bucket still has versions or delete markers: remove each by its id first".into())
+        KvError::Failed(format!("{BUCKET_NOT_EMPTY} or delete markers: remove each by its id first"))
     }
 
     /// Returns the reason why a server that has sent these bytes is no kvnode.
     #[must_use]
     pub fn strange_greeting(printable: &str) -> String {
-        format!("its first bytes are {printable:?}")
+        format!("{FIRST_BYTES}{printable:?}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a changed start, which programs of other versions would not recognise.
+    #[test]
+    fn starts_stay_as_other_versions_know_them() {
+        let known = [
+            "this node requires a token",
+            "no user has this token",
+            "the version is locked",
+            "the value was replaced while it was read",
+            "the disk is nearly full",
+            "the disk is full",
+            "the disk has only ",
+            "the disks of nodes ",
+            "a user may have ",
+            "the unfinished uploads of this user have ",
+            "the upload is no longer there",
+            "the cluster lacks a feature: ",
+            "the quota of the bucket ",
+            "this request needs the map of ranges",
+            "this is a restored copy of group ",
+            "this cluster has started without the data of group ",
+            "`kvadmin group attach` has replaced this cluster",
+            "these keys were lost with a group",
+            "the bucket is being deleted",
+            "the bucket still has versions",
+            "the request spans several units",
+            "the key has no such version",
+            "the version is a delete marker",
+            "the settings of the bucket do not allow this",
+        ];
+        assert_eq!(STARTS.iter().map(|(.., start)| *start).collect::<Vec<_>>(), known);
     }
 }
