@@ -84,8 +84,8 @@ pub enum StoreError {
     ReadOnly,
 }
 
-/// Text between a directory and the process that has opened it.
-const IN_USE_BY: &str = " is in use by ";
+/// Start of the error for a directory that is open already. It precedes the path, which may contain any text.
+const LOCK_IS_HELD: &str = "cannot take the lock: ";
 /// Text after the name of an object that the object store does not have.
 pub(crate) const IS_MISSING: &str = "is missing";
 /// Text between the description of a [`Problem`](crate::offline::Problem) and the key whose value is damaged.
@@ -96,11 +96,6 @@ pub(crate) fn without_key(why: &str) -> &str {
     why.split_once(OF_KEY).map_or(why, |(damage, _)| damage)
 }
 
-/// Returns true if the description of damage has the key whose value it concerns.
-pub(crate) fn names_key(why: &str) -> bool {
-    why.contains(OF_KEY)
-}
-
 /// Returns true if the description of damage says that an object is missing.
 pub(crate) fn names_missing_object(why: &str) -> bool {
     without_key(why).split_once(" object ").is_some_and(|(_, rest)| rest.contains(IS_MISSING))
@@ -109,13 +104,13 @@ pub(crate) fn names_missing_object(why: &str) -> bool {
 impl StoreError {
     /// Returns the error for a directory that `holder` has opened.
     pub(crate) fn in_use(dir: &Path, holder: impl Display) -> Self {
-        StoreError::Invalid(format!("{}{IN_USE_BY}{holder}", dir.display()))
+        StoreError::Invalid(format!("{LOCK_IS_HELD}{} is in use by {holder}", dir.display()))
     }
 
     /// Returns true if the directory is open already, in another process or in this one.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
-        matches!(self, StoreError::Invalid(why) if why.contains(IN_USE_BY))
+        matches!(self, StoreError::Invalid(why) if why.starts_with(LOCK_IS_HELD))
     }
 
     /// Returns true if data on the disk is damaged, so that another attempt does not help.
@@ -191,13 +186,9 @@ fn advised(error: &dyn Display, is_damage: bool) -> String {
     if is_damage { with_advice(error) } else { error.to_string() }
 }
 
-/// Returns the error's text, and adds the `kvadmin` command that helps, unless the text contains one already.
-fn with_advice(error: &dyn Display) -> String {
-    let text = error.to_string();
-    if text.contains("kvadmin") {
-        return text;
-    }
-    format!("{text}; with the node stopped, `kvadmin check --data-dir D` lists all damage")
+/// Returns the description of damage, and the command that helps.
+fn with_advice(damage: &dyn Display) -> String {
+    format!("{damage}; with the node stopped, `kvadmin check --data-dir D` lists all damage")
 }
 
 impl From<VlogError> for StoreError {
@@ -282,5 +273,23 @@ mod tests {
         assert!(names_missing_object(&format!("7.seg, offset 0: its object 1/2 {IS_MISSING}{OF_KEY}k")));
         assert!(!names_missing_object(&format!("checksum does not match{OF_KEY}my object {IS_MISSING}")));
         assert!(!names_missing_object("/objects/CURRENT: it names MANIFEST-7, which is missing"));
+    }
+
+    /// Catches: a path that passes for advice, so that the real advice is left out.
+    #[test]
+    fn damage_has_its_advice_whatever_the_path() {
+        let path = "/home/kvadmin/00000007.sst";
+        let of_table = TableError::corruption(Path::new(path), 0, "wrong checksum");
+        for error in [of_table.into(), StoreError::Damaged(format!("{path}: too short"))] {
+            assert!(error.to_string().contains("`kvadmin check --data-dir D`"), "{error}");
+        }
+    }
+
+    /// Catches: a program that waits for a lock, although its path is wrong.
+    #[test]
+    fn path_does_not_pass_for_a_held_lock() {
+        let path = "/srv/what is in use by us";
+        assert!(StoreError::in_use(Path::new(path), "process 7").is_in_use());
+        assert!(!StoreError::Invalid(format!("{path} is no data directory")).is_in_use());
     }
 }

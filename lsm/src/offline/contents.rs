@@ -1,5 +1,6 @@
 //! Checks the combined contents of tables and log: all keys and their values.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use kv_vlog::{LogTime, SegmentFiles, VlogError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::files::missing_change_sets;
-use super::{DirectoryCheck, OF_KEY, Problem, ReplayedDirectory, problem_of};
-use crate::error::{StoreError, names_key};
+use super::{DirectoryCheck, OF_KEY, PROBLEMS_MAX, Problem, ReplayedDirectory, problem_of};
+use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::gc::parts::CountedParts;
 use crate::keeping::{object_of, version_in_words};
@@ -189,6 +190,8 @@ impl DirectoryCheck<'_> {
         let mut hash = ContentHash::default();
         let (mut are_all_readable, mut skipped_values) = (true, 0u64);
         let group_bytes_max = u64::from(tree.options.group_bytes_max);
+        // The problems of the report that name a key.
+        let mut with_keys = BTreeSet::new();
         for item in scan(
             &tree.view(),
             ScanRange::default(),
@@ -232,10 +235,13 @@ impl DirectoryCheck<'_> {
                                 .zip(found.offset)
                                 .and_then(|(at, group)| at.checked_sub(group));
                             let is_near = distance.is_some_and(|bytes| bytes <= group_bytes_max);
-                            found.file == problem.file && is_near && !names_key(&found.why)
+                            found.file == problem.file && is_near && !with_keys.contains(found)
                         };
                         self.report.problems.retain(|found| !is_same(found));
                         problem.why = format!("{}{OF_KEY}{}", problem.why, named(&key));
+                        if self.report.problems.len() < PROBLEMS_MAX {
+                            with_keys.insert(problem.clone());
+                        }
                     }
                     self.report.add_problem(problem);
                 }

@@ -97,7 +97,7 @@ impl Store {
         let found = cross_check(&**vfs, dir, &state)?;
         if let Some(problem) = found.problems.first() {
             return Err(StoreError::Damaged(format!(
-                "{}: {} ({} problems in all; `kvadmin check --data-dir D` lists them)",
+                "{}: {} ({} problems in all)",
                 problem.file,
                 problem.why,
                 found.problems.len()
