@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::num::{IntErrorKind, ParseIntError};
 
-use clap::error::{ContextKind, ErrorKind};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, CommandFactory as _, FromArgMatches as _};
 
 use super::{Cli, Command, Global, Put, endpoint, help};
@@ -192,7 +192,8 @@ pub fn asks_for_json(line: &[OsString]) -> bool {
 
 /// Returns true if a `get` has an invalid `-o`: the user probably means a file, as in many other programs.
 fn names_file_with_o(line: &[OsString], error: &clap::Error) -> bool {
-    line.iter().any(|argument| argument == "get") && error.to_string().contains("--output")
+    let is_of_output = matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(option)) if option.starts_with("--output"));
+    is_of_output && line.iter().any(|argument| argument == "get")
 }
 
 /// Returns true if the line is a `put` with at least one argument that is not an option. In `put KEY -h`, the
@@ -214,4 +215,20 @@ fn looks_like_option(value: &OsStr) -> bool {
         || (!single_hyphen_name.is_empty() && single_hyphen_name.chars().all(|c| c.is_ascii_lowercase()))
         || (double_hyphen_name.starts_with(|c: char| c.is_ascii_lowercase())
             && double_hyphen_name.chars().all(is_name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: advice about `-o` for the wrong value of another option.
+    #[test]
+    fn only_an_invalid_output_format_gets_the_tip_for_files() {
+        let has_tip = |option| {
+            let line = ["kvadmin", "get", "key", option].map(OsString::from);
+            Cli::parse_strictly(line).is_err_and(|error| error.to_string().contains("--out FILE"))
+        };
+        assert!(has_tip("-ocat.jpg"));
+        assert!(!has_tip("--progress=--output"));
+    }
 }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use kv_api::admin::{GcHeld, GcPin, GcStatus, SegmentStatus, VerifyReport};
+use kv_api::admin::{GcHeld, GcPin, SegmentStatus, VerifyReport};
 use kv_api::overview::short_size;
+use kv_lsm::gc::FileGarbage;
 use kv_lsm::offline::segment_input;
 use kv_lsm::{SegmentInfo, StoreError, list_segments};
 use kv_manifest::names;
@@ -37,6 +38,8 @@ struct SegmentRow {
     #[serde(flatten)]
     segment: SegmentStatus,
     garbage_bytes: u64,
+    #[serde(skip)]
+    garbage: FileGarbage,
     state: &'static str,
     age_ms: Option<u64>,
     gc: Option<String>,
@@ -49,9 +52,9 @@ struct SegmentRow {
 
 impl SegmentRow {
     /// `from_node`: the data comes from a running node, which also knows the readers.
-    fn of(segment: SegmentStatus, gc: &GcStatus, from_node: bool) -> Self {
+    fn of(segment: SegmentStatus, gc: &vlog_gc::GcFindings, from_node: bool) -> Self {
         // A file that has values of several segments is counted only for the segment that owns it.
-        let file = gc.files.iter().find(|file| file.file == segment.file && !segment.moved);
+        let file = gc.status.files.iter().find(|file| file.file == segment.file && !segment.moved);
         let state = match (segment.free, segment.sealed, segment.moved) {
             (true, ..) => "free",
             (_, _, true) => "moved",
@@ -62,10 +65,11 @@ impl SegmentRow {
             garbage_bytes: segment
                 .bytes
                 .saturating_sub(file.map_or(segment.live_bytes, |file| file.live_bytes)),
+            garbage: file.map(|file| gc.garbage_of(file)).unwrap_or_default(),
             state,
             age_ms: file.and_then(|file| file.age_ms),
             gc: file.map(|file| file.why.clone()),
-            pins: file.filter(|_| from_node).map(|_| gc.pins.clone()),
+            pins: file.filter(|_| from_node).map(|_| gc.status.pins.clone()),
             object: None,
             segment,
         }
@@ -89,6 +93,7 @@ impl SegmentRow {
         Self {
             segment,
             garbage_bytes: *bytes,
+            garbage: FileGarbage::Unreferenced,
             state: OBSOLETE,
             age_ms: None,
             gc,
@@ -111,7 +116,7 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
                 None => context.client()?.admin().segments().await?,
             };
             let as_if_disk_space_were_low = false;
-            let gc = vlog_gc::status(data_dir, as_if_disk_space_were_low, context).await?;
+            let gc = vlog_gc::findings(data_dir, as_if_disk_space_were_low, context).await?;
             let from_node = data_dir.is_none();
             let mut rows: Vec<SegmentRow> =
                 segments.into_iter().map(|segment| SegmentRow::of(segment, &gc, from_node)).collect();
@@ -119,7 +124,7 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
             for row in rows.iter_mut().filter(|row| !row.segment.free) {
                 row.object = files.get(&row.segment.file).and_then(|file| file.object.clone());
             }
-            rows.extend(gc.held.iter().map(SegmentRow::held));
+            rows.extend(gc.status.held.iter().map(SegmentRow::held));
             list(rows, context)
         }
         Vlog::Verify { at, cold } => {
@@ -170,16 +175,15 @@ fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<Exit, Failur
 }
 
 fn row(segment: &SegmentRow) -> Vec<String> {
-    let SegmentRow { segment, garbage_bytes, state, age_ms, gc, pins, object } = segment;
+    let SegmentRow { segment, garbage_bytes, garbage, state, age_ms, gc, pins, object } = segment;
     let SegmentStatus { segment, file, bytes, live_bytes, free, moved, first_index, last_index, .. } =
         segment;
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
-    let why = gc.as_deref().unwrap_or_default();
-    cells.extend([file.to_string(), short_size(*bytes), vlog_gc::live_text(*live_bytes, why)]);
-    if *moved || vlog_gc::is_in_log(why) {
+    cells.extend([file.to_string(), short_size(*bytes), vlog_gc::live_text(*live_bytes, *garbage)]);
+    if *moved || *garbage == FileGarbage::Unknown {
         cells.extend(["-".to_owned(), "-".to_owned()]);
     } else {
-        cells.extend([short_size(*garbage_bytes), vlog_gc::percent_text(*garbage_bytes, *bytes, why)]);
+        cells.extend([short_size(*garbage_bytes), vlog_gc::percent_text(*garbage_bytes, *bytes, *garbage)]);
     }
     let state = if object.is_some() && !moved { "cold" } else { state };
     cells.extend([views::or_dash(age_ms.map(|age| age / 1000)), state_text(state)]);
@@ -367,7 +371,7 @@ mod tests {
         let without_pins = GcStatus { pins: Vec::new(), ..gc.clone() };
         assert_eq!(row(&SegmentRow::of(segment.clone(), &without_pins, FROM_NODE))[10], "none");
         assert_eq!(row(&SegmentRow::of(segment.clone(), &gc, FROM_DIRECTORY))[10], "-");
-        let held = GcHeld { file: 90, segments: vec![3, 4], bytes: 4096, pins: gc.pins.clone() };
+        let held = GcHeld { file: 90, segments: vec![3, 4], bytes: 4096, pins: gc.status.pins.clone() };
         let held = row(&SegmentRow::held(&held));
         assert_eq!((&held[0][..], &held[1][..], &held[7][..]), ("3", "90", "obsolete"));
         assert_eq!(held[10], "checkpoints (1)");

@@ -7,7 +7,7 @@ use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals};
 use kv_api::cold::ColdFileStatus;
 use kv_api::overview::short_size;
 use kv_lsm::Options;
-use kv_lsm::gc::{Candidate, FileDecision, Plan, Priority};
+use kv_lsm::gc::{Candidate, FileDecision, FileGarbage, Plan, Priority};
 use kv_lsm::offline::gc_report;
 use serde::Serialize;
 use serde_json::json;
@@ -21,6 +21,26 @@ use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::views;
 
+/// State and plan of GC, with the garbage of each file.
+pub struct GcFindings {
+    /// The state as a node sends it.
+    pub status: GcStatus,
+    garbage: BTreeMap<u64, FileGarbage>,
+}
+
+impl GcFindings {
+    fn of_node(status: GcStatus) -> Self {
+        let garbage =
+            status.files.iter().map(|file| (file.file, FileGarbage::from_wire(&file.why))).collect();
+        Self { status, garbage }
+    }
+
+    /// Returns the garbage of one of the files.
+    pub fn garbage_of(&self, file: &GcFile) -> FileGarbage {
+        self.garbage.get(&file.file).copied().unwrap_or_default()
+    }
+}
+
 /// Runs the command.
 ///
 /// # Errors
@@ -28,13 +48,13 @@ use crate::views;
 pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
     match command {
         Gc::Plan { at, any_garbage } => {
-            let status = status(at.path(), *any_garbage, context).await?;
-            show_plan(&status, context)
+            let findings = findings(at.path(), *any_garbage, context).await?;
+            show_plan(&findings, context)
         }
         Gc::Explain { segment, at } => {
             let data_dir = segment.directory(at);
             let as_if_disk_space_were_low = false;
-            let status = status(data_dir, as_if_disk_space_were_low, context).await?;
+            let status = findings(data_dir, as_if_disk_space_were_low, context).await?.status;
             let files = cold::files_of(data_dir, &context.client()?.admin()).await?;
             explain(segment_number(segment, &status)?, &status, &files, context)
         }
@@ -52,27 +72,34 @@ pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
 ///
 /// # Errors
 /// No node answers, or the data directory cannot be read.
-pub async fn status(dir: Option<&Path>, any_garbage: bool, context: &Context) -> Result<GcStatus, Failure> {
+pub async fn findings(
+    dir: Option<&Path>,
+    any_garbage: bool,
+    context: &Context,
+) -> Result<GcFindings, Failure> {
     match dir {
         Some(dir) => offline(dir, any_garbage),
-        None => Ok(context.client()?.admin().gc_status(any_garbage).await?),
+        None => Ok(GcFindings::of_node(context.client()?.admin().gc_status(any_garbage).await?)),
     }
 }
 
 /// Computes the plan of GC for a data directory, with default settings.
-fn offline(dir: &Path, any_garbage: bool) -> Result<GcStatus, Failure> {
+fn offline(dir: &Path, any_garbage: bool) -> Result<GcFindings, Failure> {
     let directory = OfflineDirectory::open(dir)?;
     // "Emergency" is the name of urgent mode in the code and in JSON.
     let at_least = if any_garbage { Priority::Emergency } else { Priority::Normal };
     let report = gc_report(&directory.vfs, dir, directory.state(), &Options::default(), at_least);
     let report = report.map_err(|error| directory.unless_outdated(failure(error)))?;
+    let garbage =
+        report.decision.verdicts.iter().map(|(file, verdict)| (*file, FileGarbage::of(verdict))).collect();
     let judged = report.candidates.into_iter().zip(report.decision.verdicts);
-    Ok(GcStatus {
+    let status = GcStatus {
         emergency: report.decision.priority == Priority::Emergency,
         plan: report.decision.plan.map(plan),
         files: judged.map(|(candidate, (_, verdict))| file(candidate, &verdict)).collect(),
         ..GcStatus::default()
-    })
+    };
+    Ok(GcFindings { status, garbage })
 }
 
 fn file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
@@ -96,7 +123,8 @@ fn plan(plan: Plan) -> GcPlan {
     GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes }
 }
 
-fn show_plan(status: &GcStatus, context: &mut Context) -> Result<Exit, Failure> {
+fn show_plan(findings: &GcFindings, context: &mut Context) -> Result<Exit, Failure> {
+    let status = &findings.status;
     if context.out.is_json() {
         context.out.json(status)?;
         return Ok(Exit::Ok);
@@ -107,7 +135,7 @@ fn show_plan(status: &GcStatus, context: &mut Context) -> Result<Exit, Failure> 
     columns.push(("WHY", Align::Left));
     let mut table = TextTable::new(&columns);
     for file in &status.files {
-        table.row(&mut context.out, row(file))?;
+        table.row(&mut context.out, row(file, findings.garbage_of(file)))?;
     }
     table.end(&mut context.out)?;
     Ok(Exit::Ok)
@@ -154,25 +182,24 @@ fn listed<'a>(segments: impl IntoIterator<Item = &'a u64>) -> String {
     segments.into_iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns true if GC leaves a file alone because it is still a part of the log. Tables may not point to all of its live
-/// values yet, so its garbage is not known.
-pub fn is_in_log(why: &str) -> bool {
-    ["active:", "has log entries", "recovery reads"].iter().any(|start| why.starts_with(start))
-}
-
 /// Formats the live bytes of a file. Only tables count them, so the figure is a lower bound while the file is in the log.
-pub fn live_text(bytes: u64, why: &str) -> String {
+pub fn live_text(bytes: u64, garbage: FileGarbage) -> String {
     match bytes {
-        _ if !is_in_log(why) => short_size(bytes),
+        _ if garbage != FileGarbage::Unknown => short_size(bytes),
         0 => "-".into(),
         _ => format!(">={}", short_size(bytes)),
     }
 }
 
-/// Formats the share of garbage. If the reason names the share, repeats it: GC also counts the headers that a copy saves.
-pub fn percent_text(garbage_bytes: u64, bytes: u64, why: &str) -> String {
-    let named = why.strip_prefix("below ratio: ").and_then(|rest| rest.split(' ').next()?.parse().ok());
-    format!("{:.1}", named.unwrap_or(100.0 * garbage_bytes as f64 / bytes.max(1) as f64))
+/// Formats the share of garbage in a file.
+pub fn percent_text(unreferenced_bytes: u64, bytes: u64, garbage: FileGarbage) -> String {
+    match garbage {
+        FileGarbage::Unreferenced => {
+            format!("{:.1}", 100.0 * unreferenced_bytes as f64 / bytes.max(1) as f64)
+        }
+        FileGarbage::Percent(percent) => format!("{percent:.1}"),
+        FileGarbage::Unknown => "-".into(),
+    }
 }
 
 /// Lists the kinds of readers, each with the number of its readers.
@@ -211,14 +238,14 @@ fn reclaimed_bytes(done: &GcTotals) -> i64 {
         - i64::try_from(done.written_bytes).unwrap_or(i64::MAX)
 }
 
-fn row(file: &GcFile) -> Vec<String> {
-    let garbage = file.bytes.saturating_sub(file.live_bytes);
+fn row(file: &GcFile, garbage: FileGarbage) -> Vec<String> {
+    let unreferenced_bytes = file.bytes.saturating_sub(file.live_bytes);
     let moved = listed(file.segments.iter().filter(|segment| **segment != file.owner));
     vec![
         file.owner.to_string(),
         if file.bytes == 0 { "-".into() } else { short_size(file.bytes) },
-        live_text(file.live_bytes, &file.why),
-        if is_in_log(&file.why) { "-".into() } else { percent_text(garbage, file.bytes, &file.why) },
+        live_text(file.live_bytes, garbage),
+        percent_text(unreferenced_bytes, file.bytes, garbage),
         views::or_dash(file.age_ms.map(|age| age / 1000)),
         if moved.is_empty() {
             file.why.clone()
@@ -352,21 +379,21 @@ mod tests {
 
     use super::*;
 
+    /// Catches: new values that are shown as garbage; figures of a node that differ from those of its directory.
     #[test]
-    fn figures_agree_with_the_reason() {
-        assert_eq!(
-            percent_text(7, 1000, &FileDecision::BelowRatio { ratio: 0.009, min: 0.25 }.to_string()),
-            "0.9"
-        );
-        let active = FileDecision::Needed(Eligibility::Active).to_string();
-        assert_eq!([live_text(0, &active), live_text(5, &active), live_text(0, "")], ["-", ">=5 B", "0 B"]);
-    }
-
-    /// Catches: new values that are shown as garbage, after a change of these texts.
-    #[test]
-    fn files_of_the_log_are_known_by_their_reason() {
-        let needed = [Eligibility::Active, Eligibility::AboveFloor { last_index: 3 }, Eligibility::Replayed];
-        assert!(needed.iter().all(|why| is_in_log(&FileDecision::Needed(*why).to_string())));
-        assert!(!is_in_log(&FileDecision::Chosen.to_string()));
+    fn figures_agree_with_the_decision_and_with_its_text() {
+        let in_log = ["-", ">=5 B", "-"];
+        for (decision, expected) in [
+            (FileDecision::Needed(Eligibility::Active), in_log),
+            (FileDecision::Needed(Eligibility::AboveFloor { last_index: 3 }), in_log),
+            (FileDecision::Needed(Eligibility::Replayed), in_log),
+            (FileDecision::BelowRatio { ratio: 0.009, min: 0.25 }, ["0 B", "5 B", "0.9"]),
+            (FileDecision::Chosen, ["0 B", "5 B", "0.7"]),
+        ] {
+            for garbage in [FileGarbage::of(&decision), FileGarbage::from_wire(&decision.to_string())] {
+                let figures = [live_text(0, garbage), live_text(5, garbage), percent_text(7, 1000, garbage)];
+                assert_eq!(figures, expected, "{decision}");
+            }
+        }
     }
 }

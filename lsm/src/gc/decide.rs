@@ -121,17 +121,61 @@ pub enum FileDecision {
     },
 }
 
+// A node sends a decision only as its text. `kvadmin` of each version relies on these starts: never change one.
+const ACTIVE: &str = "active:";
+const ABOVE_FLOOR: &str = "has log entries";
+const REPLAYED: &str = "recovery reads";
+const BELOW_RATIO: &str = "below ratio: ";
+
+/// Garbage of a file, as far as the decision on it tells.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub enum FileGarbage {
+    /// All bytes to which no table points.
+    #[default]
+    Unreferenced,
+    /// The share by which GC has decided. It includes the headers that a copy saves.
+    Percent(f64),
+    /// The file is still a part of the log, so tables may not point to all of its live values yet.
+    Unknown,
+}
+
+impl FileGarbage {
+    /// Returns the garbage by a decision of this process.
+    #[must_use]
+    pub fn of(decision: &FileDecision) -> Self {
+        match decision {
+            FileDecision::Needed(
+                Eligibility::Active | Eligibility::AboveFloor { .. } | Eligibility::Replayed,
+            ) => Self::Unknown,
+            FileDecision::BelowRatio { ratio, .. } => Self::Percent(ratio * 100.0),
+            _ => Self::Unreferenced,
+        }
+    }
+
+    /// Returns the garbage by the text of a decision that a node has sent.
+    #[must_use]
+    pub fn from_wire(decision: &str) -> Self {
+        if [ACTIVE, ABOVE_FLOOR, REPLAYED].iter().any(|start| decision.starts_with(start)) {
+            return Self::Unknown;
+        }
+        let percent =
+            decision.strip_prefix(BELOW_RATIO).and_then(|rest| rest.split(' ').next()?.parse().ok());
+        percent.map_or(Self::Unreferenced, Self::Percent)
+    }
+}
+
 impl fmt::Display for FileDecision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Chosen => write!(f, "collected next"),
             Self::Waiting => write!(f, "waits until files with more garbage are collected"),
             Self::Needed(Eligibility::Complete) => write!(f, "complete"),
-            Self::Needed(Eligibility::Active) => write!(f, "active: the log is written into it"),
+            Self::Needed(Eligibility::Active) => write!(f, "{ACTIVE} the log is written into it"),
             Self::Needed(Eligibility::AboveFloor { last_index }) => {
-                write!(f, "has log entries up to {last_index} that are not purged yet")
+                write!(f, "{ABOVE_FLOOR} up to {last_index} that are not purged yet")
             }
-            Self::Needed(Eligibility::Replayed) => write!(f, "recovery reads the log from this file on"),
+            Self::Needed(Eligibility::Replayed) => write!(f, "{REPLAYED} the log from this file on"),
             Self::Obstacle(IneligibleReason::Claimed) => {
                 write!(f, "is being collected, or a backup or transfer holds it")
             }
@@ -145,7 +189,7 @@ impl fmt::Display for FileDecision {
             }
             Self::BelowRatio { ratio, min } => {
                 let (ratio, min) = (ratio * 100.0, min * 100.0);
-                write!(f, "below ratio: {ratio:.1} % is garbage, the minimum is {min:.1} %")
+                write!(f, "{BELOW_RATIO}{ratio:.1} % is garbage, the minimum is {min:.1} %")
             }
             Self::NothingGained => write!(f, "nothing gained: a new file would be as long"),
             Self::NoRoom { needed, available } => {

@@ -31,7 +31,7 @@ pub(crate) use disk_usage::urgent_bytes;
 pub use usage::{Eligibility, FileUsage};
 
 #[doc(hidden)]
-pub use decide::{VALUES_MAX, decide, garbage_ratio, priority};
+pub use decide::{FileGarbage, VALUES_MAX, decide, garbage_ratio, priority};
 #[doc(hidden)]
 pub use disk_usage::{options_for_urgency, options_when_idle};
 #[doc(hidden)]
