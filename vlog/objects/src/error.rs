@@ -4,6 +4,7 @@ use std::io;
 
 use kv_vfs::ObjectErrorKind;
 use object_store::Error;
+use object_store::client::{HttpError, HttpErrorKind};
 
 /// Parts of answers that need an operator. The library has no kind for the answers to listings and to deletions of
 /// several objects, and it takes a missing bucket for a missing object.
@@ -51,28 +52,27 @@ const OF_CERTIFICATES: [(&str, &str); 4] = [
 pub(crate) struct Failed {
     pub kind: ObjectErrorKind,
     pub cause: String,
+    /// True if the last attempt of the library has timed out.
+    pub is_timeout: bool,
+    /// True if the object ends before the requested range begins.
+    pub is_after_end: bool,
 }
 
 impl Failed {
+    pub(crate) fn new(kind: ObjectErrorKind, cause: String) -> Self {
+        Self { kind, cause, is_timeout: false, is_after_end: false }
+    }
+
     pub(crate) fn unreachable(cause: impl Into<String>) -> Self {
-        Self { kind: ObjectErrorKind::Unreachable, cause: cause.into() }
-    }
-
-    /// Returns true if the last attempt of the library has timed out.
-    pub(crate) fn is_timeout(&self) -> bool {
-        self.cause.contains("HTTP error: ") && self.cause.contains("operation timed out")
-    }
-
-    /// Returns true if the object ends before the requested range begins.
-    pub(crate) fn is_after_end(&self) -> bool {
-        AFTER_END.iter().any(|part| self.cause.contains(part))
+        Self::new(ObjectErrorKind::Unreachable, cause.into())
     }
 }
 
 impl From<Error> for Failed {
     fn from(error: Error) -> Self {
         let cause = with_causes(&error);
-        let has = |parts: &[&str]| parts.iter().any(|part| cause.contains(part));
+        let answer = answer_in(&error).unwrap_or_default();
+        let has = |parts: &[&str]| parts.iter().any(|part| answer.contains(part));
         let kind = match &error {
             _ if has(&ARCHIVED) => ObjectErrorKind::NotFound,
             _ if has(&DENIED) || is_refused_by_directory(&error) => ObjectErrorKind::Denied,
@@ -86,7 +86,11 @@ impl From<Error> for Failed {
             }
             _ => ObjectErrorKind::Unreachable,
         };
-        Self { kind, cause }
+        let is_timeout = causes(&error)
+            .filter_map(|cause| cause.downcast_ref())
+            .map(HttpError::kind)
+            .any(|kind| kind == HttpErrorKind::Timeout);
+        Self { kind, cause, is_timeout, is_after_end: has(&AFTER_END) }
     }
 }
 
@@ -96,10 +100,20 @@ impl From<io::Error> for Failed {
     }
 }
 
+/// Returns the causes of an error, the innermost one last.
+fn causes(error: &dyn std::error::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(error.source(), |error| error.source())
+}
+
+/// Returns the answer of the store, which the library offers only as the text of the innermost cause. The outer texts and
+/// the errors of the operating system are left out, because their URLs and paths may contain any word.
+fn answer_in(error: &Error) -> Option<String> {
+    causes(error).last().filter(|cause| !cause.is::<io::Error>()).map(ToString::to_string)
+}
+
 /// Returns the kinds of the errors of the operating system among the causes.
 fn io_kinds(error: &Error) -> impl Iterator<Item = io::ErrorKind> {
-    let causes = std::iter::successors(std::error::Error::source(error), |error| error.source());
-    causes.filter_map(|cause| cause.downcast_ref()).map(io::Error::kind)
+    causes(error).filter_map(|cause| cause.downcast_ref()).map(io::Error::kind)
 }
 
 /// Returns true if a directory has no such file.
@@ -121,8 +135,7 @@ fn is_refused_by_directory(error: &Error) -> bool {
 
 /// Returns the text of an error with the causes that it does not contain yet, and the remedy for a certificate.
 pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    let text = causes.fold(error.to_string(), |text, cause| match cause.to_string() {
+    let text = causes(error).fold(error.to_string(), |text, cause| match cause.to_string() {
         cause if text.contains(&cause) => text,
         cause => format!("{text}: {cause}"),
     });
@@ -161,5 +174,27 @@ mod tests {
         let inner = Outer(std::io::Error::other("no certificates"));
         let error = Error::Generic { store: "S3", source: Box::new(inner) };
         assert_eq!(with_causes(&error), "Generic S3 error: cannot send: no certificates");
+    }
+
+    /// Catches: an object that counts as lost or forbidden because of the name of its folder.
+    #[test]
+    fn path_does_not_pass_for_an_answer() {
+        for folder in ["NoSuchKey", "BlobArchived", "AccessDenied"] {
+            let of_proxy = Error::NotFound { path: format!("{folder}/1"), source: "404 Not Found".into() };
+            assert_eq!(Failed::from(of_proxy).kind, ObjectErrorKind::Unreachable, "{folder}");
+            let of_disk = io::Error::other(format!("cannot read /{folder}/1"));
+            assert_eq!(Failed::from(of_disk).kind, ObjectErrorKind::Unreachable, "{folder}");
+        }
+    }
+
+    /// Catches: a silent store that counts as alive, after the library has reworded its error.
+    #[test]
+    fn timeout_is_known_by_its_kind() {
+        let is_timeout = |kind, text: &str| {
+            let source = HttpError::new(kind, io::Error::other(text)).into();
+            Failed::from(Error::Generic { store: "S3", source }).is_timeout
+        };
+        assert!(is_timeout(HttpErrorKind::Timeout, "too late"));
+        assert!(!is_timeout(HttpErrorKind::Decode, "operation timed out"));
     }
 }

@@ -122,7 +122,7 @@ impl ObjectStorage {
     ) -> Result<Vec<u8>, ObjectError> {
         let read = match self.begin_get(name, Some(range), patience).await {
             Ok(answer) => body(answer, patience).await,
-            Err(failed) if failed.is_after_end() => Ok(Vec::new()),
+            Err(failed) if failed.is_after_end => Ok(Vec::new()),
             Err(failed) => Err(failed),
         };
         self.named("get", name, read)
@@ -132,7 +132,7 @@ impl ObjectStorage {
     /// from a missing bucket.
     pub(crate) async fn size(&self, name: &str) -> Result<u64, ObjectError> {
         let size = match self.begin_get(name, Some(0..1), Patience::Background).await {
-            Err(failed) if failed.is_after_end() => Ok(0),
+            Err(failed) if failed.is_after_end => Ok(0),
             answer => answer.map(|answer| answer.meta.size),
         };
         self.named("get", name, size)
@@ -284,7 +284,7 @@ impl ObjectStorage {
                     while self
                         .begin_get(name, Some(0..1), patience)
                         .await
-                        .is_err_and(|failed| failed.is_timeout())
+                        .is_err_and(|failed| failed.is_timeout)
                     {}
                 };
                 tokio::select! {
@@ -307,7 +307,7 @@ impl ObjectStorage {
         name: &str,
         result: Result<T, Failed>,
     ) -> Result<T, ObjectError> {
-        result.map_err(|Failed { kind, cause }| ObjectError {
+        result.map_err(|Failed { kind, cause, .. }| ObjectError {
             kind,
             request: format!("{operation} {}/{name}", self.url),
             cause,
@@ -326,7 +326,7 @@ impl ObjectStorage {
                 if !RealVfs.exists(&directory.join("."))? {
                     let cause =
                         format!("there is no directory {}; is its disk mounted?", directory.display());
-                    return Err(Failed { kind: ObjectErrorKind::Denied, cause });
+                    return Err(Failed::new(ObjectErrorKind::Denied, cause));
                 }
                 Ok(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true).with_automatic_cleanup(true))
             };
