@@ -18,6 +18,7 @@ use crate::keys;
 use crate::offline::{OfflineDirectory, failure, given_or_default, lock};
 use crate::output::{Align, Base64, Output, TextTable};
 use crate::progress::message;
+use crate::stored::edits;
 use crate::stored::group::GroupAndSessions;
 use crate::stored::values::counted_tables;
 use crate::views::{self, count};
@@ -130,16 +131,16 @@ fn dump_json(directory: &OfflineDirectory, group: &GroupAndSessions, changes: bo
         |torn: &kv_manifest::TornTail| json!({ "offset": torn.offset, "bytes": torn.bytes, "why": torn.why });
     let mut json = json!({
         "file": dump.file,
-        "identity": views::identity_json(&dump.identity),
+        "identity": edits::identity_json(&dump.identity),
         "number": state.number,
         "epoch": state.epoch,
         "next_file": state.next_file,
-        "flushed": state.flushed.as_ref().map(views::position_json),
+        "flushed": state.flushed.as_ref().map(edits::position_json),
         "membership": Base64(&state.membership),
         "replay_from": state.replay_from,
-        "purge_floor": state.purge_floor.as_ref().map(views::position_json),
+        "purge_floor": state.purge_floor.as_ref().map(edits::position_json),
         "tables": sst::tables_json(directory),
-        "segments": state.segments.values().map(views::segment_json).collect::<Vec<_>>(),
+        "segments": state.segments.values().map(edits::segment_json).collect::<Vec<_>>(),
         "ranges": group.ranges_json(),
         "keep_rules": group.keep_rules_json(),
         "sessions": group.sessions(),
@@ -167,7 +168,7 @@ fn change_json(recorded: &LoggedChangeSet) -> Value {
         "cause": set.cause,
         "offset": recorded.offset,
         "bytes": recorded.length,
-        "edits": set.edits.iter().map(views::edit_json).collect::<Vec<_>>(),
+        "edits": set.edits.iter().map(edits::edit_json).collect::<Vec<_>>(),
     })
 }
 
@@ -182,15 +183,15 @@ fn change_lines(recorded: &LoggedChangeSet) -> Vec<String> {
         recorded.offset,
         recorded.length
     );
-    let edits = set.edits.iter().map(|edit| format!("  {}", views::edit_text(edit)));
+    let edits = set.edits.iter().map(|edit| format!("  {}", edits::edit_text(edit)));
     std::iter::once(head).chain(edits).collect()
 }
 
 fn head(dump: &ManifestDump) -> Vec<String> {
     let (state, identity) = (&dump.state, &dump.identity);
     let none = || "none".to_owned();
-    let flushed = state.flushed.as_ref().map_or_else(none, views::position_text);
-    let floor = state.purge_floor.as_ref().map_or_else(none, views::position_text);
+    let flushed = state.flushed.as_ref().map_or_else(none, edits::position_text);
+    let floor = state.purge_floor.as_ref().map_or_else(none, edits::position_text);
     let options = identity.options.iter().map(|(name, value)| format!("{name} = {value}"));
     let mut lines = vec![
         format!(
@@ -215,8 +216,8 @@ fn head(dump: &ManifestDump) -> Vec<String> {
     ];
     lines
         .extend(state.key_spaces.iter().map(|(name, number)| format!("key space {name:?}: number {number}")));
-    lines.extend(state.history_floor.map(|floor| views::edit_text(&Edit::HistoryFloor(Some(floor)))));
-    lines.extend(state.transfer.map(|mark| views::edit_text(&Edit::Transfer(Some(mark)))));
+    lines.extend(state.history_floor.map(|floor| edits::edit_text(&Edit::HistoryFloor(Some(floor)))));
+    lines.extend(state.transfer.map(|mark| edits::edit_text(&Edit::Transfer(Some(mark)))));
     lines
 }
 

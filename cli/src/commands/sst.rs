@@ -19,6 +19,7 @@ use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, directory_of, failure, given_or_default, not_found};
 use crate::output::{Align, Base64, Output, TextTable};
 use crate::stored::attributes::StoredFacts;
+use crate::stored::edits;
 use crate::stored::kept::key_text;
 use crate::stored::reserved;
 use crate::stored::values::counted_tables;
@@ -65,7 +66,7 @@ fn list(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
 /// Returns the tables as the manifest describes them, with the size of their values.
 pub fn tables_json(directory: &OfflineDirectory) -> Value {
     let with_size = |(meta, counted): (&TableMeta, TableMeta)| {
-        let mut json = views::table_json(meta);
+        let mut json = edits::table_json(meta);
         if let Some(fields) = json.as_object_mut() {
             fields.insert("distinct_bytes".into(), bytes_of(&counted.refs).into());
         }
@@ -100,7 +101,7 @@ fn row(meta: &TableMeta) -> Vec<String> {
     let mut cells = vec![id.to_string(), level, short_size(*bytes)];
     cells.extend([*entries, *tombstones, refs.len() as u64].map(|number| number.to_string()));
     cells.push(short_size(bytes_of(refs)));
-    cells.extend([&meta.smallest, &meta.largest].map(|key| views::preview(key)));
+    cells.extend([&meta.smallest, &meta.largest].map(|key| edits::preview(key)));
     cells
 }
 
@@ -286,7 +287,7 @@ fn versions_table(reader: &Arc<TableReader>, limit: u64, out: &mut Output) -> Re
             InternalValue::Inline(..) | InternalValue::Tombstone => String::new(),
         };
         let (key, meaning) = match UploadId::of_key(cursor.key()) {
-            Some(_) => (views::preview(cursor.key()), String::new()),
+            Some(_) => (edits::preview(cursor.key()), String::new()),
             None if cursor.key().starts_with(kv_vlog::KEPT_PREFIX) => (key_text(cursor.key()), String::new()),
             None => (keys::format(cursor.key()), meaning(cursor).unwrap_or_default()),
         };

@@ -3,6 +3,7 @@
 //! | module | decodes |
 //! |---|---|
 //! | [`attributes`] | content type, ETag, metadata and tags of a version |
+//! | [`edits`] | edits of the manifest, and the tables and segments that they name |
 //! | [`group`] | the group, its ranges and its lost keys; client sessions |
 //! | [`kept`] | hidden keys of old versions, their stamps, orders and keep rules |
 //! | [`reserved`] | keys of the system, and their values |
@@ -10,6 +11,7 @@
 //! | [`values`] | sizes of the values that tables point to; contents for `--dump-value` |
 
 pub mod attributes;
+pub mod edits;
 pub mod group;
 pub mod kept;
 pub mod reserved;
