@@ -199,6 +199,9 @@ impl ObjectChange<'_> {
         mut row: StoredVersion,
         mut lock: VersionLock,
     ) -> Result<(), Unplanned> {
+        assert_eq!(row.seq, self.seq, "`store` tells a new version from a moved one by its sequence number");
+        assert!(self.object.len() <= KEPT_KEY_BYTES_MAX, "a new version must fit under a hidden key");
+        assert!(!rule.is_closed, "a closed rule admits only removals");
         refuse_if(row.value.expires() != Expiry::NEVER, KeepRefusal::Expires)?;
         if rule.is_suspended
             && let Some(null) = self.find(NULL_VERSION)?
@@ -233,6 +236,7 @@ impl ObjectChange<'_> {
     }
 
     fn restore(&mut self, mut version: StampedRow) -> Result<(), Unplanned> {
+        assert!(self.object.len() <= KEPT_KEY_BYTES_MAX, "a restored version must fit under a hidden key");
         let VersionStamp { id, is_null, is_marker, lock, .. } = version.stamp;
         let is_locked = lock != VersionLock::default();
         refuse_if(id == NULL_VERSION || is_marker && is_locked, KeepRefusal::Malformed)?;

@@ -135,7 +135,9 @@ impl ValueChoice {
             self.weight += weight as u64;
             self.totals.round_bytes += bytes;
             self.leave_out_newest_files();
+            assert!(!self.files.is_empty(), "each round sends a file, or the transfer would never end");
         }
+        assert!(self.totals.round_bytes <= self.totals.lacking_bytes, "a round sends only lacking values");
         Ok(())
     }
 

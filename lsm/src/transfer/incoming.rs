@@ -206,6 +206,7 @@ impl IncomingTransfer {
         let RoundPhase::Adoption(Adoption { local, trusted, tables, _pause }) = self.take_phase(&[])? else {
             return Err(out_of_turn());
         };
+        assert_eq!(trusted.is_none(), self.mark.distrusts, "a rebuild adopts no value from the old tables");
         let own_tables = trusted.iter().flat_map(|view| view.tables.iter());
         let sources = &own_tables.chain(local.runs()).cloned().collect::<Vec<_>>();
         let change = StagedChange {

@@ -143,6 +143,7 @@ fn replace(
     removed: &[Arc<Table>],
     added: &[Arc<Table>],
 ) -> Result<(), StoreError> {
+    assert!(store.file_set_lock.is_locked(), "GC must not drop files while the staged tables change");
     let ids: Vec<u64> = removed.iter().map(|table| table.meta.id).collect();
     edits.extend(ids.iter().map(|id| Edit::RemoveTable { id: *id }));
     if edits.is_empty() {
