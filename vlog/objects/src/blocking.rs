@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::{Arc, mpsc};
 
+use futures::future::BoxFuture;
 use kv_vfs::{ObjectEntry, ObjectError, ObjectUpload, Objects, Patience};
 use object_store::MultipartUpload;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -74,18 +75,24 @@ impl Requester {
         F: Future<Output = Result<T, ObjectError>> + Send + 'static,
     {
         let request = request(self.storage.clone(), name.to_owned());
-        let (interrupted, (sender, answer)) =
-            (self.interrupted.clone().notified_owned(), mpsc::sync_channel(1));
+        let (sender, answer) = mpsc::sync_channel(1);
         // Not `block_on`, which panics if the caller is in another runtime.
-        self.runtime.spawn(async move {
-            tokio::select! {
-                done = request => drop(sender.send(done)),
-                () = interrupted => {}
-            }
-        });
+        self.start(Box::pin(async move { drop(sender.send(request.await)) }));
         let stopped =
             |_| self.storage.named("request for", name, Err(Failed::unreachable("it was interrupted")));
         answer.recv().unwrap_or_else(stopped)
+    }
+
+    /// Runs a request on a task until its end, or until an interruption.
+    #[inline(never)]
+    fn start(&self, request: BoxFuture<'static, ()>) {
+        let interrupted = self.interrupted.clone().notified_owned();
+        self.runtime.spawn(async move {
+            tokio::select! {
+                () = request => {}
+                () = interrupted => {}
+            }
+        });
     }
 }
 
