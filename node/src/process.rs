@@ -1,13 +1,15 @@
 //! The process: its exit codes, its end by signals, its limit of open files, and its use of the machine.
 
 use std::process::ExitCode;
-use std::time::Duration;
 use std::{fmt, io};
 
+use kv_api::erased::spawn;
 use kv_api::transport::ConnectionLimits;
+use kv_replica::fatal::CANNOT_HEAL;
+#[doc(inline)]
+pub use kv_replica::metrics::process::{Usage, usage};
 use kv_vfs::write_last_message;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::time::{ClockId, clock_gettime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -37,9 +39,6 @@ impl From<Code> for ExitCode {
     }
 }
 
-/// Beginning of the reason for an exit because of damage. Reasons reach [`exit_on_fatal_error`] only as text.
-const CANNOT_HEAL: &str = "the data directory is damaged, and no other node can mend it";
-
 /// Ends the process and prints the reason `why`. The exit code is 6 for damage that cannot be healed, and otherwise 1. May be
 /// called from any thread.
 ///
@@ -54,20 +53,6 @@ pub fn exit_on_fatal_error(why: &str) {
     write_last_message(&format!("kvnode: {why}. Fix the cause, then start the node again.\n"));
     std::process::exit(i32::from(Code::Refused as u8));
 }
-
-/// Returns the reason for the end of the process after a failed write or sync.
-pub(crate) fn cannot_write(why: &str) -> String {
-    format!("cannot write: {why}; no write was acknowledged after this error")
-}
-
-/// Returns the reason for the end of the process if a committed entry cannot be applied because of this damage.
-pub(crate) fn cannot_heal(damage: &str) -> String {
-    format!("{CANNOT_HEAL}: {damage}; {AFTER_DAMAGE}")
-}
-
-/// Advice for a node that cannot run with its data directory.
-pub(crate) const AFTER_DAMAGE: &str = "if other nodes have the data, empty the directory and run `kvadmin cluster \
-     replace-node`; otherwise run `kvadmin repair`. docs/runbook.md has the steps";
 
 /// Reason why the program ends early: an exit code for scripts, and a message that says what happened and
 /// what to do.
@@ -162,7 +147,7 @@ impl Shutdown {
         // ending the process without a message. tokio keeps the handler after the drop.
         drop(signal(SignalKind::from_raw(FILE_SIZE_SIGNAL))?);
         let shutdown = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let name = signals.next().await;
             tracing::info!("{name}: stopping; a second signal ends the process at once");
             shutdown.trigger();
@@ -262,42 +247,6 @@ pub fn http_connections_max(of_clients: u32) -> u32 {
     if of_clients < 256 { 4 } else { 64 }
 }
 
-/// Use of the machine by the process. `None`: unknown, because there is no /proc.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Usage {
-    /// Processor time of all threads, in user and in system mode.
-    pub processor_time: Duration,
-    /// Resident memory in bytes.
-    pub resident_bytes: Option<u64>,
-    /// Number of open files, with connections.
-    pub open_files: Option<u64>,
-    /// Limit of open files; `None`: unlimited.
-    pub open_files_max: Option<u64>,
-}
-
-/// Returns what this process uses of the machine.
-#[must_use]
-#[expect(clippy::disallowed_methods, reason = "no file of a data directory")]
-pub fn usage() -> Usage {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
-    let (seconds, nanos) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));
-    let status = std::fs::read_to_string("/proc/self/status").ok();
-    // Minus one, because the directory itself is open while it is read.
-    let open_files = std::fs::read_dir("/proc/self/fd").map(|files| files.count().saturating_sub(1) as u64);
-    Usage {
-        processor_time: Duration::new(seconds.unwrap_or_default(), nanos.unwrap_or_default()),
-        resident_bytes: status.as_deref().and_then(resident_bytes),
-        open_files: open_files.ok(),
-        open_files_max: getrlimit(Resource::Nofile).current,
-    }
-}
-
-fn resident_bytes(status: &str) -> Option<u64> {
-    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = size.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib * 1024)
-}
-
 /// Returns true if the parent process made this one ignore SIGHUP.
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "no file of a data directory")]
@@ -350,19 +299,6 @@ mod tests {
         assert!(is_first_signal_ignored("Name:\tx\nSigIgn:\t0000000000001001\n"));
         assert!(!is_first_signal_ignored("SigIgn:\t0000000000001000\nSigCgt:\t0000000000000001\n"));
         assert!(!is_first_signal_ignored(""));
-    }
-
-    #[test]
-    fn usage_is_that_of_this_process() {
-        let files = [(); 100].map(|()| tempfile::tempfile().unwrap());
-        let memory = std::hint::black_box(vec![1u8; 64 << 20]);
-        let usage = usage();
-        assert!(usage.open_files.unwrap() > 100, "{usage:?}");
-        assert!(usage.resident_bytes.unwrap() >= 64 << 20, "{usage:?}");
-        assert!(!usage.processor_time.is_zero(), "{usage:?}");
-        drop((files, memory));
-        assert_eq!(resident_bytes("VmPeak:\t  900 kB\nVmRSS:\t     12 kB\n"), Some(12 << 10));
-        assert_eq!(resident_bytes("Name:\tkvnode\n"), None);
     }
 
     #[test]

@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn each_reserved_key_has_a_readable_form() {
         let mut found = BTreeSet::new();
-        for sources in ["../vlog/src", "../lsm/src", "../node/src", "../node/api/src"] {
+        for sources in ["../vlog/src", "../lsm/src", "../node/replica/src", "../node/api/src"] {
             collect_constants(&Path::new(env!("CARGO_MANIFEST_DIR")).join(sources), &mut found);
         }
         assert!(KINDS.iter().all(|(prefix, _)| found.contains(*prefix)));

@@ -4,6 +4,8 @@
 pub mod admin;
 pub mod attributes;
 #[doc(hidden)]
+pub mod blocking;
+#[doc(hidden)]
 pub mod buckets;
 pub mod cause;
 pub mod cold;
@@ -11,7 +13,11 @@ pub mod combining;
 #[doc(hidden)]
 pub mod downloads;
 pub mod encoding;
+#[doc(hidden)]
+pub mod erased;
 pub mod error;
+#[doc(hidden)]
+pub mod host;
 pub mod kv;
 pub mod limits;
 #[doc(hidden)]

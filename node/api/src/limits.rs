@@ -4,6 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{KvError, Limit};
 
+/// Maximum number of users.
+#[doc(hidden)]
+pub const USERS_MAX: usize = 1000;
+
+/// Length of the chunks in which nodes store and verify a value, in bytes.
+#[doc(hidden)]
+pub const VALUE_CHUNK_BYTES: usize = 256 << 10;
+
 /// Maximum of `batch_ops_max`: a revision has 16 bits for the number of the operation.
 pub const BATCH_OPS_MAX: u32 = 65_535;
 /// Maximum size of a key in the file formats, in bytes.

@@ -28,7 +28,6 @@ pub use address::{
 };
 pub use kv_api::units::{parse_size, show_size};
 pub use layers::{Args, ConfigFile, Task, manual};
-pub(crate) use s3_key::NODE_ADMIN_PREFIX;
 pub use s3_key::{AccessKey, BucketNames, Password};
 pub use settings::{
     ColdSettings, EngineSettings, LimitSettings, RaftSettings, S3Settings, Settings, Spec, TlsSettings,

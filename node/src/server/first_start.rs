@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
+use kv_api::blocking::run_blocking;
 use kv_manifest::names::ADMIN_TOKEN;
+use kv_replica::{ConfiguredKey, Provision, Provisioner};
 use kv_vfs::Vfs;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -14,8 +16,6 @@ use super::admin_token;
 use crate::config::Settings;
 use crate::process::ExitError;
 use crate::service::Shared;
-use crate::tasks::run_blocking;
-use crate::users::{ConfiguredKey, Provision};
 
 /// Maximum time for which the job delays readiness. In a rolling upgrade, it succeeds only after the last node.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -92,7 +92,7 @@ impl FirstStart {
         let provisioner = shared.ranges.provisioner();
         loop {
             let admin = provisioner.admin_name();
-            self.apply(&shared, provision).await;
+            self.apply(provisioner, provision).await;
             self.waiting.cancel();
             // `group add` replaces the users of a cluster by those of the first group.
             while provisioner.admin_name() == admin {
@@ -101,11 +101,11 @@ impl FirstStart {
         }
     }
 
-    async fn apply(&self, shared: &Shared, provision: &Provision) {
+    async fn apply(&self, provisioner: &Provisioner, provision: &Provision) {
         let since = Instant::now();
         let mut last_logged: Option<KvError> = None;
         loop {
-            match Box::pin(shared.ranges.provisioner().request(provision)).await {
+            match provisioner.request(provision).await {
                 Ok(None) => return,
                 Ok(Some(conflict)) => return tracing::error!("s3.secret_key is not applied: {conflict}"),
                 Err(_) if since.elapsed() < PATIENCE => sleep(SHORT_PAUSE).await,

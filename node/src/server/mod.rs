@@ -3,6 +3,7 @@
 mod admin_token;
 mod first_start;
 mod node;
+mod options;
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,11 +12,16 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kv_api::erased::spawn;
 use kv_api::transport::io::raise_backlog;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
+use kv_gateway::BrowserRules;
 use kv_manifest::names::LOCK;
 use kv_objects::BlockingObjects;
+use kv_replica::check_certificates;
+#[doc(hidden)]
+pub use kv_replica::service::add_node_metrics;
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
@@ -23,9 +29,7 @@ pub use node::{NodeEnvironment, RunningNode};
 
 use crate::config::{Address, Settings, TlsSettings};
 use crate::datadir::{self, DataDirError};
-use crate::gateway::BrowserRules;
 use crate::http::{self, HealthSource};
-use crate::members::certificates::check_certificates;
 use crate::metrics::Metrics;
 use crate::process::{ExitError, Shutdown};
 use crate::raft::RaftNode;
@@ -93,8 +97,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     tracing::info!("node {} works in {}", settings.node_id, data_dir.display());
     let http_slots = http::slots(crate::process::http_connections_max(settings.limits.connections_max));
     let has_page = has_page(&settings, http_address);
-    let page =
-        has_page.then(|| page_url(&settings, &node.shared.raft.core().address(), http_address)).flatten();
+    let page = has_page.then(|| page_url(&settings, &node.shared.raft.address(), http_address)).flatten();
     let sampling =
         node.shared.clone().sample_load(clock.clone(), page, settings.web.enabled && settings.web.browser);
     let health = NodeHealth {
@@ -103,7 +106,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
         connections: node.connections.clone(),
         http: http_slots.clone(),
         has_page,
-        rules: BrowserRules::new(&settings),
+        rules: BrowserRules::new(&options::gateway_options(&settings)),
         http_address: settings.http.to_string(),
         keys_port: settings.web.enabled.then_some(address.port()),
         tls: tls.clone(),
@@ -113,7 +116,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let http_shutdown = Shutdown::new();
     let serving_http =
         http::serve(http_listener, http_slots, tls.clone(), Arc::new(health), http_shutdown.clone());
-    let serving_http = tokio::spawn(serving_http);
+    let serving_http = spawn(serving_http);
     // Never ends, because the end of any task below stops the node.
     let announcing = async {
         if settings.join.is_some() {
@@ -200,7 +203,7 @@ async fn follow_files(
             [own_problem, ca_problem, public_problem].into_iter().flatten().collect(),
         );
         let changes = context.changes();
-        if changes != checked && check_certificates(raft.core()).await {
+        if changes != checked && check_certificates(raft).await {
             checked = changes;
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -282,7 +285,7 @@ impl HealthSource for NodeHealth {
             return Err("the node is stopping".into());
         }
         // A load balancer must pass the node over, and a rolling restart must wait for it.
-        self.shared.raft.core().check_has_data()?;
+        self.shared.raft.check_has_data()?;
         self.shared.raft.ready()?;
         if self.first_start.is_pending() {
             return Err("the node creates the user and the buckets of its settings".into());
@@ -293,13 +296,13 @@ impl HealthSource for NodeHealth {
     fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
         let off = "the status page is off, because this node requires tokens, and other machines can reach this \
                    port: use `kvadmin top`, or set public_status_page = true";
-        if self.has_page { Ok(Box::pin(self.shared.clone().status_json())) } else { Err(off.into()) }
+        if self.has_page { Ok(self.shared.clone().status_json()) } else { Err(off.into()) }
     }
 
     fn knows_host(&self, host: &str) -> bool {
         self.rules.knows(host, || {
             let members = self.shared.raft.members().into_iter().map(|member| member.addr);
-            members.chain([self.shared.raft.core().address(), self.http_address.clone()]).collect()
+            members.chain([self.shared.raft.address(), self.http_address.clone()]).collect()
         })
     }
 
@@ -334,38 +337,6 @@ impl HealthSource for NodeHealth {
         }
         add_node_metrics(&self.shared, &mut metrics);
     }
-}
-
-/// Adds the metrics that do not depend on the process and its sockets.
-#[doc(hidden)]
-pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
-    metrics.raft(&shared.raft);
-    metrics.health(&shared.raft, shared.ranges.problems());
-    shared.ranges.metrics(metrics);
-    metrics.requests(&shared.requests);
-    let help = "Requests of clients without a token, see docs/security.md.";
-    metrics.counter("kvnode_requests_without_token_total", help, shared.requests_without_token());
-    let help = "1 if this node refuses clients without a token, else 0.";
-    metrics.gauge("kvnode_tokens_required", help, shared.requires_tokens().into());
-    metrics.scrubs(&shared.scrub_counts());
-    shared.watch_metrics(metrics);
-    crate::service::download_metrics(shared, metrics);
-    shared.buckets.metrics(metrics);
-    shared.cold_metrics(metrics);
-    metrics.disk(&shared.disk);
-    metrics.log(&shared.store);
-    if let Some(stats) = shared.stats() {
-        metrics.store(&stats);
-    }
-    let parts = shared.disk_parts();
-    let parts: Vec<_> = parts.iter().map(|(part, bytes)| (&**part, *bytes)).collect();
-    metrics.by_label(
-        "kvnode_disk_part_bytes",
-        "Disk usage of the data directory, by use.",
-        "gauge",
-        "part",
-        &parts,
-    );
 }
 
 #[cfg(test)]

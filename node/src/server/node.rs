@@ -6,31 +6,30 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
+use kv_api::blocking::run_blocking;
+use kv_api::erased::spawn;
 use kv_api::limits::REPLY_BYTES_MAX;
 use kv_api::transport::{
     Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
 };
-use kv_lsm::cold::ColdOptions;
-use kv_lsm::gc::GcOptions;
-use kv_lsm::{Environment, Options, Ownership, Store, StoreError, StoreIdentity};
+use kv_gateway::Gateway;
+use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
+use kv_replica::{FixedLimits, fatal};
 use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs};
-use kv_vlog::{Compression, OnFatal, VlogError};
+use kv_vlog::{OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::first_start::FirstStart;
-use crate::config::{Cluster, ColdSettings, Settings};
+use super::options::{access_rules, cold_options, engine_options, gateway_options};
+use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
-use crate::fixed_limits::FixedLimits;
-use crate::gateway::{Gateway, Inside};
 use crate::process::{self, ExitError};
 use crate::raft::features::{FEATURES, Feature, SESSIONS};
 use crate::raft::{Join, NodeConfig, RaftNode, peer};
-use crate::service::{self, AccessRules, Serving, Shared};
-use crate::tasks;
+use crate::service::{self, Serving, Shared};
 
 /// Environment of a node: files, time, threads and network. A simulation replaces it.
 #[derive(Clone)]
@@ -86,7 +85,7 @@ pub struct RunningNode {
     stop: CancellationToken,
     serving: JoinHandle<()>,
     /// Housekeeping, the verification of files, and the jobs for watchers, uploads, ranges and the first start.
-    background: [JoinHandle<()>; 7],
+    background: Vec<JoinHandle<()>>,
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
     dir: Arc<DataDir>,
@@ -95,14 +94,14 @@ pub struct RunningNode {
 /// Stops the store after a failed start. Call it before the lock of the directory is released: another process may
 /// use the directory then.
 async fn stop_store(store: Arc<Store>) {
-    drop(tasks::run_blocking(move || store.stop()).await);
+    drop(run_blocking(move || store.stop()).await);
 }
 
 /// Returns the number of the data directory, and true if it was moved.
 async fn identify(vfs: &Arc<dyn Vfs>, dir: &DataDir) -> Result<(u64, bool), ExitError> {
     let (path, vfs) = (dir.path().to_path_buf(), vfs.clone());
     let identify = move || Ok((datadir::number(&*vfs, &path)?, datadir::is_moved(&*vfs, &path)?));
-    let identified = tasks::run_blocking(identify).await.map_err(io::Error::other).flatten();
+    let identified = run_blocking(identify).await.map_err(io::Error::other).flatten();
     identified.map_err(|error| ExitError::refused(DataDirError::from(error)))
 }
 
@@ -174,7 +173,7 @@ impl RunningNode {
                 });
             }
         };
-        let rules = AccessRules::new(settings, raft.members().len(), first_start.has_admin_token());
+        let rules = access_rules(settings, raft.members().len(), first_start.has_admin_token());
         if let (Err(why), Some(_)) = (rules.check_accepts_peers(), Ownership::of(&store)) {
             raft.shutdown().await;
             stop_store(store).await;
@@ -193,7 +192,7 @@ impl RunningNode {
         let shared = Shared::with_options(raft, store, limits, disk, rules, uploads, buckets);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
-        let serving = tokio::spawn(serve(
+        let serving = spawn(serve(
             acceptor,
             settings,
             shared.clone(),
@@ -203,20 +202,8 @@ impl RunningNode {
             world.dialer,
         ));
         let days = u32::try_from(settings.engine.scrub_days).unwrap_or(u32::MAX);
-        let scrubbing = service::scrub_in_background(shared.clone(), world.environment.clock.clone(), days);
-        let background = [
-            tokio::spawn(shared.clone().housekeeping()),
-            tokio::spawn(scrubbing),
-            tokio::spawn(first_start.clone().run(shared.clone())),
-            tokio::spawn(shared.clone().wake_watchers()),
-            tokio::spawn(service::maintain_uploads(shared.clone())),
-            tasks::spawn_vital(
-                "the settings of buckets",
-                &world.on_fatal,
-                service::Buckets::run(shared.clone()),
-            ),
-            tasks::spawn_vital("the moves of ranges", &world.on_fatal, shared.ranges.clone().run()),
-        ];
+        let mut background = service::spawn_jobs(&shared, world.environment.clock, days, &world.on_fatal);
+        background.push(spawn(first_start.clone().run(shared.clone())));
         Ok(Self { shared, connections, first_start, stop, serving, background, files, dir: Arc::new(dir) })
     }
 
@@ -247,7 +234,7 @@ impl RunningNode {
                 dir.still_exists(&*files)
             };
             has_tried_to_confirm |= confirm_now;
-            if let Ok(false) = tasks::run_blocking(confirm_and_check).await {
+            if let Ok(false) = run_blocking(confirm_and_check).await {
                 let path = self.dir.path().display();
                 return format!(
                     "data directory {path} was removed or replaced while the node ran; what was written in \
@@ -284,7 +271,7 @@ impl RunningNode {
         self.background.iter().for_each(JoinHandle::abort);
         self.shared.raft.shutdown().await;
         let store = self.shared.store.clone();
-        let closed = tasks::run_blocking(move || store.close()).await.map_err(|error| {
+        let closed = run_blocking(move || store.close()).await.map_err(|error| {
             ExitError::refused(format!(
                 "cannot close the data directory cleanly: \
              {error}. Acknowledged data is safe; the next start replays the log"
@@ -299,7 +286,7 @@ impl RunningNode {
         self.background.iter().for_each(JoinHandle::abort);
         self.shared.raft.shutdown().await;
         let store = self.shared.store.clone();
-        let stopped = tasks::run_blocking(move || store.stop()).await;
+        let stopped = run_blocking(move || store.stop()).await;
         warn_if_failed(stopped);
     }
 }
@@ -340,10 +327,11 @@ fn serve<A: Acceptor>(
     clients.reply_bytes_max = REPLY_BYTES_MAX;
     let serving = Serving { clients, peers: peer::serve_options() };
     let (ended, node) = (CancellationToken::new(), shared.clone());
-    let gateway = Gateway::new(settings, Inside::new(shared.clone(), address, dialer, ended.clone()));
+    let host = service::gateway_host(shared.clone(), ended.clone());
+    let gateway = Gateway::new(&gateway_options(settings), host, address, dialer);
     let answer = move |connection: Connection| match connection.service {
-        Service::HTTP => gateway.clone().answer(connection).boxed(),
-        _ => service::answer(connection, serving.clone(), shared.clone()).boxed(),
+        Service::HTTP => gateway.clone().answer(connection),
+        _ => service::answer(connection, serving.clone(), shared.clone()),
     };
     async move {
         let _ends_calls_of_gateway = ended.drop_guard();
@@ -400,7 +388,7 @@ async fn open_store(
     let identity_if_new =
         StoreIdentity { cluster_id, node_id: settings.node_id, incarnation: rand::random() };
     let on_fatal = world.on_fatal.clone();
-    let cannot_write: OnFatal = Arc::new(move |why: &str| on_fatal(&process::cannot_write(why)));
+    let cannot_write: OnFatal = Arc::new(move |why: &str| on_fatal(&fatal::cannot_write(why)));
     let path = dir.path().to_path_buf();
     let mut options = engine_options(settings, &world.limits, cannot_write);
     if let Some(objects) = &world.objects {
@@ -409,10 +397,9 @@ async fn open_store(
     if world.features.contains(&SESSIONS) {
         options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
     }
-    let opened =
-        tasks::run_blocking(move || Store::open(&environment, &path, options, Some(identity_if_new)))
-            .await
-            .map_err(|error| {
+    let opened = run_blocking(move || Store::open(&environment, &path, options, Some(identity_if_new)))
+        .await
+        .map_err(|error| {
             ExitError::refused(format!(
                 "cannot recover the data directory: internal task failed: \
              {error}. Start the node again; if it fails again, run `kvadmin check --data-dir DIR`"
@@ -448,58 +435,6 @@ fn cluster_id(cluster: &Cluster) -> [u8; 16] {
     xxhash_rust::xxh3::xxh3_128(members.join(",").as_bytes()).to_le_bytes()
 }
 
-fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal: OnFatal) -> Options {
-    let engine = &settings.engine;
-    let Options { compression, table_compression_level, .. } = Options::default();
-    let gc = GcOptions {
-        automatic: engine.gc,
-        garbage_ratio_min: engine.gc_garbage_percent_min as f64 / 100.0,
-        age_min: Duration::from_millis(engine.gc_age_ms),
-        bytes_per_second_max: engine.gc_bytes_per_second_max,
-        ..limits.gc.clone()
-    };
-    Options {
-        gc,
-        on_fatal,
-        separate_bytes_min: engine.separate_values_from_bytes,
-        compression: Compression { level: compression.level.filter(|_| engine.compression), ..compression },
-        memtable_bytes_max: engine.memtable_flush_bytes,
-        memtable_entries_max: engine.memtable_flush_entries,
-        log_flush_bytes_max: engine.log_flush_bytes,
-        segment_bytes: engine.segment_bytes_min..=engine.segment_bytes_max,
-        recycled_bytes_max: engine.recycled_bytes_max,
-        group_bytes_max: u32::try_from(engine.group_bytes_max).unwrap_or(u32::MAX),
-        tail_cache_bytes: usize::try_from(engine.tail_cache_bytes).unwrap_or(usize::MAX),
-        table_compression_level: table_compression_level.filter(|_| engine.compression),
-        block_cache_bytes: engine.block_cache_bytes,
-        value_cache_bytes: engine.value_cache_bytes,
-        change_list_bytes: engine.change_list_bytes,
-        open_tables_max: usize::try_from(engine.open_tables_max).unwrap_or(usize::MAX),
-        open_segments_max: usize::try_from(engine.open_segments_max).unwrap_or(usize::MAX),
-        keep_versions: engine.keep_versions,
-        keep_age: (engine.keep_age_ms > 0).then(|| Duration::from_secs(engine.keep_age_ms.div_ceil(1000))),
-        compactions_max: usize::try_from(engine.compactions_max).unwrap_or(usize::MAX),
-        base_bytes: engine.base_bytes,
-        level_multiplier: engine.level_multiplier,
-        accept_level_options: engine.accept_level_options,
-        ..Options::default()
-    }
-}
-
-fn cold_options(settings: &ColdSettings, objects: Arc<dyn Objects>, home: u64) -> ColdOptions {
-    ColdOptions {
-        objects: Some(objects),
-        home,
-        seed: rand::random(),
-        disk_percent: settings.disk_percent,
-        age_min: Duration::from_millis(settings.age_ms),
-        value_bytes_min: settings.value_bytes_min,
-        cache_bytes: settings.cache_bytes,
-        bytes_per_second_max: settings.bytes_per_second_max,
-        ..ColdOptions::default()
-    }
-}
-
 /// Converts an error of the store into the last message of the process, with its exit code.
 pub(super) fn to_failure(error: &StoreError) -> ExitError {
     let is_from_newer_version = matches!(error, StoreError::Manifest(ManifestError::Newer { .. }))
@@ -507,7 +442,7 @@ pub(super) fn to_failure(error: &StoreError) -> ExitError {
     if error.is_damage() {
         ExitError::damaged(format!(
             "the data directory is damaged, nothing was changed: {error}; {}",
-            process::AFTER_DAMAGE
+            fatal::AFTER_DAMAGE
         ))
     } else if is_from_newer_version {
         ExitError::refused(error)

@@ -17,7 +17,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 
 /// Returns the heads of the requests that botocore has signed, each with the bucket in its `Host`.
 pub fn recorded_heads() -> impl Iterator<Item = (String, Option<String>)> {
-    include_str!("../../../node/src/gateway/botocore_requests.jsonl").lines().map(|line| {
+    include_str!("../../../node/gateway/src/s3/botocore_requests.jsonl").lines().map(|line| {
         let request: serde_json::Value = serde_json::from_str(line).unwrap();
         (request["head"].as_str().unwrap().into(), request["host_bucket"].as_str().map(String::from))
     })

@@ -34,7 +34,7 @@ const FRAME_BYTES_MAX: u32 = u32::MAX;
 /// Files with recorded frames.
 const OF_CLIENTS: &str = include_str!("../../../node/api/tests/wire/golden/kv.txt");
 const OF_OPERATORS: &str = include_str!("../../../node/api/tests/wire/golden/admin.txt");
-const OF_NODES: &str = include_str!("../../../node/src/raft/peer/wire/golden.txt");
+const OF_NODES: &str = include_str!("../../../node/replica/src/raft/peer/wire/golden.txt");
 const OF_FAILURES: &str = include_str!("../../../node/api/tests/wire/golden/failures.txt");
 
 /// Message of a service.

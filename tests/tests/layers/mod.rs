@@ -11,7 +11,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 14] = [
+const LAYERS: [(&str, &[&str], &[&str]); 16] = [
     ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
@@ -29,20 +29,33 @@ const LAYERS: [(&str, &[&str], &[&str]); 14] = [
         &["openraft"],
     ),
     ("kv-proof", &["kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft", "tarpc", "tokio"]),
+    ("kv-gateway", &["kv-api", "kv-client", "kv-md5"], &["openraft"]),
+    ("kv-replica", &["kv-api", "kv-lsm", "kv-vlog", "kv-manifest", "kv-md5", "kv-vfs"], &["axum", "hyper"]),
     (
         "kvnode",
-        &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-md5", "kv-objects", "kv-vfs"],
+        &[
+            "kv-api",
+            "kv-client",
+            "kv-gateway",
+            "kv-replica",
+            "kv-lsm",
+            "kv-vlog",
+            "kv-manifest",
+            "kv-md5",
+            "kv-objects",
+            "kv-vfs",
+        ],
         &[],
     ),
 ];
 
 /// Files that may name openraft, the Raft library: the facade around it, the file that sets its log level,
 /// and this file.
-const OPENRAFT: [&str; 3] = ["node/src/raft/", "node/src/main.rs", "tests/tests/layers/"];
+const OPENRAFT: [&str; 3] = ["node/replica/src/raft/", "node/src/main.rs", "tests/tests/layers/"];
 
 /// Files that may use the standard file system functions instead of kv-vfs: kv-vfs itself, tests, and code
 /// that does not work in a data directory.
-const STD_FS: [&str; 20] = [
+const STD_FS: [&str; 21] = [
     "vlog/vfs/src/exec",
     "vlog/vfs/src/owner.rs",
     "vlog/vfs/src/real.rs",
@@ -53,7 +66,8 @@ const STD_FS: [&str; 20] = [
     "node/src/config/tests.rs",
     "node/src/datadir_tests.rs",
     "node/src/process.rs",
-    "node/src/identity/tests.rs",
+    "node/replica/src/metrics/process.rs",
+    "node/replica/src/identity/tests.rs",
     "node/tests/",
     "cli/src/local/",
     "cli/tests/",
@@ -146,6 +160,26 @@ fn only_the_facade_names_openraft() {
 fn only_named_exceptions_reach_files_without_kv_vfs() {
     // In two parts, so that the search does not find this line.
     assert_only_in(concat!("std", "::fs"), &STD_FS);
+}
+
+/// Catches: a message that the filter `RUST_LOG=kvnode=debug` misses, because its target is the name of its crate.
+#[test]
+fn all_crates_of_a_node_log_as_kvnode() {
+    let mut messages = 0;
+    for path in
+        ["node/gateway", "node/replica"].iter().flat_map(|folder| files::sources(&root().join(folder)))
+    {
+        let text = String::from_utf8(files::read(&path)).unwrap();
+        let has_constant = text.contains("const LOG: &str = \"kvnode::");
+        for call in text.split("tracing::").skip(1) {
+            let arguments = call.split_once('(').unwrap().1.trim_start();
+            let has_target = arguments.starts_with("target: \"kvnode::")
+                || has_constant && arguments.starts_with("target: LOG,");
+            assert!(has_target, "{}: give each message a target that begins with `kvnode::`", path.display());
+            messages += 1;
+        }
+    }
+    assert!(messages > 0, "the sources have moved");
 }
 
 /// Catches: a crate that does not use the lints of the workspace.

@@ -24,7 +24,7 @@ enum Finder {
     Scenario(u32),
     /// Name of a test in `lsm/tests`.
     Lsm(&'static str),
-    /// Name of a unit test in `node/src`.
+    /// Name of a unit test in `node/replica/src`.
     Node(&'static str),
     /// Name of a test in `tests/proof/tests`.
     Proof(&'static str),
@@ -41,7 +41,7 @@ const TIMED_OUT: i32 = 124;
 
 static SCENARIOS: LazyLock<PathBuf> = LazyLock::new(|| test_program("scenarios"));
 static LSM: LazyLock<PathBuf> = LazyLock::new(|| test_program("lsm"));
-static NODE: LazyLock<PathBuf> = LazyLock::new(|| unit_tests("kvnode"));
+static NODE: LazyLock<PathBuf> = LazyLock::new(|| unit_tests("kv_replica"));
 static SIMULATE: LazyLock<PathBuf> = LazyLock::new(|| program("simulate"));
 static PROOF: LazyLock<PathBuf> = LazyLock::new(|| test_program("proof"));
 

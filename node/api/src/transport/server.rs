@@ -12,7 +12,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use futures::{FutureExt, Sink, Stream, StreamExt, stream::BoxStream};
+use futures::{FutureExt, Sink, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tarpc::{
@@ -136,46 +136,71 @@ where
     F: Fn(tarpc::context::Context, Req) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<Resp, ServerError>> + Send + 'static,
 {
-    let Connection { peer, io, stop, slot, .. } = connection;
-    let (reader, writer) = split(io);
-    let mut reader = BufReader::with_capacity(READ_BYTES, reader);
-    let last_request = if options.announces_end {
-        LastRequest::after_quiet_time(stop.clone(), Arc::clone(&slot))
-    } else {
-        LastRequest::at_once(stop.clone())
+    let reply_bytes_max = options.reply_bytes_max;
+    let responders = move || -> RespondOnce {
+        let handler = handler.clone();
+        Box::new(move |context, incoming, memory| {
+            Box::pin(respond(context, incoming, reply_bytes_max, memory, handler))
+        })
     };
-    // All handlers of this connection share its part of the budget.
-    let replies = options.replies.account();
-    let receiving = Receiving { account: Some(options.requests.account()), slot: Some(Arc::clone(&slot)) };
-    let mut transport = ServerTransport {
-        frames: frames(&mut reader, options.frame_bytes_max, receiving, last_request),
-        sink: FrameSink::with_account(writer, Some(replies.clone())),
-        refused: Arc::clone(&options.refused),
-        unannounced_stop: options.announces_end.then(|| stop.clone()),
-    };
-    let all_answered = answer_requests(&mut transport, &peer, &slot, &options, &replies, handler).await;
-    let writer = transport.into_io();
-    if all_answered && options.announces_end && stop.is_cancelled() {
-        let last = message::notice(Notice::RestHadNoEffect).head;
-        closing::end(reader.into_inner().unsplit(writer), &last, &slot).await;
-    }
+    serve_erased(connection, options, Box::new(responders)).await;
+}
+
+/// [`respond`] for one request, without the types of its service.
+type RespondOnce = Box<
+    dyn FnOnce(
+            tarpc::context::Context,
+            Incoming,
+            &ReplyMemory,
+        ) -> BoxFuture<'_, Result<Prepared, ServerError>>
+        + Send,
+>;
+type Responders = Box<dyn Fn() -> RespondOnce + Send>;
+
+#[inline(never)]
+fn serve_erased(
+    connection: Connection,
+    options: ServeOptions,
+    responders: Responders,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Connection { peer, io, stop, slot, .. } = connection;
+        let (reader, writer) = split(io);
+        let mut reader = BufReader::with_capacity(READ_BYTES, reader);
+        let last_request = if options.announces_end {
+            LastRequest::after_quiet_time(stop.clone(), Arc::clone(&slot))
+        } else {
+            LastRequest::at_once(stop.clone())
+        };
+        // All handlers of this connection share its part of the budget.
+        let replies = options.replies.account();
+        let receiving =
+            Receiving { account: Some(options.requests.account()), slot: Some(Arc::clone(&slot)) };
+        let mut transport = ServerTransport {
+            frames: frames(&mut reader, options.frame_bytes_max, receiving, last_request),
+            sink: FrameSink::with_account(writer, Some(replies.clone())),
+            refused: Arc::clone(&options.refused),
+            unannounced_stop: options.announces_end.then(|| stop.clone()),
+        };
+        let all_answered =
+            answer_requests(&mut transport, &peer, &slot, &options, &replies, responders).await;
+        let writer = transport.into_io();
+        if all_answered && options.announces_end && stop.is_cancelled() {
+            let last = message::notice(Notice::RestHadNoEffect).head;
+            closing::end(reader.into_inner().unsplit(writer), &last, &slot).await;
+        }
+    })
 }
 
 /// Answers the requests of a connection. Returns false if the connection has failed.
-async fn answer_requests<Req, Resp, F, Fut>(
+async fn answer_requests(
     transport: &mut ServerTransport<'_>,
     peer: &str,
     slot: &ConnectionSlot,
     options: &ServeOptions,
     replies: &Account,
-    handler: F,
-) -> bool
-where
-    Req: DeserializeOwned + Send + 'static,
-    Resp: Serialize + Send + 'static,
-    F: Fn(tarpc::context::Context, Req) -> Fut + Clone + Send + 'static,
-    Fut: Future<Output = Result<Resp, ServerError>> + Send + 'static,
-{
+    responders: Responders,
+) -> bool {
     let channel = BaseChannel::new(Config::default(), transport);
     let mut requests = pin!(channel.max_concurrent_requests(options.in_flight_max).requests());
     while let Some(request) = requests.next().await {
@@ -186,12 +211,11 @@ where
                 return false;
             }
         };
-        let handler = handler.clone();
+        let respond = responders();
         let reply_memory = ReplyMemory::new(replies.clone());
         let activity = slot.begin_request();
-        let reply_bytes_max = options.reply_bytes_max;
         let work = request.execute(tarpc::server::serve(move |context, incoming: Incoming| async move {
-            let mut reply = respond(context, incoming, reply_bytes_max, &reply_memory, handler).await?;
+            let mut reply = respond(context, incoming, &reply_memory).await?;
             let permit = reply_memory.finish(reply.held_bytes()).await;
             reply.hold(permit.with_activity(Some(activity)));
             Ok(reply)
@@ -261,7 +285,7 @@ pub async fn run_to_end<T: Send + 'static>(
     work: impl Future<Output = Result<T, KvError>> + Send + 'static,
 ) -> Result<T, KvError> {
     let held = HELD.try_with(Arc::clone).ok();
-    let task = tokio::spawn(async move {
+    let task = crate::erased::spawn(async move {
         let _held = held;
         work.await
     });

@@ -157,7 +157,7 @@ impl Bucket {
 /// Returns the first word of each line with this indentation in a block of a source file of the gateway.
 /// The routes of bucket settings have the name of the handler that they share.
 fn names_in(file: &str, start: &str, indentation: &str) -> BTreeSet<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/src/gateway").join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/gateway/src").join(file);
     let text = String::from_utf8(files::read(&path)).unwrap();
     let block = text.split_once(start).unwrap().1.split_once("\n}").unwrap().0;
     let lines = block.lines().filter_map(|line| line.strip_prefix(indentation));
@@ -179,16 +179,17 @@ fn all_routes_of_the_gateway_are_listed() {
 #[test]
 fn handlers_wait_only_for_their_client_and_their_answer_memory() {
     let allowed = [
-        "answer_memory.rs",
-        "body.rs",
-        "group_check.rs",
-        "md5_lanes.rs",
-        "mod.rs",
-        "pacing.rs",
+        "body/group_check.rs",
+        "body/md5_lanes.rs",
+        "body/mod.rs",
+        "connection/answer_memory.rs",
+        "connection/mod.rs",
+        "connection/pacing.rs",
+        "native/mod.rs",
         "resources.rs",
         "s3/mod.rs",
     ];
-    let gateway = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/src/gateway");
+    let gateway = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/gateway/src");
     let may_wait = |path: &PathBuf| {
         let text = String::from_utf8(files::read(path)).unwrap();
         ["tokio::sync", "futures::channel", "transport::budget", "ByteBudget"]

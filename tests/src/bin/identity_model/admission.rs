@@ -1,4 +1,4 @@
-//! Decides which messages between nodes count. Models `MembershipView` of `node/src/identity/mod.rs`.
+//! Decides which messages between nodes count. Models `MembershipView` of `node/replica/src/identity/mod.rs`.
 //!
 //! Each [`Rule`] can be disabled. Without [`Rule::Committed`], a node treats every bootstrap in its log as
 //! committed, and also follows leaders without a bootstrap.

@@ -1,4 +1,4 @@
-//! Changes of the membership by the leader. Models `node/src/raft/bootstrap.rs`.
+//! Changes of the membership by the leader. Models `node/replica/src/raft/bootstrap.rs`.
 
 use std::array::from_fn;
 

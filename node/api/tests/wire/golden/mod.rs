@@ -4,8 +4,8 @@
 //! `kv.txt`, `admin.txt` and `failures.txt` hold the frame of each [`Sample`]: the name of the sample, the
 //! message as Rust prints it, and the bytes. `05*4096` stands for 4,096 times the byte 05. Recorded frames are
 //! never changed, because programs that send them are in use. For a new method or variant, add a sample to [`kv`]
-//! or [`admin`]. The test then fails, and prints the frame to append. `node/src/raft/peer/wire/golden.rs` does the
-//! same for messages between nodes, and `node/src/ranges/wire/golden.rs` for those between groups.
+//! or [`admin`]. The test then fails, and prints the frame to append. `node/replica/src/raft/peer/wire/golden.rs` does the
+//! same for messages between nodes, and `node/replica/src/ranges/wire/golden.rs` for those between groups.
 
 mod admin;
 mod buckets;

@@ -1,4 +1,4 @@
-//! Stages of a healing, with the same calls of the engine as `node/src/healing` makes.
+//! Stages of a healing, with the same calls of the engine as `node/replica/src/healing` makes.
 
 use bytes::Bytes;
 use kv_lsm::cold::waiting;

@@ -1,0 +1,144 @@
+//! One HTTP connection: its limits of time and memory, and the choice of the API for each request.
+
+pub(crate) mod answer_memory;
+mod departure;
+mod pacing;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::{CONNECTION, DATE};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, Request};
+use axum::response::Response;
+use futures::StreamExt as _;
+use hyper::body::{Body as _, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use kv_api::transport::budget::Account;
+use kv_api::transport::{Connection, ConnectionSlot};
+
+use self::departure::{AttendedIo, BodyArrival, ObservedBody};
+use self::pacing::PacedIo;
+use crate::body::RequestBody;
+use crate::native::{self, NativeApi};
+use crate::reply::{HttpError, http_date, set};
+use crate::s3::{self, Credential, S3Connection};
+use crate::{Gateway, web_rules};
+
+const LOG: &str = "kvnode::gateway";
+
+/// Maximum size of request line and headers together, in bytes.
+const HEAD_BYTES_MAX: usize = 80 << 10;
+/// Time after which a connection without a complete request is closed.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(75);
+/// Time for the request in progress when its connection must end.
+const DRAIN_TIME_MAX: Duration = Duration::from_millis(4_500);
+
+/// One connection.
+struct Caller {
+    gateway: Arc<Gateway>,
+    replies: Account,
+    slot: Arc<ConnectionSlot>,
+    s3: S3Connection,
+}
+
+/// Answers the requests of one connection until it ends.
+pub(crate) async fn answer(gateway: Arc<Gateway>, Connection { io, stop, slot, peer, .. }: Connection) {
+    let replies = gateway.resources.replies.account();
+    let attended = AttendedIo::new(io);
+    let io = TokioIo::new(PacedIo::new(Box::new(attended.clone()), replies.clone(), slot.clone()));
+    let caller = Caller {
+        s3: S3Connection::new(gateway.s3.clone(), peer.clone(), replies.clone()),
+        gateway,
+        replies,
+        slot,
+    };
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
+    // hyper would drop a request at the first sign of a close. `AttendedIo` decides that.
+    builder.half_close(true);
+    // hyper's cached date does not follow a clock that is set back.
+    builder.auto_date_header(false);
+    let service = service_fn(|request: Request<Incoming>| {
+        let arrival = BodyArrival::default();
+        let request = request.map(|body| arrival.observe(body));
+        attended.attend(arrival, caller.respond(request))
+    });
+    let mut connection = pin!(builder.serve_connection(io, service));
+    let ended = match stop.run_until_cancelled(connection.as_mut()).await {
+        Some(ended) => ended,
+        None => {
+            connection.as_mut().graceful_shutdown();
+            tokio::time::timeout(DRAIN_TIME_MAX, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(target: LOG, peer, %error, "HTTP connection ended");
+    }
+}
+
+impl Caller {
+    async fn respond(&self, request: Request<ObservedBody>) -> Response {
+        let busy = self.slot.begin_activity();
+        let (head, body) = request.into_parts();
+        let mut body = RequestBody::new(&head.headers, body, self.gateway.resources.bodies.clone());
+        let origin = self.gateway.resources.rules.listed_origin(&head.headers).cloned();
+        // In boxes, so that neither an idle connection nor the other API pays for the size of a future.
+        let mut response = match Credential::of(&self.gateway.s3, &head) {
+            Some(credential) => Box::pin(self.s3.respond(head, credential, &mut body)).await,
+            None => Box::pin(self.respond_unsigned(head, &mut body)).await,
+        };
+        // The client got no `100 Continue`: its body may still come. After an empty body, botocore would also take this
+        // status for that of its next request.
+        if body.is_held_back {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        body.skip_rest();
+        // SDKs correct their clocks by this header, so it shows the time that checks signatures.
+        set(&mut response, DATE, http_date(self.gateway.s3.now()));
+        web_rules::add_headers(origin, response.headers_mut());
+        // Events only wait, so their connection may be replaced by a new one.
+        if response.body().size_hint().exact().is_some() || native::has_events(&response) {
+            return response;
+        }
+        response.map(|body| Body::from_stream(body.into_data_stream().inspect(move |_| _ = &busy)))
+    }
+
+    /// Answers as the native API, unless that would refuse a request which the settings of a bucket allow.
+    async fn respond_unsigned(&self, head: Parts, body: &mut RequestBody) -> Response {
+        let s3 = &self.gateway.s3;
+        if head.method == Method::OPTIONS
+            && let Some(response) = Box::pin(s3::preflight(s3, &head)).await
+        {
+            return response;
+        }
+        if let Some(file) =
+            self.gateway.data_browser.answer(&head).filter(|_| s3.host_bucket(&head).is_none())
+        {
+            return native_response(file);
+        }
+        let native = NativeApi::new(&self.gateway, &self.replies, &self.slot);
+        let admitted = native.admit(&head);
+        // The native API ignores a bucket in the name of the host, and would look for another key.
+        let is_for_s3 = admitted.is_err() || self.gateway.requires_tokens || s3.host_bucket(&head).is_some();
+        if is_for_s3 && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
+            return Box::pin(self.s3.respond(head, credential, body)).await;
+        }
+        let answer = match admitted {
+            Ok(Some((resource, token))) => native.route(&head, resource, token, body).await,
+            Ok(None) => Ok(web_rules::preflight()),
+            Err(refusal) => Err(refusal),
+        };
+        native_response(answer)
+    }
+}
+
+fn native_response(answer: Result<Response, HttpError>) -> Response {
+    let mut response = answer.unwrap_or_else(HttpError::into_response);
+    web_rules::keep_private(response.headers_mut());
+    response
+}

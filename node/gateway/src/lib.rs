@@ -1,0 +1,71 @@
+//! HTTP on the client port of a node: the native API of `docs/http.md`, and the S3 API of `docs/s3.md`.
+//!
+//! The gateway is an ordinary client of the cluster, with the token of each request. So any node accepts writes, and nothing
+//! here can bypass the check of rights. It depends on neither Raft nor the engine, and sees its node only as a [`GatewayHost`].
+//!
+//! ```text
+//! connection   accepts a request, limits its time and memory, and chooses the API
+//! native, s3   parse it, make the calls with a client from `clients`, and write the answer
+//! body, get    stream a value in and out, for both APIs
+//! ```
+
+mod body;
+mod clients;
+mod connection;
+mod get;
+mod native;
+mod options;
+mod reply;
+mod request;
+mod resources;
+mod s3;
+mod web_rules;
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use kv_api::host::GatewayHost;
+use kv_api::transport::{Connection, Dialer};
+
+use self::clients::Clients;
+use self::native::DataBrowser;
+pub use self::options::GatewayOptions;
+use self::resources::GatewayResources;
+use self::s3::S3Api;
+#[cfg(fuzzing)]
+pub use self::s3::fuzzing;
+pub use self::web_rules::BrowserRules;
+
+/// State that all HTTP connections of a node share.
+pub struct Gateway {
+    resources: Arc<GatewayResources>,
+    requires_tokens: bool,
+    s3: Arc<S3Api>,
+    data_browser: DataBrowser,
+}
+
+impl Gateway {
+    /// Returns the gateway of the node `host`, which others know as `address`. `dialer` reaches the other nodes.
+    #[must_use]
+    pub fn new(
+        options: &GatewayOptions,
+        host: Arc<dyn GatewayHost>,
+        address: String,
+        dialer: Arc<dyn Dialer>,
+    ) -> Arc<Self> {
+        let clients = Clients::new(options, host.clone(), address, dialer);
+        let resources = Arc::new(GatewayResources::new(options, host, clients));
+        Arc::new(Self {
+            s3: Arc::new(S3Api::new(options, resources.clone())),
+            resources,
+            requires_tokens: options.requires_tokens,
+            data_browser: DataBrowser::new(options),
+        })
+    }
+
+    /// Answers the requests of one connection until it ends.
+    #[inline(never)]
+    pub fn answer(self: Arc<Self>, connection: Connection) -> BoxFuture<'static, ()> {
+        Box::pin(connection::answer(self, connection))
+    }
+}

@@ -1,0 +1,156 @@
+//! Answers of the HTTP API that describe something: the own user, a key, the sizes of a prefix, buckets, and a link to share.
+
+use std::time::Duration;
+
+use axum::http::header::HOST;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use kv_api::buckets::{PublicGrant, PublicPolicy, split_key};
+use kv_api::overview::{KeyGroup, ROWS_MAX};
+use kv_api::presign::{PresignError, Presigner};
+use kv_api::users::OwnUser;
+use kv_client::{BucketCalls, BucketStatus, Client, KeyDetails, RuleExpiry, own_user};
+use serde_json::{Map, Value, json};
+
+use crate::connection::answer_memory::AnswerMemory;
+use crate::reply::{HttpError, item, json_body, named, no_such_key};
+use crate::request::{Question, header};
+use crate::s3::S3Api;
+
+/// One request with a [`Question`].
+pub(super) struct Asker<'a> {
+    pub client: &'a Client,
+    pub token: Option<&'a str>,
+    pub headers: &'a HeaderMap,
+    pub s3: &'a S3Api,
+}
+
+impl Asker<'_> {
+    pub(super) async fn answer(
+        &self,
+        question: Question,
+        key: Bytes,
+        memory: &AnswerMemory,
+    ) -> Result<Response, HttpError> {
+        let document = match question {
+            Question::User => self.user().await?,
+            Question::Stat => self.stat(key).await?,
+            Question::Usage => self.usage(&key).await?,
+            Question::Buckets => self.buckets(&key).await?,
+            Question::Share(lifetime) => self.share(key, lifetime).await?,
+        };
+        Ok(json_body(memory.finish(format!("{document}\n"))?.into()))
+    }
+
+    async fn user(&self) -> Result<Value, HttpError> {
+        let Some(OwnUser { user, has_secret_key }) = own_user(self.client).await? else {
+            return Ok(json!({ "name": null, "role": "admin", "prefixes": [], "can_share": false }));
+        };
+        let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| named(prefix)).collect();
+        let can_share = has_secret_key && self.s3.is_enabled();
+        Ok(json!({ "name": user.name, "role": user.role, "prefixes": prefixes, "can_share": can_share }))
+    }
+
+    async fn stat(&self, key: Bytes) -> Result<Value, HttpError> {
+        let details = KeyDetails::read(self.client, key).await?.ok_or_else(no_such_key)?;
+        let KeyDetails { stored, attributes, group, rule_expiry } = &details;
+        let mut fields = item(&stored.key, stored.revision, Some((stored.value_bytes, stored.expires_at)));
+        let mut add = |name: &str, value: Value| fields.insert(name.into(), value);
+        add("written_at", stored.written_at.into());
+        add("content_type", attributes.content_type().into());
+        add("etag", details.etag().into());
+        add("headers", details.other_headers().collect());
+        add("metadata", attributes.all_metadata().collect());
+        add("tags", details.tags().into_iter().collect());
+        add("group", (*group).into());
+        match rule_expiry {
+            RuleExpiry::Unknown => None,
+            RuleExpiry::Never => add("lifecycle", Value::Null),
+            RuleExpiry::At(time, rule) => add("lifecycle", json!({ "expires_at": time, "rule": rule })),
+        };
+        Ok(fields.into())
+    }
+
+    async fn usage(&self, prefix: &Bytes) -> Result<Value, HttpError> {
+        let usage = self.client.admin().prefix_usage(prefix, ROWS_MAX).await.map_err(|error| {
+            // The client sends this call like a write, so that only one node counts.
+            match error.may_have_happened() {
+                true => HttpError::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "the keys were not counted in time: a group may be down, or they are too many. Use `kvadmin du`",
+                ),
+                false => error.into(),
+            }
+        })?;
+        let sum = |name: &[u8], KeyGroup { keys, live_bytes, .. }: &KeyGroup| -> Map<String, Value> {
+            let figures = [("keys".into(), (*keys).into()), ("value_bytes".into(), (*live_bytes).into())];
+            named(name).into_iter().chain(figures).collect()
+        };
+        let folders = usage
+            .groups
+            .iter()
+            .filter(|group| group.prefix.len() > prefix.len() && group.prefix.ends_with(b"/"));
+        let folders: Vec<_> = folders.map(|group| sum(&group.prefix, group)).collect();
+        Ok(json!({ "folders": folders, "total": sum(prefix, &usage.total) }))
+    }
+
+    async fn buckets(&self, prefix: &[u8]) -> Result<Value, HttpError> {
+        let name = match split_key(prefix) {
+            None if !prefix.is_empty() => {
+                return Err(HttpError::invalid("name a bucket with its slash, as in /photos/?buckets"));
+            }
+            split => split.map(|(name, _)| name),
+        };
+        let buckets = BucketCalls::new(self.client).list(name).await?;
+        Ok(json!({ "buckets": Value::from_iter(buckets.iter().map(settings_of)) }))
+    }
+
+    async fn share(&self, key: Bytes, lifetime: Duration) -> Result<Value, HttpError> {
+        if !self.s3.is_enabled() {
+            return Err(HttpError::new(
+                StatusCode::NOT_IMPLEMENTED,
+                "a link needs S3, which the setting s3.enabled turns off",
+            ));
+        }
+        let token = self.token.and_then(|token| token.parse().ok());
+        let signer = Presigner::new(own_user(self.client).await?, token)?;
+        let now = self.s3.now();
+        let path = signer.path(header(self.headers, HOST).unwrap_or_default(), &key, now, lifetime)?;
+        self.client.stored_info(key).await?.ok_or_else(no_such_key)?;
+        Ok(json!({ "path": path, "expires_at": now + lifetime.as_secs() }))
+    }
+}
+
+fn settings_of(BucketStatus { name, settings, .. }: &BucketStatus) -> Value {
+    let mut public_reads = Vec::new();
+    let mut public_lists = Vec::new();
+    for grant in settings.policy.iter().flat_map(PublicPolicy::grants) {
+        match grant {
+            PublicGrant::Read(names) => public_reads.push(names.to_string()),
+            PublicGrant::List(prefixes) => public_lists.push(prefixes.to_string()),
+            PublicGrant::Locate => {}
+        }
+    }
+    json!({
+        "name": name,
+        "public_reads": public_reads,
+        "public_lists": public_lists,
+        "origins": Value::from_iter(settings.cors.iter().flat_map(|rule| rule.origins.clone())),
+        "lifecycle": Value::from_iter(settings.lifecycle.iter().map(ToString::to_string)),
+        "paused": settings.is_paused,
+        "quota_bytes": settings.quota_bytes,
+        "versioning": settings.versioning.map(|it| if it.is_suspended { "suspended" } else { "enabled" }),
+        "object_lock": settings.versioning.is_some_and(|it| it.has_locks),
+        "default_retention": settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
+    })
+}
+
+impl From<PresignError> for HttpError {
+    fn from(error: PresignError) -> Self {
+        match error {
+            PresignError::NoS3User => Self::new(StatusCode::FORBIDDEN, error),
+            PresignError::NoObject | PresignError::Lifetime => Self::invalid(error),
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! State of the S3 API on one node, and the check of access keys and signatures.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use axum::http::header::HOST;
+use axum::http::request::Parts;
+use kv_api::host::{BucketLookup, GatewayHost, S3User};
+use kv_api::users::SecretKey;
+use kv_client::{Client, User};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::error::{S3Code, S3Error};
+use super::request::{ObjectPath, S3Request, url_encoded};
+use super::signature::{ChunkSigner, RememberedKey, Signature};
+use super::spelling::HeaderSpelling;
+use crate::GatewayOptions;
+use crate::request::{check_host, header};
+use crate::resources::GatewayResources;
+use crate::web_rules::subdomain;
+
+/// Time for which a node remembers that a bucket exists.
+const KNOWN_TIME: Duration = Duration::from_secs(3);
+/// Maximum number of buckets that it remembers.
+const KNOWN_MAX: usize = 1_024;
+/// Maximum length of the name of a remembered bucket. Native clients can make longer ones.
+pub(super) const KNOWN_NAME_BYTES_MAX: usize = 255;
+
+/// Maximum time for which a request waits for the newest settings of buckets: if it needs them, and before it is refused.
+const SETTINGS_WAIT_MAX: Duration = Duration::from_secs(10);
+const SECOND_LOOK_MAX: Duration = Duration::from_secs(1);
+
+/// The verified sender of a request.
+pub(super) struct S3Identity {
+    /// `None`: `anonymous`, or the public.
+    pub user: Option<Arc<User>>,
+    /// Has the rights of the sender.
+    pub client: Client,
+    /// Verifies the chunks of the body.
+    pub signer: Option<ChunkSigner>,
+}
+
+/// State of the S3 API that all connections share.
+pub(crate) struct S3Api {
+    pub resources: Arc<GatewayResources>,
+    pub(super) options: GatewayOptions,
+    pub(super) spelling: HeaderSpelling,
+    pub(super) buckets: KnownBuckets,
+    /// Number of requests so far.
+    requests: AtomicU64,
+}
+
+impl S3Api {
+    pub(crate) fn new(options: &GatewayOptions, resources: Arc<GatewayResources>) -> Self {
+        Self {
+            resources,
+            options: options.clone(),
+            spelling: HeaderSpelling::new(),
+            buckets: KnownBuckets::default(),
+            requests: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn host(&self) -> &dyn GatewayHost {
+        &*self.resources.host
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.options.has_s3
+    }
+
+    pub(super) fn next_request_id(&self) -> String {
+        format!("{:04X}{:012X}", self.host().node_id(), self.requests.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns the user of an access key; `None` for `anonymous`.
+    pub(super) async fn find_user(&self, access_key: &str) -> Result<Option<Arc<S3User>>, S3Error> {
+        const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
+        if access_key == SecretKey::ANONYMOUS {
+            return match self.options.requires_tokens {
+                true => Err(S3Code::AccessDenied
+                    .because(format!("this node requires the access key of a user: {ADVICE}"))),
+                false => Ok(None),
+            };
+        }
+        match self.host().s3_user(access_key).await {
+            Ok(Some(user)) => Ok(Some(user)),
+            Ok(None) => Err(S3Code::InvalidAccessKeyId.because(format!(
+                "no S3 user has this access key: {ADVICE}; without tokens, access key and secret key are `anonymous`"
+            ))),
+            Err(error) => Err(S3Code::SlowDown.because(format!("cannot look up the access key: {error}"))),
+        }
+    }
+
+    /// Returns the URL of a request's object, as the sender of these headers reaches it.
+    pub(super) fn url_of(&self, headers: &HeaderMap, request: &S3Request) -> String {
+        let [bucket, object] = [&request.bucket, &request.object].map(|text| url_encoded(text));
+        let Some(host) = header(headers, HOST) else { return format!("/{bucket}/{object}") };
+        let is_behind_tls = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let scheme = if self.options.has_tls || is_behind_tls { "https" } else { "http" };
+        match subdomain(host, &self.options.s3_domains) {
+            Some(_) => format!("{scheme}://{host}/{object}"),
+            None => format!("{scheme}://{host}/{bucket}/{object}"),
+        }
+    }
+
+    /// Returns the bucket that the header `Host` names.
+    pub(crate) fn host_bucket(&self, head: &Parts) -> Option<String> {
+        subdomain(header(&head.headers, HOST)?, &self.options.s3_domains)
+    }
+
+    /// Returns the bucket and the object of a request; `None` if it names no bucket, or S3 is turned off.
+    pub(super) fn path_of(&self, head: &Parts) -> Option<ObjectPath> {
+        let path = ObjectPath::parse(head, self.host_bucket(head).as_deref()).ok()?;
+        (self.options.has_s3 && !path.bucket.is_empty()).then_some(path)
+    }
+
+    pub(super) fn check_head(&self, head: &Parts) -> Result<(), S3Error> {
+        if !self.options.has_s3 {
+            return Err(
+                S3Code::NotImplemented.because("S3 is turned off on this node: see the setting s3.enabled")
+            );
+        }
+        Ok(check_host(head.version, &head.headers)?)
+    }
+
+    /// Verifies a signature. `is_invited`: the request may come from another web site, if a user has signed it.
+    pub(super) async fn authenticate(
+        &self,
+        head: &Parts,
+        signature: &Signature,
+        last_key: &RememberedKey,
+        is_invited: bool,
+    ) -> Result<S3Identity, S3Error> {
+        let user = self.find_user(signature.access_key()).await?;
+        let signer = signature.verify(
+            head,
+            secret_key_of(user.as_deref()),
+            self.now(),
+            self.host_bucket(head).as_deref(),
+            last_key,
+        )?;
+        Ok(S3Identity { signer, ..self.identity(head, user.as_deref(), is_invited)? })
+    }
+
+    /// Returns the identity of a sender whose signature is verified.
+    pub(super) fn identity(
+        &self,
+        head: &Parts,
+        user: Option<&S3User>,
+        is_invited: bool,
+    ) -> Result<S3Identity, S3Error> {
+        let GatewayResources { rules, clients, .. } = &*self.resources;
+        // Any page can sign as `anonymous`, so no setting of a bucket lets that in.
+        if !is_invited || user.is_none() {
+            rules.check(&head.headers, user.is_some(), || clients.member_addresses())?;
+        }
+        let client = clients.with_token(user.map(|signer| &*signer.token))?;
+        Ok(S3Identity { user: user.map(|signer| signer.user.clone()), client, signer: None })
+    }
+
+    /// Returns the settings of all buckets, after each change that was acknowledged before this call.
+    pub(super) async fn newest_settings(&self) -> Result<Arc<dyn BucketLookup>, S3Error> {
+        self.settings_after_barrier().await.map_err(|error| {
+            S3Code::SlowDown.because(format!("cannot read the settings of buckets: {error}"))
+        })
+    }
+
+    pub(crate) async fn settings_after_barrier(&self) -> Result<Arc<dyn BucketLookup>, kv_api::KvError> {
+        self.host().newest_buckets(SETTINGS_WAIT_MAX).await
+    }
+
+    /// Looks for a setting. If there is none, looks again after a read barrier: it may be too new for this node.
+    pub(super) async fn find_setting<T>(
+        &self,
+        find: impl Fn(&Arc<dyn BucketLookup>) -> Option<T>,
+    ) -> Option<T> {
+        match find(&self.host().current_buckets().await.ok()?) {
+            Some(found) => Some(found),
+            None => find(&self.host().newest_buckets(SECOND_LOOK_MAX).await.ok()?),
+        }
+    }
+
+    /// Returns the time in seconds since 1970.
+    pub(crate) fn now(&self) -> u64 {
+        self.host().unix_seconds()
+    }
+}
+
+/// Returns the secret key for a result of [`S3Api::find_user`].
+pub(super) fn secret_key_of(user: Option<&S3User>) -> &str {
+    user.map_or(SecretKey::ANONYMOUS, |user| &user.secret_key)
+}
+
+/// Buckets that have existed lately, so that a steady writer pays no read for its bucket.
+#[derive(Default)]
+pub(super) struct KnownBuckets(Mutex<BTreeMap<String, Instant>>);
+
+impl KnownBuckets {
+    pub(super) fn has(&self, bucket: &str) -> bool {
+        self.0.lock().get(bucket).is_some_and(|seen| seen.elapsed() < KNOWN_TIME)
+    }
+
+    pub(super) fn add(&self, bucket: &str) {
+        let mut known = self.0.lock();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        if bucket.len() <= KNOWN_NAME_BYTES_MAX {
+            known.insert(bucket.into(), Instant::now());
+        }
+    }
+
+    pub(super) fn remove(&self, bucket: &str) {
+        self.0.lock().remove(bucket);
+    }
+}

@@ -1,0 +1,267 @@
+//! Buckets. A bucket exists while it has settings, or any key begins with its name and `/`. Its *marker* is the key that has nothing more.
+
+use std::time::Duration;
+
+use axum::http::header::LOCATION;
+use axum::http::{HeaderName, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv_api::buckets::BucketChange;
+use kv_api::buckets::{BUCKET_NAME_RULE, is_bucket_name};
+use kv_api::once::{AtomicWrite, Condition, KeyChange};
+use kv_client::{
+    Batch, Browse, BrowseVersions, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole,
+    VersionCalls, prefix_end,
+};
+
+use super::call::{S3Call, empty_response};
+use super::conditions::no_such_key;
+use super::error::{S3Code, S3Error};
+use super::request::url_encoded;
+use super::xml_reader::{XmlRecord, read_records, unknown_element};
+use super::{locks, public, settings};
+use crate::body::RequestBody;
+use crate::body::coding::BodyRole;
+use crate::reply::set;
+
+const LOG: &str = "kvnode::gateway::s3::buckets";
+
+/// Maximum number of uploads of a deleted bucket that are ended at a time.
+const ENDS_AT_ONCE: usize = 32;
+/// Time without an answer about a marker after which all groups are asked for a key of its bucket.
+const MARKER_PATIENCE: Duration = Duration::from_millis(200);
+
+fn no_such_bucket(bucket: &str) -> S3Error {
+    S3Code::NoSuchBucket
+        .because(format!("there is no bucket {bucket}: create it first"))
+        .with_field("BucketName", bucket)
+}
+
+/// Refuses a call whose bucket does not exist, so that a misspelt name stores nothing.
+pub(super) async fn require_bucket(call: &S3Call, bucket: &str) -> Result<(), S3Error> {
+    let is_known = call.api.buckets.has(bucket) || call.api.host().recent_buckets().get(bucket).is_some();
+    let is_known = is_known && call.may(UserRole::Read, format!("{bucket}/").as_bytes());
+    if is_known || Box::pin(find_bucket(call, bucket)).await? { Ok(()) } else { Err(no_such_bucket(bucket)) }
+}
+
+/// [`require_bucket`] without the memory of this node, which may name a bucket that another node has deleted.
+pub(super) async fn require_bucket_now(call: &S3Call) -> Result<(), S3Error> {
+    let bucket = &call.request.bucket;
+    if find_bucket(call, bucket).await? { Ok(()) } else { Err(no_such_bucket(bucket)) }
+}
+
+/// Returns the error for the key of an object that does not exist.
+pub(super) async fn missing_object(call: &S3Call, key: &[u8]) -> S3Error {
+    let key = String::from_utf8_lossy(key);
+    let (bucket, object) = key.split_once('/').unwrap_or_default();
+    require_bucket(call, bucket).await.err().unwrap_or_else(|| no_such_key().with_field("Key", object))
+}
+
+/// Returns true if the bucket has settings now. Only then does this cost a read barrier.
+async fn has_settings(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
+    let seems_to = call.api.host().current_buckets().await.is_ok_and(|buckets| buckets.get(bucket).is_some());
+    Ok(seems_to && call.api.newest_settings().await?.get(bucket).is_some())
+}
+
+/// Returns true if the bucket exists now, or has lost keys. For a user whose prefix is within a bucket, it always exists.
+pub(super) async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
+    let marker = Bytes::from(format!("{bucket}/"));
+    let mut own_prefixes = call.user.iter().flat_map(|user| &user.prefixes);
+    if !call.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
+        return Ok(true);
+    }
+    if call.may(UserRole::Read, &marker) && has_settings(call, bucket).await? {
+        return Ok(true);
+    }
+    // Many deleted keys may follow the marker, and a list would look for the next key.
+    let first_key = async {
+        let browse = Browse::prefix(marker.clone()).limit(1);
+        Ok::<_, Error>(
+            call.client.exists(marker.clone()).await?
+                || call.client.browse_stored(browse).try_next().await?.is_some(),
+        )
+    };
+    let exists = tokio::select! {
+        biased;
+        exists = first_key => match exists {
+            // Its other keys must stay in use, and puts must work.
+            Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(true),
+            exists => exists?,
+        },
+        true = find_in_any_group(call, &marker) => true,
+    };
+    match exists {
+        true => call.api.buckets.add(bucket),
+        false => call.api.buckets.remove(bucket),
+    }
+    Ok(exists)
+}
+
+/// Returns true if a bucket is in several groups, and one of them shows a key. That of the marker may be down.
+pub(super) async fn find_in_any_group(call: &S3Call, marker: &[u8]) -> bool {
+    let shares = call.api.host().shares_of(marker);
+    if shares.len() < 2 {
+        return false;
+    }
+    tokio::time::sleep(MARKER_PATIENCE).await;
+    let has_key = |span| async move { call.client.count(Scan::all().within(span).limit(1)).await == Ok(1) };
+    let searches: FuturesUnordered<_> =
+        shares.into_iter().map(|spans| stream::iter(spans).any(has_key)).collect();
+    searches.any(std::future::ready).await
+}
+
+pub(super) async fn head_bucket(call: &S3Call) -> Result<Response, S3Error> {
+    require_bucket_now(call).await?;
+    let mut response = Response::default();
+    set(&mut response, HeaderName::from_static("x-amz-bucket-region"), "us-east-1");
+    Ok(response)
+}
+
+/// Succeeds if the bucket exists already, as in the region `us-east-1` of AWS.
+pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
+    let document = call.read_document(body, BodyRole::Document).await?;
+    if !document.is_empty() {
+        let is_region = |record: XmlRecord| match &*record.name {
+            "LocationConstraint" => Ok(()),
+            other => Err(unknown_element(other)),
+        };
+        read_records(&document, "CreateBucketConfiguration", is_region)?;
+    }
+    let is_public = public::asks_for_public(&call.request)?;
+    let has_locks = locks::asks_for_locks(&call.request)?;
+    let (bucket, marker) = (&call.request.bucket, call.request.key());
+    // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
+    let exists = find_bucket(call, bucket).await?;
+    if !exists && !is_bucket_name(bucket) {
+        return Err(S3Code::InvalidBucketName.because(BUCKET_NAME_RULE));
+    }
+    if is_public && !exists {
+        // An older node must not leave a private bucket, which the next attempt would find.
+        call.check_may_write(&marker)?;
+        BucketCalls::new(&call.client).prepare().await?;
+    }
+    if has_locks && exists {
+        // Object lock cannot be turned off, so a tool that only makes sure of its bucket must not turn it on.
+        locks::require_locks(call).await?;
+    } else if has_locks {
+        // Before the marker, so that the bucket never exists without it.
+        settings::change(call, vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None)]).await?;
+    }
+    // An existing bucket can do without its marker, whose group may be down.
+    if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)
+    {
+        match call.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
+            Ok(_) | Err(Error::Refused { .. }) => call.api.buckets.add(bucket),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
+    if is_public && !exists {
+        public::set_bucket_acl(call).await?;
+    } else if is_public && call.api.newest_settings().await?.policy(bucket).is_none() {
+        let advice = format!(
+            "the bucket exists, and stays private: see `kvadmin bucket set {bucket} --public PREFIX`"
+        );
+        return Err(S3Error::unsupported("an ACL in the creation of an existing bucket", &advice));
+    }
+    let mut response = Response::default();
+    set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
+    Ok(response)
+}
+
+/// Also removes the settings of the bucket, and ends its unfinished uploads.
+pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
+    let (bucket, marker) = (&call.request.bucket, call.request.key());
+    call.check_may_write(&marker)?;
+    let not_empty = || {
+        S3Code::BucketNotEmpty
+            .because(format!("the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"))
+    };
+    let first =
+        call.client.browse_stored(Browse::prefix(marker.clone()).limit(2)).try_collect::<Vec<_>>().await?;
+    let settings = call.api.newest_settings().await?.get(bucket).cloned();
+    let newest = match &first[..] {
+        [] if settings.is_some() => None,
+        [] => return Err(no_such_bucket(bucket)),
+        // A native client may have stored a value there.
+        [only] if only.key == marker && only.value_bytes == 0 => Some(only.revision),
+        _ => return Err(not_empty()),
+    };
+    let has_versioning = settings.as_ref().is_some_and(|it| it.versioning.is_some());
+    let versions = BrowseVersions::prefix(marker.clone()).after(marker.clone(), None).page_entries(1);
+    if has_versioning && VersionCalls::new(&call.client).list(versions).try_next().await?.is_some() {
+        return Err(S3Code::BucketNotEmpty
+            .because("the bucket has old versions or delete markers: delete each by its id first"));
+    }
+    // Otherwise a user could drop the quota by creating the bucket again.
+    if call.user.is_some() && settings.as_ref().is_some_and(|it| it.quota_bytes.is_some() || it.is_paused) {
+        return Err(S3Code::AccessDenied.because(format!(
+            "the bucket has a quota or a pause, which an administrator must remove first: see `kvadmin bucket show {bucket}`"
+        )));
+    }
+    // Before the delete, so that no upload of a new bucket with this name is among them.
+    let uploads_max = call.api.host().upload_space().multiparts_max as usize;
+    let uploads = Multipart::list(&call.client, Scan::prefix(call.request.key())).take(uploads_max);
+    let uploads: Vec<_> = uploads.map_ok(|found| found.upload.name).try_collect().await?;
+    let deleted = match newest {
+        Some(revision) => delete_marker(call, marker, revision).await,
+        None => Ok(()),
+    };
+    call.api.buckets.remove(bucket);
+    match deleted {
+        Ok(()) => {
+            // After the marker, so that a bucket which has just got an object keeps them. If this fails, the bucket still exists.
+            if settings.is_some() {
+                // Older nodes know only the reset.
+                settings::change(
+                    call,
+                    if has_versioning { BucketChange::Delete } else { BucketChange::Reset },
+                )
+                .await?;
+            }
+            if let Err(error) = stream::iter(uploads)
+                .map(Ok)
+                .try_for_each_concurrent(ENDS_AT_ONCE, |name| call.client.end_upload(name))
+                .await
+            {
+                tracing::warn!(target: LOG, %error, "uploads of a deleted bucket remain until they expire");
+            }
+            Ok(empty_response(StatusCode::NO_CONTENT))
+        }
+        Err(Error::Refused { .. }) if find_bucket(call, bucket).await? => Err(not_empty()),
+        Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Deletes the marker of a bucket, if it has this revision, and is the only key.
+async fn delete_marker(call: &S3Call, marker: Bytes, newest: Revision) -> Result<(), Error> {
+    let is_only_key = Condition::Range { from: marker.clone(), to: prefix_end(&marker), newest, keys: 1 };
+    let write = AtomicWrite {
+        conditions: vec![is_only_key],
+        changes: vec![KeyChange::Delete { key: marker.clone() }],
+    };
+    match call.client.commit(Batch::from_write(write)).await {
+        // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
+        Err(error) if error.cause() == Some(Cause::SpansUnits) => {
+            let batch = Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker);
+            call.client.commit(batch).await.map(drop)
+        }
+        deleted => deleted.map(drop),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_follow_the_rules_of_aws() {
+        assert!(["abc", "0a-b.c9", "1.2.3", &"a".repeat(63)].iter().all(|name| is_bucket_name(name)));
+        for name in ["ab", "Abc", "a_b", "-ab", "ab-", "a..b", "a.-b", "a-.b", "10.0.0.1", &"a".repeat(64)] {
+            assert!(!is_bucket_name(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Decides whether a request belongs to the S3 API, and by what right.
+
+use std::sync::Arc;
+
+use axum::http::Method;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::request::Parts;
+use kv_api::host::BucketLookup;
+
+use super::api::S3Api;
+use super::error::S3Error;
+use super::form_data::is_form;
+use super::request::ObjectPath;
+use super::signature::Signature;
+use crate::request::header;
+
+/// Parameters that only the native API has. With one of them, an unsigned request is never S3.
+const NATIVE_PARAMETERS: [&str; 4] = ["list", "watch", "key", "batch"];
+
+/// The credential of a request, before it is verified.
+pub(crate) enum Credential {
+    Signature(Result<Signature, S3Error>),
+    /// The signature is among the fields in the body.
+    Form,
+    /// The request has none, and its bucket has a policy in these settings.
+    Public(Arc<dyn BucketLookup>),
+}
+
+impl Credential {
+    /// Returns `None` for a request without a signature.
+    pub(crate) fn of(api: &S3Api, head: &Parts) -> Option<Self> {
+        // A browser asks with the presigned URL of its next request.
+        if head.method == Method::OPTIONS {
+            return None;
+        }
+        if let Some(signature) = Signature::parse(head).transpose() {
+            return Some(Self::Signature(signature.map_err(S3Error::from)));
+        }
+        let has_form =
+            head.method == Method::POST && header(&head.headers, CONTENT_TYPE).is_some_and(is_form);
+        (has_form && unsigned_path(api, head)?.object.is_empty()).then_some(Self::Form)
+    }
+
+    /// Returns `None` unless the request reads a bucket that has a policy.
+    pub(crate) async fn of_public(api: &S3Api, head: &Parts) -> Option<Self> {
+        if !is_read(head) || !api.options.allows_public_buckets {
+            return None;
+        }
+        let bucket = unsigned_path(api, head)?.bucket;
+        api.find_setting(|buckets| buckets.policy(&bucket).map(|_| Self::Public(buckets.clone()))).await
+    }
+
+    /// Returns true for a read that any web site may link or embed. Any page can sign as `anonymous`.
+    pub(super) fn may_be_embedded(&self, head: &Parts) -> bool {
+        let is_of_user = self.access_key() != Some(kv_api::users::SecretKey::ANONYMOUS);
+        matches!(self, Self::Public(_)) || self.is_presigned() && is_of_user && is_read(head)
+    }
+
+    pub(super) fn is_presigned(&self) -> bool {
+        matches!(self, Self::Signature(Ok(signature)) if signature.is_presigned())
+    }
+
+    pub(super) fn access_key(&self) -> Option<&str> {
+        if let Self::Signature(Ok(signature)) = self { Some(signature.access_key()) } else { None }
+    }
+}
+
+fn is_read(head: &Parts) -> bool {
+    matches!(head.method, Method::GET | Method::HEAD)
+}
+
+/// Returns the bucket and the object of a request that has nothing of the native API.
+fn unsigned_path(api: &S3Api, head: &Parts) -> Option<ObjectPath> {
+    let mut names = head.uri.query().unwrap_or_default().split('&').filter_map(|text| text.split('=').next());
+    if head.headers.contains_key(AUTHORIZATION) || names.any(|name| NATIVE_PARAMETERS.contains(&name)) {
+        return None;
+    }
+    api.path_of(head)
+}

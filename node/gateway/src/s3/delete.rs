@@ -1,0 +1,91 @@
+//! The delete of one object or version: `DeleteObject`, and each entry of `DeleteObjects` that needs a write of its own.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use bytes::Bytes;
+use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, format_id};
+use kv_client::{Batch, Revision, VersionCalls};
+
+use super::buckets::require_bucket;
+use super::call::{S3Call, empty_response};
+use super::conditions::WriteConditions;
+use super::error::{DELETE_MARKER, REVISION, S3Error};
+use super::locks::asks_for_bypass;
+use super::metadata::ObjectInfo;
+use super::versioning;
+use super::versions::{check_is_null, with_id};
+use crate::reply::set;
+
+/// Result of a delete.
+#[derive(Default)]
+pub(super) struct DeletedObject {
+    /// `None` if nothing was written.
+    revision: Option<Revision>,
+    /// Id of the delete marker that was made or removed.
+    pub marker: Option<u64>,
+}
+
+pub(super) async fn delete_object(call: &S3Call) -> Result<Response, S3Error> {
+    let request = &call.request;
+    let key = request.key();
+    let conditions = WriteConditions::of(request)?;
+    call.check_may_write(&key)?;
+    require_bucket(call, &request.bucket).await?;
+    let DeletedObject { revision, marker } = delete_if(call, key, request.version, conditions).await?;
+    let mut response =
+        with_id(empty_response(StatusCode::NO_CONTENT), marker.or(request.version).map(format_id));
+    if let Some(revision) = revision {
+        set(&mut response, REVISION, revision);
+    }
+    if marker.is_some() {
+        set(&mut response, DELETE_MARKER, true);
+    }
+    Ok(response)
+}
+
+pub(super) async fn delete_if(
+    call: &S3Call,
+    key: Bytes,
+    version: Option<u64>,
+    conditions: WriteConditions,
+) -> Result<DeletedObject, S3Error> {
+    let bucket = &call.request.bucket;
+    let conditions = WriteConditions { accepts_missing: true, ..conditions };
+    if let Some(id) = version
+        && versioning::is_set(call, bucket).await?
+    {
+        return Box::pin(remove_version(call, key, id, &conditions)).await;
+    }
+    check_is_null(version)?;
+    if !conditions.is_empty() && versioning::applied(call, bucket).await.is_some() {
+        // A condition names an object. Without one, there is nothing for a marker to hide.
+        match Box::pin(VersionCalls::new(&call.client).info(key.clone(), VersionChoice::Latest)).await? {
+            None => return Ok(DeletedObject::default()),
+            Some((facts, stored)) if facts.is_marker => {
+                return conditions.check(Some(&ObjectInfo::new(&stored))).map(|()| DeletedObject::default());
+            }
+            Some(_) => {}
+        }
+    }
+    let revision = conditions.commit(&call.client, &key, Batch::new().delete(key.clone())).await?;
+    let marker =
+        versioning::applied(call, bucket).await.map(|it| if it.is_suspended { NULL_ID } else { revision });
+    Ok(DeletedObject { revision: Some(revision), marker })
+}
+
+async fn remove_version(
+    call: &S3Call,
+    key: Bytes,
+    id: u64,
+    conditions: &WriteConditions,
+) -> Result<DeletedObject, S3Error> {
+    let versions = VersionCalls::new(&call.client);
+    let Some((facts, stored)) = versions.info(key.clone(), VersionChoice::Id(id)).await? else {
+        return Ok(DeletedObject::default());
+    };
+    conditions.check(Some(&ObjectInfo::new(&stored)))?;
+    // Unlike `null`, the number names one content for ever. So the conditions still hold at the removal.
+    let removal = VersionEdit::Remove { bypasses_governance: asks_for_bypass(&call.request) };
+    let revision = versions.edit(key, facts.id, removal).await?;
+    Ok(DeletedObject { revision: Some(revision), marker: facts.is_marker.then_some(id) })
+}

@@ -1,0 +1,117 @@
+//! Parameters and headers that the operation of a request does not know. Most ask for nothing, and are ignored, as by AWS. Those
+//! that promise something are refused: to ignore one would report success for something that was not done.
+
+use axum::http::HeaderValue;
+
+use super::error::S3Error;
+use super::metadata::CHECKSUM_TYPE;
+use crate::reply::shortened;
+
+const FOR_RIGHTS: &str =
+    "`kvadmin user add` gives rights to users, and `kvadmin bucket set --public` to everyone";
+const FOR_KEEPING: &str = "docs/s3.md lists the requests that take versions and locks";
+const FOR_ENCRYPTION: &str = "encrypt the disks, and set s3.disks_are_encrypted; or encrypt in the client";
+const FOR_CONDITIONS: &str = "use If-Match or If-None-Match on a put, a copy or a completion";
+const FOR_OTHERS: &str = "docs/s3.md lists all operations";
+
+/// Parameters that choose another operation, and what to use instead.
+const SUBRESOURCES: [(&str, &str); 11] = [
+    ("acl ownershipControls publicAccessBlock abac session", FOR_RIGHTS),
+    ("versioning versionId versions object-lock retention legal-hold", FOR_KEEPING),
+    ("encryption", FOR_ENCRYPTION),
+    ("website", "put a proxy or a CDN before a public bucket, see docs/buckets.md"),
+    ("notification events", "watch the keys instead, see docs/http.md"),
+    ("replication", "each key is on all nodes of its group; for another site, see docs/backup.md"),
+    ("restore intelligent-tiering", "cold files move and return automatically, see docs/cold.md"),
+    ("logging metrics analytics inventory", "see the metrics of the node, and `kvadmin du`"),
+    ("ttl", "use a lifecycle rule, or the native API"),
+    ("ifGenerationMatch if-match if-none-match", FOR_CONDITIONS),
+    (
+        "accelerate append attributes cors delete lifecycle location metadataConfiguration metadataTable partNumber policy \
+         policyStatus position renameObject requestPayment select select-type tagging torrent uploadId uploads",
+        FOR_OTHERS,
+    ),
+];
+
+/// Starts of the names of headers that promise something, and what to use instead.
+const PROMISES: [(&[&str], &str); 9] = [
+    (
+        &["x-amz-server-side-encryption", "x-amz-copy-source-server-side", "x-goog-encryption-"],
+        FOR_ENCRYPTION,
+    ),
+    (&["x-amz-object-lock-", "x-amz-bucket-object-lock-enabled", "x-amz-mfa"], FOR_KEEPING),
+    (&["x-amz-acl", "x-amz-grant-", "x-amz-object-ownership", "x-goog-acl"], FOR_RIGHTS),
+    (
+        &[
+            "if-",
+            "x-amz-if-",
+            "x-goog-if-",
+            "x-amz-expected-bucket-owner",
+            "x-amz-source-expected-bucket-owner",
+        ],
+        FOR_CONDITIONS,
+    ),
+    (
+        &["x-amz-checksum-", "content-digest"],
+        "use Content-MD5, CRC32, CRC32C, CRC64NVME, SHA-1 or SHA-256 on a put",
+    ),
+    (&["x-amz-security-token"], "unset AWS_SESSION_TOKEN"),
+    (&["x-amz-write-offset-bytes", "content-range"], "put the whole object, or use a multipart upload"),
+    (&["x-amz-website-redirect-location"], "let a proxy or a CDN redirect"),
+    (
+        &[
+            "x-amz-copy-source",
+            "x-goog-copy-source",
+            "x-amz-rename-source",
+            "x-amz-tagging",
+            "x-amz-mp-object-size",
+        ],
+        FOR_OTHERS,
+    ),
+];
+
+/// Headers that promise nothing with these values, because that holds anyway.
+const HARMLESS: [(&str, &[&str]); 8] = [
+    ("x-amz-acl", PRIVATE_ACLS),
+    ("x-amz-bucket-object-lock-enabled", &["false"]),
+    ("x-amz-object-lock-legal-hold", &["OFF"]),
+    (CHECKSUM_TYPE, &["FULL_OBJECT"]),
+    ("x-amz-object-ownership", &["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter"]),
+    ("x-amz-security-token", &[""]),
+    ("x-amz-tagging", &[""]),
+    ("x-amz-tagging-directive", &["COPY", "REPLACE"]),
+];
+
+/// Canned ACLs that give no right to anyone but the one owner of all buckets.
+pub(super) const PRIVATE_ACLS: &[&str] = &["", "private", "bucket-owner-read", "bucket-owner-full-control"];
+
+pub(super) fn check_parameter(name: &str, value: &str, is_read: bool) -> Result<(), S3Error> {
+    let is_named =
+        |(names, _): &&(&str, &str)| names.split(' ').any(|known| known.eq_ignore_ascii_case(name));
+    let advice = match SUBRESOURCES.iter().find(is_named) {
+        Some((_, advice)) => advice,
+        // It may be a subresource of tomorrow, and `DELETE /BUCKET?new` must not delete the bucket.
+        None if value.is_empty() && !is_read => FOR_OTHERS,
+        None => return Ok(()),
+    };
+    Err(S3Error::unsupported(format!("this request with the parameter {:?}", shortened(name)), advice))
+}
+
+pub(super) fn check_header(name: &str, value: &HeaderValue, is_read: bool) -> Result<(), S3Error> {
+    if !name.starts_with("x-") && !name.starts_with("if-") && !name.starts_with("content-") {
+        return Ok(());
+    }
+    let is_named = |(starts, _): &&(&[&str], &str)| starts.iter().any(|start| name.starts_with(start));
+    let Some((_, advice)) = PROMISES.iter().find(is_named) else { return Ok(()) };
+    let harmless = HARMLESS.iter().find(|(known, _)| *known == name).map(|(_, values)| *values);
+    let is_harmless =
+        harmless.unwrap_or_default().iter().any(|it| it.as_bytes().eq_ignore_ascii_case(value.as_bytes()));
+    // These only let a read leave out its answer, or ask for tags in it.
+    if is_harmless
+        || is_read && matches!(name, "if-none-match" | "if-modified-since" | "x-amz-tagging-directive")
+    {
+        return Ok(());
+    }
+    let with_value = if harmless.is_some() { " with this value" } else { "" };
+    Err(S3Error::unsupported(format!("the header {}{with_value} in this request", shortened(name)), advice))
+}

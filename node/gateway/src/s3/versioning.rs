@@ -1,0 +1,105 @@
+//! Versioning and object lock as settings of a bucket, and their XML.
+
+use kv_api::buckets::{BucketChange, DefaultRetention, RetentionPeriod, Versioning};
+
+use super::call::S3Call;
+use super::error::{S3Code, S3Error};
+use super::locks::parse_mode;
+use super::xml_reader::{XmlRecord, malformed, read_records, unknown_element};
+use super::xml_writer::XmlWriter;
+
+const VERSIONING: &str = "VersioningConfiguration";
+const OBJECT_LOCK: &str = "ObjectLockConfiguration";
+const ENABLED: &str = "Enabled";
+const SUSPENDED: &str = "Suspended";
+
+/// Returns the versioning of a bucket as far as this node has applied it. It may decide only what an answer shows.
+pub(super) async fn applied(call: &S3Call, bucket: &str) -> Option<Versioning> {
+    call.api.host().versioning(bucket).await
+}
+
+/// Returns the versioning of a bucket after each change that was acknowledged before this call.
+pub(super) async fn newest(call: &S3Call, bucket: &str) -> Result<Option<Versioning>, S3Error> {
+    Ok(call.api.newest_settings().await?.get(bucket).and_then(|settings| settings.versioning))
+}
+
+/// Returns true if a bucket has versioning. That lasts as long as the bucket, so only the answer false costs a read barrier.
+pub(super) async fn is_set(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
+    Ok(applied(call, bucket).await.is_some() || Box::pin(newest(call, bucket)).await?.is_some())
+}
+
+pub(super) fn document(versioning: Option<Versioning>) -> XmlWriter {
+    let mut xml = XmlWriter::new(VERSIONING);
+    xml.optional("Status", versioning.map(|it| if it.is_suspended { SUSPENDED } else { ENABLED }));
+    xml
+}
+
+/// Returns `None` for a document that asks for nothing. `is_set`: the bucket has versioning.
+pub(super) fn parse(document: &[u8], is_set: bool) -> Result<Option<BucketChange>, S3Error> {
+    let mut change = None;
+    read_records(document, VERSIONING, |record| {
+        match (&*record.name, record.text.trim()) {
+            ("Status", status @ (ENABLED | SUSPENDED)) => {
+                change = Some(BucketChange::Versioning(status == ENABLED))
+            }
+            ("Status", "Disabled") if !is_set => {}
+            ("Status", _) => return Err(malformed("the Status must be Enabled or Suspended")),
+            ("MfaDelete" | "MFADelete", "Disabled") => {}
+            ("MfaDelete" | "MFADelete", _) => {
+                return Err(S3Error::unsupported("MFA delete", "use object lock"));
+            }
+            (other, _) => return Err(unknown_element(other)),
+        }
+        Ok(())
+    })?;
+    Ok(change)
+}
+
+/// Returns `None` for a bucket without object lock.
+pub(super) fn lock_document(versioning: Versioning) -> Option<XmlWriter> {
+    let mut xml = versioning.has_locks.then(|| XmlWriter::new(OBJECT_LOCK))?;
+    xml.field("ObjectLockEnabled", ENABLED);
+    if let Some(DefaultRetention { mode, period }) = versioning.default_retention {
+        let (unit, count) = match period {
+            RetentionPeriod::Days(days) => ("Days", days),
+            RetentionPeriod::Years(years) => ("Years", years),
+        };
+        let fields = |xml: &mut XmlWriter| _ = xml.field("Mode", mode.name()).field(unit, count);
+        xml.element("Rule", |xml| _ = xml.element("DefaultRetention", fields));
+    }
+    Some(xml)
+}
+
+pub(super) fn parse_lock(document: &[u8]) -> Result<BucketChange, S3Error> {
+    let mut is_enabled = false;
+    let mut retention = None;
+    read_records(document, OBJECT_LOCK, |record| {
+        if record.name == "ObjectLockEnabled" {
+            is_enabled = record.text.trim() == ENABLED;
+            return Ok(());
+        }
+        if retention.is_some() {
+            return Err(malformed("it may have one Rule"));
+        }
+        let mut rule = record.into_group("Rule")?;
+        retention = rule.take_group("DefaultRetention")?.map(parse_default_retention).transpose()?;
+        rule.check_is_used()
+    })?;
+    if is_enabled {
+        Ok(BucketChange::ObjectLock(retention))
+    } else {
+        Err(malformed("ObjectLockEnabled must be Enabled"))
+    }
+}
+
+fn parse_default_retention(mut record: XmlRecord) -> Result<DefaultRetention, S3Error> {
+    let mode = parse_mode(&record.take("Mode").unwrap_or_default()).map_err(malformed)?;
+    let count = |text: String| text.trim().parse().unwrap_or(0);
+    let period = match (record.take("Days"), record.take("Years")) {
+        (Some(days), None) => RetentionPeriod::Days(count(days)),
+        (None, Some(years)) => RetentionPeriod::Years(count(years)),
+        _ => return Err(malformed("a DefaultRetention needs either Days or Years")),
+    };
+    period.check().map_err(|why| S3Code::InvalidRetentionPeriod.because(why))?;
+    record.check_is_used().map(|()| DefaultRetention { mode, period })
+}

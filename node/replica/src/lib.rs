@@ -1,0 +1,29 @@
+//! One replica of a kvnode cluster: Raft on the storage engine, and the tarpc services that answer clients and other nodes.
+//!
+//! A request passes [`service`] (rights, limits, reads), `ranges` (ownership of keys) and [`raft`] (replication).
+//! This crate knows neither HTTP nor the settings of the program. Other programs use it through the crate `kvnode`.
+
+pub mod address;
+pub mod disk;
+pub mod fatal;
+mod fixed_limits;
+#[cfg(test)]
+#[path = "../../api/tests/wire/golden/frames.rs"]
+mod golden_frames;
+mod healing;
+mod identity;
+mod log_time;
+mod members;
+pub mod metrics;
+pub mod raft;
+mod ranges;
+pub mod service;
+mod tasks;
+mod upload_record;
+mod users;
+
+pub use fixed_limits::FixedLimits;
+pub use members::certificates::check_certificates;
+pub use raft::retention::RETAINED_BYTES_DEFAULT;
+pub use ranges::Provisioner;
+pub use users::{AccessKey, ConfiguredKey, Password, Provision};

@@ -1,0 +1,448 @@
+//! Copies of the bucket settings. They change in the first group, and each group enforces them by itself.
+//!
+//! Each change also writes the [`SettingsHead`], on condition that it is unchanged. So changes have one order, and the head
+//! alone tells whether a copy is current. Each second, the first group compares the heads, and passes on how many bytes the
+//! other groups have in the buckets with a quota.
+//!
+//! The entry that changes the settings in a group also replaces the keep rules of its engine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::cause::texts;
+use kv_api::erased::join_all;
+use kv_api::kv::Revision;
+use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup, SpanSet};
+use kv_api::users::{SecretKey, Token};
+use kv_lsm::keeping::{KeepRules, kept_range};
+use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
+use kv_vlog::{BUCKET_PREFIX, Expect, Op};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::commands::require;
+use super::group::{OwnGroup, again, put};
+use super::keep_rules::rules_for;
+use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
+use super::state::GroupState;
+use super::status::REPORT_TIME;
+use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
+use crate::raft::features::{ATTRIBUTES, BUCKETS, VERSIONS};
+
+const LOG: &str = "kvnode::ranges::buckets";
+
+/// Pause between two rounds.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// Value of the key [`BUCKET_PREFIX`]. It exists once all groups have the feature. Each variant is a version of the format.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum SettingsHead {
+    V1 {
+        /// Number of changes so far.
+        version: u64,
+        /// Token with which gateways read for the public. It also tells the settings of two stores apart.
+        public: SecretKey,
+    },
+}
+
+/// All keys with settings in one group, as of one time.
+#[derive(Debug, Default)]
+pub(crate) struct StoredBuckets {
+    /// The head, and the revision of its key.
+    head: Option<(SettingsHead, Revision)>,
+    /// Encoded settings, by the name of the bucket.
+    records: BTreeMap<String, Bytes>,
+}
+
+impl StoredBuckets {
+    pub(crate) fn read(store: &Arc<Store>) -> Result<Self, StoreError> {
+        let mut stored = Self::default();
+        for item in store.snapshot().scan(ScanRange::prefix(BUCKET_PREFIX))? {
+            let item = item?;
+            let value = store.read(&item, None)?.value;
+            // The oldest version let clients write any key. Without a head, such keys are no settings.
+            match item.key.strip_prefix(BUCKET_PREFIX).map(str::from_utf8) {
+                Some(Ok("")) => {
+                    stored.head =
+                        postcard::from_bytes(&value).ok().map(|head| (head, item.client_revision()));
+                }
+                Some(Ok(name)) if stored.head.is_some() => _ = stored.records.insert(name.into(), value),
+                _ => {}
+            }
+        }
+        Ok(stored)
+    }
+
+    pub(crate) fn records(&self) -> &BTreeMap<String, Bytes> {
+        &self.records
+    }
+
+    /// Returns `None` until all groups have the feature.
+    pub(crate) fn public_token(&self) -> Option<Token> {
+        self.head.as_ref().map(|(SettingsHead::V1 { public, .. }, _)| public.token())
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.head.as_ref().map_or(0, |(SettingsHead::V1 { version, .. }, _)| *version)
+    }
+
+    /// Returns the condition that no setting has changed.
+    pub(crate) fn unchanged(&self) -> Op {
+        let expect = self.head.as_ref().map_or(Expect::Absent, |(_, revision)| Expect::Seq(*revision));
+        Op::Check { key: key_of(""), expect }
+    }
+
+    fn head_bytes(&self) -> Bytes {
+        self.head.as_ref().map(|(head, _)| head.encode()).unwrap_or_default()
+    }
+
+    pub(super) fn shared(&self) -> SharedBuckets {
+        SharedBuckets { head: self.head_bytes(), records: self.records.clone() }
+    }
+
+    /// Returns the operations that replace these settings by newer ones, or by those of another store.
+    fn replaced_by(&self, new: SharedBuckets) -> Option<Vec<Op>> {
+        let SettingsHead::V1 { version, public } = postcard::from_bytes(&new.head).ok()?;
+        let is_same_store = self.public_token().is_some_and(|own| own.hash() == public.token().hash());
+        if is_same_store && version <= self.version() {
+            return None;
+        }
+        let mut ops = vec![self.unchanged(), put(key_of(""), new.head)];
+        let removed = self.records.keys().filter(|name| !new.records.contains_key(*name));
+        ops.extend(removed.map(|name| Op::Delete { key: key_of(name) }));
+        let changed = new.records.into_iter().filter(|(name, value)| self.records.get(name) != Some(value));
+        ops.extend(changed.map(|(name, value)| put(key_of(&name), value)));
+        Some(ops)
+    }
+}
+
+impl SettingsHead {
+    fn encode(&self) -> Bytes {
+        // Numbers can always be serialised.
+        postcard::to_stdvec(self).unwrap_or_default().into()
+    }
+}
+
+fn key_of(name: &str) -> Bytes {
+    [BUCKET_PREFIX, name.as_bytes()].concat().into()
+}
+
+/// Writes the settings, and exchanges them with the other groups.
+pub(crate) struct BucketSharing {
+    group: Arc<OwnGroup>,
+    links: Arc<GroupLinks>,
+    /// Bytes of this group in the buckets with a quota.
+    own_bytes: Mutex<BucketBytes>,
+    /// The same for all other groups together.
+    other_bytes: Mutex<BucketBytes>,
+}
+
+impl BucketSharing {
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>) -> Self {
+        Self { group, links, own_bytes: Mutex::default(), other_bytes: Mutex::default() }
+    }
+
+    /// Switches the feature on in all groups, and then writes the first head. The caller leads the first group.
+    pub(crate) async fn prepare(&self) -> Result<(), KvError> {
+        self.group.raft().facts().can_switch_on(BUCKETS).await?.map_err(texts::feature_off)?;
+        for (id, group) in self.other_groups() {
+            self.prepare_group(&group)
+                .await
+                .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
+        }
+        self.switch_on().await?;
+        let head = SettingsHead::V1 { version: 1, public: SecretKey::new(&Token::new(rand::random())) };
+        self.write(vec![put(key_of(""), head.encode())]).await
+    }
+
+    /// Switches the feature on in a cluster that is about to become a group, if this store uses it.
+    pub(super) async fn prepare_new_group(&self, group: &MappedGroup) -> Result<(), KvError> {
+        self.pass_on_versions(group).await?;
+        if self.stored().await?.head.is_some() { self.prepare_group(group).await } else { Ok(()) }
+    }
+
+    /// Switches the feature `versions` on in all groups. The caller leads the first group, which comes last.
+    pub(crate) async fn prepare_versions(&self) -> Result<(), KvError> {
+        if self.group.raft().has_feature(VERSIONS) {
+            return Ok(());
+        }
+        self.group.raft().facts().can_switch_on(VERSIONS).await?.map_err(texts::feature_off)?;
+        for (id, group) in self.other_groups() {
+            self.prepare_versions_in(&group)
+                .await
+                .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
+        }
+        self.switch_on_versions().await.map_err(|error| match error {
+            // The caller has changed nothing yet.
+            KvError::Unknown(why) => KvError::Unavailable(why),
+            other => other,
+        })
+    }
+
+    /// Switches the feature `versions` on in a further group, if this store uses it.
+    async fn pass_on_versions(&self, group: &MappedGroup) -> Result<(), KvError> {
+        if self.group.raft().has_feature(VERSIONS) { self.prepare_versions_in(group).await } else { Ok(()) }
+    }
+
+    async fn prepare_versions_in(&self, group: &MappedGroup) -> Result<(), KvError> {
+        let call = |peer: GroupPeerClient, context| async move {
+            let older =
+                || Err(KvError::Failed("its program cannot keep versions of objects: upgrade it".into()));
+            unless_unknown(peer.prepare_versions(context).await, older)
+        };
+        self.links.call(group, CALL_TIME, call).await
+    }
+
+    pub(super) async fn switch_on_versions(&self) -> Result<(), KvError> {
+        self.switch_on().await?;
+        self.group.raft().facts().require(VERSIONS).await?.map_err(texts::feature_off)
+    }
+
+    /// Fails unless each key of an interval has neither a value nor a version in the group that serves it.
+    pub(crate) async fn check_is_empty(&self, span: &KeySpan) -> Result<(), KvError> {
+        let mut empty = self.empty_parts(span.clone()).await?;
+        let groups = self.other_groups();
+        let asking =
+            groups.values().map(|group| self.links.call(group, CALL_TIME, group_call!(empty_parts(span))));
+        for parts in join_all(Vec::from_iter(asking)).await {
+            empty = empty.with(&parts?);
+        }
+        // A range that moves meanwhile may be in no answer.
+        if empty.covers(span) { Ok(()) } else { Err(again()) }
+    }
+
+    /// See [`GroupPeer::empty_parts`](super::wire::GroupPeer::empty_parts).
+    pub(super) async fn empty_parts(&self, span: KeySpan) -> Result<SpanSet, KvError> {
+        let state = self.group.newest().await?;
+        let parts: Vec<KeySpan> = match &state {
+            Some(state) if state.lost().within(&span).next().is_some() => return Err(texts::keys_lost()),
+            Some(state) => {
+                self.group.check_attached(state).map(|()| state.served().within(&span).collect())?
+            }
+            None => vec![span],
+        };
+        let ranges = Vec::from_iter(parts.iter().cloned().map(|KeySpan { from, to }| ScanRange { from, to }));
+        let has_keys = self.group.read(move |store| has_versions(store, &ranges)).await?;
+        if self.group.state().map(|now| now.claim_number()) != state.map(|state| state.claim_number()) {
+            return Err(again());
+        }
+        if has_keys { Err(texts::bucket_not_empty()) } else { Ok(parts.into()) }
+    }
+
+    async fn prepare_group(&self, group: &MappedGroup) -> Result<(), KvError> {
+        let call = |peer: GroupPeerClient, context| async move {
+            let older =
+                || Err(KvError::Failed("it runs a version without bucket settings: upgrade it".into()));
+            unless_unknown(peer.prepare_buckets(context).await, older)
+        };
+        self.links.call(group, CALL_TIME, call).await
+    }
+
+    pub(super) async fn switch_on(&self) -> Result<(), KvError> {
+        for feature in [ATTRIBUTES, BUCKETS] {
+            self.group.raft().facts().require(feature).await?.map_err(texts::feature_off)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the record of one bucket, unless any setting has changed since `before`.
+    pub(crate) async fn change(
+        &self,
+        before: &StoredBuckets,
+        name: &str,
+        record: Option<Bytes>,
+    ) -> Result<(), KvError> {
+        let (SettingsHead::V1 { version, public }, _) = before.head.clone().ok_or_else(again)?;
+        let head = SettingsHead::V1 { version: version + 1, public };
+        let mut records = before.records.clone();
+        records.remove(name);
+        records.extend(record.clone().map(|record| (name.to_owned(), record)));
+        let change =
+            record.map_or_else(|| Op::Delete { key: key_of(name) }, |record| put(key_of(name), record));
+        self.write_with_rules(vec![before.unchanged(), put(key_of(""), head.encode()), change], &records)
+            .await
+    }
+
+    /// Writes operations that result in these records. Their condition on the head also covers the rules.
+    async fn write_with_rules(
+        &self,
+        mut ops: Vec<Op>,
+        records: &BTreeMap<String, Bytes>,
+    ) -> Result<(), KvError> {
+        let before = KeepRules::of(self.group.store());
+        let rules = rules_for(records, before.by_prefix());
+        if rules != *before.by_prefix() {
+            self.switch_on_versions().await?;
+            ops.push(KeepRules::put(&rules));
+        }
+        self.write(ops).await
+    }
+
+    /// Tells all groups the settings. The error names those that have not confirmed them.
+    pub(crate) async fn share(&self) -> Result<(), String> {
+        self.share_with(self.other_groups()).await
+    }
+
+    async fn share_with(&self, groups: BTreeMap<GroupId, MappedGroup>) -> Result<(), String> {
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let store = self.group.leading().await.map_err(|error| error.to_string())?.record().map.store;
+        let buckets = &self.stored().await.map_err(|error| error.to_string())?.shared();
+        let tell = |(id, group): (GroupId, MappedGroup)| async move {
+            let told = self.links.call(&group, REPORT_TIME, group_call!(share_buckets(store, buckets))).await;
+            told.err().map(|_| format!("group {id}"))
+        };
+        let silent: Vec<String> =
+            join_all(groups.into_iter().map(tell)).await.into_iter().flatten().collect();
+        if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
+    }
+
+    /// Tells a restored group the settings, before it serves keys or deletes by its old rules.
+    pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
+        self.pass_on_versions(group).await?;
+        let stored = self.stored().await?;
+        if stored.head.is_none() {
+            return Ok(());
+        }
+        let buckets = &stored.shared();
+        self.links.call(group, CALL_TIME, group_call!(share_buckets(store, buckets))).await
+    }
+
+    /// Takes the settings of the first group, also if this group is not attached yet.
+    pub(super) async fn accept(&self, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {
+        let is_addressed =
+            |state: Arc<GroupState>| state.record().map.store == store && state.record().group != FIRST_GROUP;
+        require!(self.group.newest().await?.is_some_and(is_addressed), "this is another group");
+        self.adopt(buckets).await
+    }
+
+    async fn adopt(&self, buckets: SharedBuckets) -> Result<(), KvError> {
+        let Some(ops) = self.stored().await?.replaced_by(buckets.clone()) else { return Ok(()) };
+        self.switch_on().await?;
+        self.write_with_rules(ops, &buckets.records).await
+    }
+
+    /// Returns the settings as the first group has last told them.
+    pub(super) async fn copy(&self) -> Result<SharedBuckets, KvError> {
+        self.group.newest().await?;
+        Ok(self.stored().await?.shared())
+    }
+
+    /// Gives a restored first group the newest settings of these groups. Otherwise it would make a bucket public again, or
+    /// revive a rule that deletes.
+    pub(super) async fn recover(&self, groups: Vec<&MappedGroup>) -> Result<(), KvError> {
+        for group in groups {
+            let call = |peer: GroupPeerClient, context| async move {
+                unless_unknown(peer.buckets(context).await, || Ok(SharedBuckets::default()))
+            };
+            self.adopt(self.links.call(group, CALL_TIME, call).await?).await?;
+        }
+        Ok(())
+    }
+
+    /// Publishes the bytes of this group in the buckets with a quota. Returns those of all other groups.
+    pub(crate) fn exchange_bytes(&self, own: BucketBytes) -> BucketBytes {
+        *self.own_bytes.lock() = own;
+        self.other_bytes.lock().clone()
+    }
+
+    /// Answers the round of the first group.
+    pub(super) async fn report(&self, others: BucketBytes) -> Result<BucketReport, KvError> {
+        self.group.leading().await?;
+        *self.other_bytes.lock() = others;
+        let head = self.head_bytes().await?;
+        Ok(BucketReport { head, bytes: self.own_bytes.lock().clone() })
+    }
+
+    /// Runs until aborted.
+    pub(super) async fn run(&self) {
+        // A group that does not answer keeps its last figures.
+        let mut reported = BTreeMap::new();
+        loop {
+            if self.group.next_turn().await.record().group == FIRST_GROUP
+                && self.group.raft().has_feature(BUCKETS)
+                && let Err(why) = self.round(&mut reported).await
+            {
+                tracing::debug!(target: LOG, why, "cannot share the settings of buckets");
+            }
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    async fn round(&self, reported: &mut BTreeMap<GroupId, BucketBytes>) -> Result<(), String> {
+        let head = self.head_bytes().await.map_err(|error| error.to_string())?;
+        let mut groups = self.other_groups();
+        reported.retain(|id, _| groups.contains_key(id));
+        reported.insert(FIRST_GROUP, self.own_bytes.lock().clone());
+        let asking =
+            groups.iter().map(|(id, group)| {
+                let others = sum_without(reported, *id);
+                async move {
+                    (*id, self.links.call(group, REPORT_TIME, group_call!(report_buckets(others))).await)
+                }
+            });
+        let mut behind = Vec::new();
+        for (id, report) in join_all(Vec::from_iter(asking)).await {
+            let Ok(report) = report else { continue };
+            behind.extend((report.head != head).then_some(id));
+            // A new leader reports nothing before its first count.
+            reported.entry(id).or_default().extend(report.bytes);
+        }
+        let has_quota = self.own_bytes.lock().clone();
+        reported.values_mut().for_each(|bytes| bytes.retain(|name, _| has_quota.contains_key(name)));
+        *self.other_bytes.lock() = sum_without(reported, FIRST_GROUP);
+        groups.retain(|id, _| behind.contains(id));
+        self.share_with(groups).await
+    }
+
+    fn other_groups(&self) -> BTreeMap<GroupId, MappedGroup> {
+        let mut groups =
+            self.group.state().map(|state| state.record().map.settings.groups.clone()).unwrap_or_default();
+        groups.remove(&FIRST_GROUP);
+        groups
+    }
+
+    async fn stored(&self) -> Result<StoredBuckets, KvError> {
+        self.group.read(StoredBuckets::read).await
+    }
+
+    async fn head_bytes(&self) -> Result<Bytes, KvError> {
+        let read = |store: &Arc<Store>| {
+            let head = store.find(&key_of(""))?;
+            head.map_or(Ok(Bytes::new()), |item| Ok(store.read(&item, None)?.value))
+        };
+        self.group.read(read).await
+    }
+
+    /// A disk that is too full for puts takes the write, because a rule of expiry may be what makes space.
+    async fn write(&self, ops: Vec<Op>) -> Result<(), KvError> {
+        match self.group.write(ops).await?.outcome() {
+            WriteOutcome::Refused { .. } => Err(again()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn has_versions(store: &Arc<Store>, ranges: &[ScanRange]) -> Result<bool, StoreError> {
+    let snapshot = store.snapshot();
+    for range in ranges.iter().flat_map(|range| [range.clone(), kept_range(range)]) {
+        if snapshot.scan(range)?.next().transpose()?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn sum_without(reported: &BTreeMap<GroupId, BucketBytes>, left_out: GroupId) -> BucketBytes {
+    let mut sums = BucketBytes::new();
+    for (name, bytes) in reported.iter().filter(|(id, _)| **id != left_out).flat_map(|(_, bytes)| bytes) {
+        let sum = sums.entry(name.clone()).or_default();
+        *sum = sum.saturating_add(*bytes);
+    }
+    sums
+}

@@ -1,0 +1,207 @@
+//! Creates the users and buckets that the settings of a node name. The leader of the first group does that for all nodes.
+//!
+//! The buckets come first. One entry then has the users and the history of the settings, so whoever can sign finds the buckets.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use kv_api::KvError;
+use kv_api::buckets::is_bucket_name;
+use kv_api::buckets::prefix_of;
+use kv_api::cause::texts;
+use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup};
+use kv_api::users::{SecretKey, Token};
+use kv_lsm::{Store, WriteOutcome};
+use kv_vlog::{Expect, Op};
+
+use super::buckets::StoredBuckets;
+use super::commands::{group_in, require};
+use super::group::{OwnGroup, again, put};
+use super::links::{CALL_TIME, GroupLinks, unless_unknown};
+use super::wire::GroupPeerClient;
+use crate::raft::features::{ATTRIBUTES, PROVISIONING};
+use crate::users::{AccessKey, NODE_ADMIN_PREFIX};
+use crate::users::{Provision, ProvisionPlan, StoredUsers, key_of};
+
+const LOG: &str = "kvnode::ranges::provisioner";
+
+/// Applies a [`Provision`]. Each of its calls can be repeated.
+#[derive(Clone)]
+pub struct Provisioner {
+    group: Arc<OwnGroup>,
+    links: Arc<GroupLinks>,
+}
+
+impl Provisioner {
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>) -> Self {
+        Self { group, links }
+    }
+
+    /// Returns the name of this node's administrator. It changes when `group add` makes the cluster a further group.
+    pub fn admin_name(&self) -> String {
+        admin_name(self.own_group(), self.group.raft().id())
+    }
+
+    /// Applies the settings of this node. Returns the reason if its secret key is not applied.
+    #[inline(never)]
+    pub fn request<'a>(&'a self, provision: &'a Provision) -> BoxFuture<'a, Result<Option<String>, KvError>> {
+        Box::pin(async move {
+            let raft = self.group.raft();
+            raft.read_barrier().await?;
+            let group = self.own_group();
+            let node = raft.id();
+            // A plain restart must not depend on another group.
+            let (_, plan) = self.plan(group, node, provision).await?;
+            if plan.records.is_empty() {
+                return Ok(plan.conflict);
+            }
+            // A single node may refuse all calls of nodes, its own included.
+            if group == FIRST_GROUP && raft.is_leader() {
+                return self.apply(group, node, provision).await;
+            }
+            let call = |peer: GroupPeerClient, context| async move {
+                unless_unknown(peer.provision(context, group, node, provision.clone()).await, too_old)
+            };
+            let conflict = self.links.call(&self.place_of(FIRST_GROUP)?, CALL_TIME, call).await?;
+            // Until this node has applied the entry, it would accept the old secret.
+            raft.read_barrier().await?;
+            Ok(conflict)
+        })
+    }
+
+    /// Applies the settings of a node, if this node leads the first group.
+    pub(super) async fn apply(
+        &self,
+        group: GroupId,
+        node: u64,
+        provision: &Provision,
+    ) -> Result<Option<String>, KvError> {
+        if let Some(key) = &provision.key {
+            key.access_key.parse::<AccessKey>().map_err(KvError::Invalid)?;
+        }
+        let state = self.group.newest().await?;
+        if let Some(state) = &state {
+            self.group.check_attached(state)?;
+        }
+        require!(self.own_group() == FIRST_GROUP, "this is not the first group");
+        let (users, plan) = self.plan(group, node, provision).await?;
+        if plan.records.is_empty() {
+            return Ok(plan.conflict);
+        }
+        let facts = self.group.raft().facts();
+        facts.require(PROVISIONING).await?.map_err(texts::feature_off)?;
+        // A nearly full disk refuses this. The buckets then have no date of creation.
+        let _ = facts.require(ATTRIBUTES).await?;
+        for bucket in &plan.buckets {
+            let owner = state.as_ref().map_or(FIRST_GROUP, |state| state.owner_of(&prefix_of(bucket)));
+            self.create_bucket_in(owner, bucket).await?;
+        }
+        let unchanged = plan.records.keys().map(|name| Op::Check {
+            key: key_of(name),
+            expect: users.revision(name).map_or(Expect::Absent, Expect::Seq),
+        });
+        let changes = plan.records.iter().map(|(name, value)| match value {
+            Some(value) => put(key_of(name), value.clone()),
+            None => Op::Delete { key: key_of(name) },
+        });
+        let ops = unchanged.chain(changes).collect();
+        self.write(ops).await?;
+        log_changes(group, node, &users, &plan);
+        Ok(plan.conflict)
+    }
+
+    async fn plan(
+        &self,
+        group: GroupId,
+        node: u64,
+        provision: &Provision,
+    ) -> Result<(StoredUsers, ProvisionPlan), KvError> {
+        let users = self.group.read(StoredUsers::read).await?;
+        let plan =
+            provision.plan(&admin_name(group, node), &users, SecretKey::new(&Token::new(rand::random())))?;
+        Ok((users, plan))
+    }
+
+    async fn create_bucket_in(&self, owner: GroupId, bucket: &str) -> Result<(), KvError> {
+        if owner == FIRST_GROUP {
+            return self.create_bucket(bucket.into()).await;
+        }
+        let call = |peer: GroupPeerClient, context| async move {
+            unless_unknown(peer.create_bucket(context, bucket.into()).await, too_old)
+        };
+        self.links.call(&self.place_of(owner)?, CALL_TIME, call).await
+    }
+
+    /// Writes the marker of a bucket, unless that has a marker or settings.
+    pub(super) async fn create_bucket(&self, bucket: String) -> Result<(), KvError> {
+        require!(is_bucket_name(&bucket), "this is not the name of a bucket");
+        let marker = prefix_of(&bucket);
+        if let Some(state) = self.group.newest().await? {
+            self.group.check_attached(&state)?;
+            if !state.served().covers(&KeySpan::of_key(&marker)) {
+                return Err(again());
+            }
+        }
+        let exists = move |store: &Arc<Store>| {
+            Ok(store.find(&prefix_of(&bucket))?.is_some()
+                || StoredBuckets::read(store)?.records().contains_key(&bucket))
+        };
+        if self.group.read(exists).await? {
+            return Ok(());
+        }
+        let mut ops =
+            vec![Op::Check { key: marker.clone(), expect: Expect::Absent }, put(marker, Bytes::new())];
+        let seconds = u32::try_from(self.group.store().unix_ms() / 1000).ok();
+        ops.extend(
+            seconds
+                .filter(|_| self.group.raft().has_feature(ATTRIBUTES))
+                .map(|seconds| Op::WriteTime { seconds }),
+        );
+        self.write(ops).await
+    }
+
+    async fn write(&self, ops: Vec<Op>) -> Result<(), KvError> {
+        match self.group.write(ops).await?.outcome() {
+            WriteOutcome::Done { .. } => Ok(()),
+            _ => Err(again()),
+        }
+    }
+
+    fn own_group(&self) -> GroupId {
+        self.group.state().map_or(FIRST_GROUP, |state| state.record().group)
+    }
+
+    fn place_of(&self, group: GroupId) -> Result<MappedGroup, KvError> {
+        match self.group.state() {
+            Some(state) => group_in(&self.group.map(&state), group).cloned(),
+            None => Ok(self.group.place()),
+        }
+    }
+}
+
+fn admin_name(group: GroupId, node: u64) -> String {
+    if group == FIRST_GROUP {
+        format!("{NODE_ADMIN_PREFIX}{node}")
+    } else {
+        format!("{NODE_ADMIN_PREFIX}{node}.group-{group}")
+    }
+}
+
+fn log_changes(group: GroupId, node: u64, before: &StoredUsers, plan: &ProvisionPlan) {
+    let users = Vec::from_iter(plan.records.keys().filter(|name| !name.is_empty()));
+    tracing::info!(target: "kvnode::audit", group, node, ?users, buckets = ?plan.buckets, "settings applied");
+    for (name, value) in &plan.records {
+        if before.record(name).is_some_and(|record| record.stored_token().is_some()) {
+            let change = if value.is_some() { "replaced the secret key of" } else { "removed the user" };
+            tracing::warn!(
+                target: LOG,
+                "the settings of node {node} have {change} {name}: all nodes should have the same S3 key"
+            );
+        }
+    }
+}
+
+fn too_old<T>() -> Result<T, KvError> {
+    Err(KvError::Failed("a leader runs an older version of kvnode: upgrade all nodes".into()))
+}

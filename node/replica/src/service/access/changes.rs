@@ -1,0 +1,162 @@
+//! Adds and removes users, and replaces their tokens.
+
+use kv_api::KvError;
+use kv_api::cause::texts;
+use kv_api::kv::{WriteOp, WriteRequest};
+use kv_api::limits::USERS_MAX;
+use kv_api::ranges::KeySpan;
+use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserRole};
+use kv_lsm::WriteOutcome;
+use kv_manifest::names::ADMIN_TOKEN;
+use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
+
+use super::{current_users, list_users};
+use crate::raft::features::ATTRIBUTES;
+use crate::ranges::put;
+use crate::service::call::ClientCall;
+use crate::service::writing::write;
+use crate::users::NODE_ADMIN_PREFIX;
+use crate::users::{StoredUsers, UserRecord, key_of, too_many_users};
+
+const LOG: &str = "kvnode::service::access::changes";
+
+/// Adds a user who may bypass governance.
+pub(in crate::service) async fn add_bypassing_user(
+    call: ClientCall,
+    user: User,
+    token: TokenHash,
+    secret: Option<SecretKey>,
+) -> Result<(), KvError> {
+    user.validate()?;
+    if secret.is_some() {
+        check_s3_user(&user)?;
+    }
+    call.raft.log_time().await?;
+    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    // Older nodes would ignore the user.
+    call.ranges.buckets().prepare_versions().await?;
+    let token = secret.as_ref().map_or(token, |secret| secret.token().hash());
+    let record = UserRecord::V3 { token, secret, role: user.role, prefixes: user.prefixes.clone() };
+    store_user(call, user, record).await
+}
+
+fn check_s3_user(user: &User) -> Result<(), KvError> {
+    if user.role == UserRole::Admin {
+        return Err(KvError::Invalid(
+            "an S3 user cannot have the role admin, because data directories and backups contain its token: give it \
+             the role write"
+                .into(),
+        ));
+    }
+    if user.name == SecretKey::ANONYMOUS {
+        return Err(KvError::Invalid(format!(
+            "the access key {} means \"no user\": choose another name",
+            user.name
+        )));
+    }
+    Ok(())
+}
+
+/// Adds a user whose token is stored, so that nodes can verify its signatures.
+pub(in crate::service) async fn add_s3_user(
+    call: ClientCall,
+    user: User,
+    secret: SecretKey,
+) -> Result<(), KvError> {
+    check_s3_user(&user)?;
+    // Older members would ignore the user.
+    call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
+    let record = UserRecord::V2 { secret, role: user.role, prefixes: user.prefixes.clone() };
+    store_user(call, user, record).await
+}
+
+/// Adds a user.
+pub(in crate::service) async fn add_user(
+    call: ClientCall,
+    user: User,
+    token: TokenHash,
+) -> Result<(), KvError> {
+    let record = UserRecord::V1 { token, role: user.role, prefixes: user.prefixes.clone() };
+    store_user(call, user, record).await
+}
+
+async fn store_user(call: ClientCall, user: User, record: UserRecord) -> Result<(), KvError> {
+    user.validate()?;
+    if current_users(&call).await?.users.len() >= USERS_MAX {
+        return Err(too_many_users());
+    }
+    let name = &user.name;
+    if put_record(&call, name, &record, Expect::Absent).await? {
+        // An error would lose the token.
+        if let Err(why) = call.ranges.coordinator().share_users().await {
+            tracing::warn!(target: LOG, "{why}: such a group refuses the new user until it answers again");
+        }
+        return Ok(());
+    }
+    // An earlier attempt of this call may have added the user, and its answer was lost.
+    match current_users(&call).await?.with_token(&record.token_hash()) {
+        Some(found) if *found == user => Ok(()),
+        _ => Err(KvError::Invalid(format!(
+            "there is already a user {name}: remove it, or choose another name"
+        ))),
+    }
+}
+
+/// Gives a user a new token, and returns the user; `None` if there is none with this name.
+pub(in crate::service) async fn rotate_user(
+    call: ClientCall,
+    name: &str,
+    token: SecretKey,
+) -> Result<Option<OwnUser>, KvError> {
+    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    call.raft.read_barrier().await?;
+    let users = call.read_store(StoredUsers::read).await?;
+    let Some((record, revision)) = users.record(name).zip(users.revision(name)) else { return Ok(None) };
+    if name.starts_with(NODE_ADMIN_PREFIX) {
+        return Err(KvError::Invalid(format!(
+            "this token belongs to a node: delete {ADMIN_TOKEN} in its data directory, and restart it with s3.access_key"
+        )));
+    }
+    let record = record.rotated(token);
+    // Without the condition, the put could revive a user that was removed meanwhile.
+    if !put_record(&call, name, &record, Expect::Seq(revision)).await? {
+        return Err(KvError::Busy { retry_after_ms: 1 });
+    }
+    call.ranges.coordinator().share_users().await.map_err(|why| {
+        KvError::Unknown(format!(
+            "the token is replaced, but {why}: such a group keeps the old one until it answers again"
+        ))
+    })?;
+    Ok(Some(OwnUser { user: record.user(name), has_secret_key: record.stored_token().is_some() }))
+}
+
+/// Returns false if the condition does not hold.
+async fn put_record(
+    call: &ClientCall,
+    name: &str,
+    record: &UserRecord,
+    expect: Expect,
+) -> Result<bool, KvError> {
+    let ops = vec![Op::Check { key: key_of(name), expect }, put(key_of(name), record.encode())];
+    // Fails on other nodes than the leader.
+    call.raft.log_time().await?;
+    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    // A disk that is too full for puts takes it: a stolen token must be replaced at once.
+    call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
+    Ok(matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. }))
+}
+
+/// Removes a user. Returns false if there is none with this name.
+pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
+    call.admit(|| vec![KeySpan::of_key(&key_of(name))]).await?;
+    if !list_users(&call).await?.iter().any(|user| user.name == name) {
+        return Ok(false);
+    }
+    let ops = vec![WriteOp::Delete { key: key_of(name) }];
+    let _ = write(call.clone(), WriteRequest { checks: vec![], ops }).await?;
+    call.ranges.coordinator().share_users().await.map(|()| true).map_err(|why| {
+        KvError::Unknown(format!(
+            "the user is removed, but {why}: such a group accepts the token until it answers again"
+        ))
+    })
+}

@@ -1,0 +1,239 @@
+//! Users and their rights. [`Guard`] checks each client request; requests between nodes are checked in
+//! `raft::admission` instead.
+
+mod changes;
+mod guard;
+mod public;
+mod rights;
+mod rules;
+mod stopping;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use kv_api::KvError;
+use kv_api::host::S3User;
+use kv_api::users::{TokenHash, User};
+use kv_lsm::{Store, StoreError};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+pub(super) use changes::{add_bypassing_user, add_s3_user, add_user, remove_user, rotate_user};
+pub(super) use guard::Guard;
+pub(super) use public::is_public;
+pub use rules::AccessRules;
+
+use super::call::ClientCall;
+use super::shared::Shared;
+use crate::users::{StoredUsers, UserRecord};
+
+const LOG: &str = "kvnode::service::access";
+
+/// Time between two attempts to learn whether there are users.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum time for the look-up of an access key. An unknown one waits for a leader.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
+/// Time between two attempts to reach the leader for such a look-up.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
+
+fn as_s3_user(user: &Arc<User>, record: &UserRecord) -> Option<S3User> {
+    let token = record.stored_token()?.token().reveal();
+    let secret_key = record.password().map_or(&*token, |password| password.reveal()).into();
+    Some(S3User { user: user.clone(), secret_key, token })
+}
+
+/// All users as of one time.
+#[derive(Debug, Default)]
+struct Users {
+    users: Vec<(TokenHash, Arc<User>)>,
+    /// Those of them who may sign S3 requests, by name.
+    with_secret: BTreeMap<String, Arc<S3User>>,
+    /// Names of those who may bypass governance.
+    bypassing: BTreeSet<String>,
+    /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
+    changes: u64,
+}
+
+impl Users {
+    fn read(store: &Arc<Store>, changes: u64) -> Result<Self, StoreError> {
+        let stored = StoredUsers::read(store)?;
+        let mut known = Self { changes, ..Self::default() };
+        for name in stored.names() {
+            let Some(record) = stored.record(name) else {
+                tracing::warn!(
+                    target: LOG,
+                    "a user was ignored, because a newer version of kvnode has written it: {}",
+                    name.escape_default()
+                );
+                continue;
+            };
+            let user = Arc::new(record.user(name));
+            known.with_secret.extend(as_s3_user(&user, &record).map(|signer| (name.into(), signer.into())));
+            known.bypassing.extend(record.bypasses_governance().then(|| name.into()));
+            known.users.push((record.token_hash(), user));
+        }
+        Ok(known)
+    }
+
+    /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about
+    /// them.
+    fn with_token(&self, wanted: &TokenHash) -> Option<Arc<User>> {
+        self.users
+            .iter()
+            .fold(None, |found, (token, user)| if token == wanted { Some(user.clone()) } else { found })
+    }
+}
+
+/// Users that this node has read most recently, and its rules.
+#[derive(Debug, Default)]
+pub(super) struct Access {
+    rules: AccessRules,
+    /// Number of requests without a token.
+    requests_without_token: AtomicU64,
+    /// `None` before the first read.
+    users: Mutex<Option<Arc<Users>>>,
+    /// Held while the users are read.
+    reading: tokio::sync::Mutex<()>,
+}
+
+impl Access {
+    pub(super) fn new(rules: AccessRules) -> Self {
+        Self { rules, ..Self::default() }
+    }
+
+    pub(super) fn rules(&self) -> &AccessRules {
+        &self.rules
+    }
+
+    pub(super) fn requests_without_token(&self) -> u64 {
+        self.requests_without_token.load(Ordering::Relaxed)
+    }
+}
+
+/// Logs a warning if the setting `require_tokens` does not suit the users of the cluster.
+#[inline(never)]
+pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        // Until a read barrier succeeds, this node may not have received the users yet.
+        while shared.raft.read_barrier().await.is_err() {
+            sleep(RETRY_INTERVAL).await;
+        }
+        let Ok(known) = current_users(shared).await else { return };
+        let rules = shared.access.rules();
+        let has_users = rules.has_key() || !known.users.is_empty();
+        if rules.requires_tokens() && !has_users {
+            let advice = rules.first_user_advice();
+            tracing::warn!(target: LOG, "this node requires tokens, but there are no users, so nobody can use it: {advice}");
+        } else if has_users && !rules.requires_tokens() {
+            tracing::warn!(
+                target: LOG,
+                "the cluster has users, but this node gives all rights to clients without a token: set require_tokens = true"
+            );
+        }
+    })
+}
+
+/// Returns true if this node knows no users.
+async fn has_no_users(shared: &Arc<Shared>) -> bool {
+    current_users(shared).await.is_ok_and(|known| known.users.is_empty())
+}
+
+/// Returns false for a count of system changes that was read during one. The store may then show newer users than any
+/// that were read before.
+pub(super) fn is_settled(changes: u64) -> bool {
+    changes.is_multiple_of(2)
+}
+
+/// Returns the users that this node knows. Reads them again only after a change.
+async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
+    let access = &shared.access;
+    let changes = shared.raft.system_changes();
+    let cached =
+        || access.users.lock().clone().filter(|users| users.changes >= changes && is_settled(changes));
+    if let Some(users) = cached() {
+        return Ok(users);
+    }
+    // One request reads the users, and all others wait for it.
+    let _reading = access.reading.lock().await;
+    if let Some(users) = cached() {
+        return Ok(users);
+    }
+    let call = ClientCall::without_request(shared.clone());
+    let users = Arc::new(Box::pin(call.read_store(move |store| Users::read(store, changes))).await?);
+    *access.users.lock() = Some(users.clone());
+    Ok(users)
+}
+
+/// Returns the user with this access key of S3.
+pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<Arc<S3User>>, KvError> {
+    let mut last_error = None;
+    let lookup = async {
+        if let Some(found) = current_users(shared).await?.with_secret.get(name) {
+            return Ok(Some(found.clone()));
+        }
+        // The user may be so new that this node does not know it yet. No client repeats this step during an election.
+        while let Err(error) = shared.raft.read_barrier().await {
+            last_error = Some(error);
+            sleep(LOOKUP_INTERVAL).await;
+        }
+        Ok(current_users(shared).await?.with_secret.get(name).cloned())
+    };
+    let found = timeout(LOOKUP_TIME_MAX, lookup).await;
+    found.map_err(|_| {
+        last_error.unwrap_or_else(|| KvError::Unavailable("the users were not read in time".into()))
+    })?
+}
+
+/// Returns the user of a call.
+pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::OwnUser>, KvError> {
+    let Some(user) = call.user().cloned() else { return Ok(None) };
+    let has_secret_key = current_users(call).await?.with_secret.contains_key(&user.name);
+    Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
+}
+
+/// Returns true if a retention of the mode governance yields to the caller.
+pub(super) async fn may_bypass_governance(call: &ClientCall) -> Result<bool, KvError> {
+    Ok(call.is_admin() || current_users(call).await?.bypassing.contains(call.user_name()))
+}
+
+/// Returns the names of the users who were added with this right.
+pub(super) async fn bypassing_users(shared: &Arc<Shared>) -> Result<Vec<String>, KvError> {
+    shared.raft.read_barrier().await?;
+    Ok(current_users(shared).await?.bypassing.iter().cloned().collect())
+}
+
+/// Returns all users.
+pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<User>, KvError> {
+    shared.raft.read_barrier().await?;
+    Ok(current_users(shared).await?.users.iter().map(|(_, user)| (**user).clone()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use kv_api::users::UserRole;
+
+    use super::*;
+
+    fn user(name: &str, role: UserRole, prefixes: Vec<Bytes>) -> User {
+        User { name: name.into(), role, prefixes }
+    }
+
+    #[test]
+    fn token_leads_to_its_user_only() {
+        let token = |number| kv_api::users::Token::new([number; 32]).hash();
+        let ann = Arc::new(user("ann", UserRole::Read, vec![]));
+        let ben = Arc::new(user("ben", UserRole::Admin, vec!["a/".into()]));
+        let users = Users {
+            bypassing: BTreeSet::new(),
+            with_secret: Default::default(),
+            users: vec![(token(1), ann.clone()), (token(2), ben.clone())],
+            changes: 0,
+        };
+        assert_eq!([1, 2, 3].map(|number| users.with_token(&token(number))), [Some(ann), Some(ben), None]);
+    }
+}

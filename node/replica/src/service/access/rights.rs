@@ -1,0 +1,309 @@
+//! The right that each request needs. `docs/dev/format/wire.md` shows the same table.
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::buckets::prefix_of;
+use kv_api::kv::{GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteRequest};
+use kv_api::once::{AtomicWrite, Condition, KeyChange};
+use kv_api::users::{User, UserRole};
+use kv_lsm::{ScanOrder, ScanRange};
+use tarpc::RequestName;
+
+use super::stopping::Continues;
+use crate::metrics::requests::Reply;
+use crate::service::buckets::BucketTable;
+use crate::service::scans::remaining_range;
+
+/// Maximum number of prefixes in an error message.
+const SHOWN_MAX: usize = 5;
+
+/// Keys that a request reads or changes.
+pub(crate) enum Keys<'a> {
+    None,
+    One(&'a Bytes),
+    Several(&'a [GetRequest]),
+    Range(ScanRange),
+    /// Keys of all conditions and operations.
+    Batch(&'a WriteRequest),
+    /// Keys and ranges of all conditions and changes.
+    Atomic(&'a AtomicWrite),
+    /// All keys with one of these prefixes; without prefixes, all keys.
+    Prefixes(&'a [Bytes]),
+    /// All keys: only a user without prefixes may send the request.
+    All,
+}
+
+/// A request of a service.
+pub(crate) trait Method: RequestName + std::fmt::Debug + Sync + Continues + Effect {
+    type Response: Reply;
+
+    /// Method, role and keys, as the documentation shows them.
+    #[cfg(test)]
+    const TABLE: &'static [(&'static str, UserRole, &'static str)];
+
+    fn role(&self) -> UserRole;
+
+    fn keys(&self) -> Keys<'_>;
+
+    /// Returns a function that wraps an error in a response to this request.
+    fn refusal(&self) -> fn(KvError) -> Self::Response;
+
+    /// Returns the error that the response contains, if any.
+    fn error(response: &Self::Response) -> Option<&KvError>;
+}
+
+/// Effect of a request, which decides when its right is checked.
+pub(crate) trait Effect {
+    /// Returns true if the request changes nothing, so that a refusal may still replace its reply.
+    fn only_reads(&self) -> bool;
+
+    /// Returns true if a gateway may send the request for everyone. Watches, scans and all else never are.
+    fn is_public(&self, _buckets: &BucketTable) -> bool {
+        false
+    }
+}
+
+impl Effect for KvRequest {
+    fn only_reads(&self) -> bool {
+        // `FindWrite` stands for a write that may have happened.
+        !matches!(
+            self,
+            Self::Write { .. }
+                | Self::WriteOnce { .. }
+                | Self::WriteEach { .. }
+                | Self::FindWrite { .. }
+                | Self::EndUpload { .. }
+                | Self::ChangeBucket { .. }
+                | Self::PrepareBuckets { .. }
+                | Self::Retag { .. }
+        )
+    }
+
+    fn is_public(&self, buckets: &BucketTable) -> bool {
+        match self {
+            Self::Map { .. } | Self::Nodes { .. } => true,
+            Self::Get { request } => buckets.is_readable(&request.key),
+            Self::MultiGet { request } => request.gets.iter().all(|get| buckets.is_readable(&get.key)),
+            Self::Read { request } => buckets.is_readable(&request.get.key),
+            Self::Piece { key, .. } | Self::Close { key, .. } => buckets.is_readable(key),
+            Self::List { request } => buckets.is_listable(&request.prefix),
+            _ => false,
+        }
+    }
+}
+
+impl Effect for AdminRequest {
+    fn only_reads(&self) -> bool {
+        self.role() == UserRole::Read || matches!(self, Self::Users { .. } | Self::BypassingUsers { .. })
+    }
+}
+
+/// Implements `Method` for the requests of a service. Each row has the name of a method, the fields from
+/// which its keys come, the role, the keys, and their description in the documentation.
+macro_rules! methods {
+    ($request:ident => $response:ident {
+        $($method:ident { $($field:ident),* } needs $role:ident, $keys:expr, $shown:literal;)+
+    }) => {
+        impl Method for $request {
+            type Response = $response;
+
+            #[cfg(test)]
+            const TABLE: &'static [(&'static str, UserRole, &'static str)] =
+                &[$((stringify!($method), UserRole::$role, $shown)),+];
+
+            fn role(&self) -> UserRole {
+                match self {
+                    $(Self::$method { .. } => UserRole::$role,)+
+                }
+            }
+
+            fn keys(&self) -> Keys<'_> {
+                match self {
+                    $(Self::$method { $($field,)* .. } => $keys,)+
+                }
+            }
+
+            fn refusal(&self) -> fn(KvError) -> $response {
+                match self {
+                    $(Self::$method { .. } => |error| $response::$method(Err(error)),)+
+                }
+            }
+
+            fn error(response: &$response) -> Option<&KvError> {
+                match response {
+                    $($response::$method(result) => result.as_ref().err(),)+
+                }
+            }
+        }
+    };
+}
+
+methods! {
+    KvRequest => KvResponse {
+        Get { request } needs Read, Keys::One(&request.key), "the key";
+        Write { request } needs Write, Keys::Batch(request), "all keys of the batch, conditions included";
+        Scan { request } needs Read, range(request, ScanOrder::Ascending), "the range";
+        Preview { request } needs Read, range(&request.scan, ScanOrder::Ascending), "the range";
+        Release { } needs Read, Keys::None, "";
+        Nodes { } needs Read, Keys::None, "";
+        Reverse { request } needs Read, range(&request.scan, ScanOrder::Descending), "the range";
+        MultiGet { request } needs Read, Keys::Several(&request.gets), "all keys";
+        WriteOnce { request } needs Write, Keys::Atomic(&request.write), "all keys and ranges of the write";
+        FindWrite { } needs Write, Keys::None, "";
+        Verify { write } needs Read, Keys::Atomic(write), "all keys and ranges of the conditions";
+        GetMany { request } needs Read, Keys::Several(&request.gets), "all keys";
+        Uploads { request } needs Write, between(&request.from, &request.to), "the range";
+        Parts { name } needs Write, Keys::One(&name.key), "the key";
+        EndUpload { name } needs Write, Keys::One(&name.key), "the key";
+        Watch { request } needs Read, between(&request.from, &request.to), "the range";
+        WatchedKeys { request } needs Read, between(&request.from, &request.to), "the range";
+        Open { request } needs Read, Keys::One(&request.get.key), "the key";
+        Piece { key } needs Read, Keys::One(key), "the key";
+        Close { key } needs Read, Keys::One(key), "the key";
+        List { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
+        Receipts { name } needs Write, Keys::One(&name.key), "the key";
+        Multiparts { request } needs Write, between(&request.from, &request.to), "the range";
+        Read { request } needs Read, Keys::One(&request.get.key), "the key";
+        Map { } needs Read, Keys::None, "";
+        WriteEach { request } needs Write, Keys::Atomic(&request.write), "all keys";
+        Locate { span } needs Read, between(&span.from, &span.to), "the range";
+        Buckets { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
+        ChangeBucket { name } needs Write, bucket(name), "the bucket";
+        PrepareBuckets { } needs Write, Keys::None, "";
+        Retag { key } needs Write, Keys::One(key), "the key";
+        OwnUser { } needs Read, Keys::None, "";
+        Versions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
+        OpenVersion { request } needs Read, Keys::One(&request.get.key), "the key";
+        KeptUsage { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
+    }
+}
+
+methods! {
+    AdminRequest => AdminResponse {
+        ClusterStatus { } needs Read, Keys::None, "";
+        Segments { } needs Read, Keys::None, "";
+        Verify { } needs Admin, Keys::None, "";
+        TransferLeader { } needs Admin, Keys::None, "";
+        Flush { } needs Admin, Keys::None, "";
+        GcStatus { } needs Read, Keys::None, "";
+        GcRun { } needs Admin, Keys::None, "";
+        GcPause { } needs Admin, Keys::None, "";
+        Stats { } needs Read, Keys::None, "";
+        Compact { from, to } needs Admin, between(from, to), "the range";
+        Checkpoint { } needs Admin, Keys::All, "all keys";
+        VerifyTables { } needs Admin, Keys::None, "";
+        ClusterHealth { } needs Read, Keys::None, "";
+        ReplaceNode { } needs Admin, Keys::All, "all keys";
+        CopyCheckpoint { } needs Admin, Keys::All, "all keys";
+        TrustClock { } needs Admin, Keys::All, "all keys";
+        Members { } needs Read, Keys::None, "";
+        ChangeMembers { } needs Admin, Keys::All, "all keys";
+        AddUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        Users { } needs Admin, Keys::None, "";
+        RemoveUser { } needs Admin, Keys::All, "all keys";
+        BeginBackup { } needs Admin, Keys::All, "all keys";
+        BackupFiles { } needs Admin, Keys::All, "all keys";
+        ReadBackup { } needs Admin, Keys::All, "all keys";
+        EndBackup { } needs Admin, Keys::All, "all keys";
+        Notices { } needs Read, Keys::None, "";
+        KeptData { } needs Read, Keys::None, "";
+        Scrub { } needs Admin, Keys::None, "";
+        CompareContents { } needs Admin, Keys::All, "all keys";
+        RebuildNode { } needs Admin, Keys::All, "all keys";
+        Overview { } needs Read, Keys::None, "";
+        PrefixUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
+        KeyHistory { key } needs Read, Keys::One(key), "the key";
+        ColdStatus { } needs Read, Keys::None, "";
+        Recall { } needs Admin, Keys::None, "";
+        VerifyCold { } needs Admin, Keys::None, "";
+        AddS3User { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        ChangeRanges { } needs Admin, Keys::All, "all keys";
+        AttachGroups { } needs Admin, Keys::All, "all keys";
+        StoreStatus { } needs Read, Keys::None, "";
+        BeginGroupBackup { } needs Admin, Keys::All, "all keys";
+        ReleaseBackup { } needs Admin, Keys::All, "all keys";
+        RangeUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
+        AddBypassingUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        BypassingUsers { } needs Admin, Keys::None, "";
+        RotateUser { } needs Admin, Keys::All, "all keys";
+    }
+}
+
+fn range(request: &ScanRequest, order: ScanOrder) -> Keys<'_> {
+    Keys::Range(remaining_range(request, order))
+}
+
+fn bucket(name: &str) -> Keys<'static> {
+    Keys::Range(ScanRange::prefix(&prefix_of(name)))
+}
+
+fn between(from: &Bytes, to: &Option<Bytes>) -> Keys<'static> {
+    Keys::Range(ScanRange { from: from.clone(), to: to.clone() })
+}
+
+impl Keys<'_> {
+    /// Returns true if each of the keys begins with one of the prefixes.
+    fn are_within(&self, prefixes: &[Bytes]) -> bool {
+        let has_prefix = |key: &Bytes| prefixes.iter().any(|prefix| key.starts_with(prefix));
+        match self {
+            Keys::None => true,
+            Keys::All => false,
+            Keys::One(key) => has_prefix(key),
+            Keys::Several(gets) => gets.iter().all(|get| has_prefix(&get.key)),
+            Keys::Range(range) => prefixes.iter().any(|prefix| {
+                let allowed = ScanRange::prefix(prefix);
+                let ends_within = |end: &Bytes| range.to.as_ref().is_some_and(|to| to <= end);
+                range.from >= allowed.from && allowed.to.as_ref().is_none_or(ends_within)
+            }),
+            Keys::Batch(request) => {
+                let checked = request.checks.iter().map(|check| &check.key);
+                checked.chain(request.ops.iter().map(WriteOp::key)).all(has_prefix)
+            }
+            Keys::Atomic(write) => {
+                let is_within = |condition: &Condition| match condition {
+                    Condition::Key(check) => has_prefix(&check.key),
+                    Condition::Range { from, to, .. } => between(from, to).are_within(prefixes),
+                    _ => false,
+                };
+                write.conditions.iter().all(is_within)
+                    && write.changes.iter().map(KeyChange::key).all(has_prefix)
+            }
+            Keys::Prefixes(wanted) => !wanted.is_empty() && wanted.iter().all(has_prefix),
+        }
+    }
+}
+
+/// Checks that a user has the right that a request needs.
+///
+/// # Errors
+/// [`KvError::denied`], which names the missing right.
+pub(super) fn check(user: &User, needed: UserRole, keys: &Keys<'_>) -> Result<(), KvError> {
+    let User { name, role, prefixes } = user;
+    if *role < needed {
+        return Err(KvError::denied(format!("user {name} has the role {role}, this request needs {needed}")));
+    }
+    if prefixes.is_empty() || keys.are_within(prefixes) {
+        return Ok(());
+    }
+    let mut shown: Vec<_> =
+        prefixes.iter().take(SHOWN_MAX).map(|prefix| prefix.escape_ascii().to_string()).collect();
+    if prefixes.len() > SHOWN_MAX {
+        shown.push("...".into());
+    }
+    let shown = shown.join(" or ");
+    let remedy = match keys {
+        Keys::Range(_) => "limit the request to such a prefix",
+        Keys::All => "this request needs a user without prefixes",
+        _ => "this request needs others",
+    };
+    let keys = match prefixes.iter().all(|prefix| prefix.ends_with(b"/")) {
+        true => format!("keys below {shown}"),
+        false => format!("keys that begin with {shown}"),
+    };
+    Err(KvError::denied(format!("user {name} may use only {keys}; {remedy}")))
+}
+
+#[cfg(test)]
+#[path = "rights_tests.rs"]
+mod tests;

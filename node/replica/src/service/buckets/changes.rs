@@ -1,0 +1,147 @@
+//! Lists and changes settings, on the leader of the first group.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket, PublicPolicy, check_name};
+use kv_api::cause::texts;
+use kv_api::host::BucketLookup as _;
+use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_api::ranges::KeySpan;
+use kv_api::transport::run_to_end;
+use kv_vlog::BUCKET_PREFIX;
+
+use super::{BucketTable, closing};
+use crate::service::call::ClientCall;
+
+/// Maximum number of buckets with settings, and maximum length of all settings. One message has them all.
+const BUCKETS_MAX: usize = 1_000;
+const ALL_BYTES_MAX: usize = 4 << 20;
+/// Maximum length of a change in the audit log, in characters.
+const LOGGED_LETTERS_MAX: usize = 2_000;
+
+/// Returns the newest settings, if this node leads the first group.
+async fn leading(call: &ClientCall) -> Result<Arc<BucketTable>, KvError> {
+    call.raft.log_time().await?;
+    call.raft.read_barrier().await?;
+    call.admit(|| vec![KeySpan::of_key(BUCKET_PREFIX)]).await?;
+    call.buckets.current(call).await
+}
+
+pub(in crate::service) async fn list(
+    call: &ClientCall,
+    name: Option<String>,
+) -> Result<Vec<ListedBucket>, KvError> {
+    let table = leading(call).await?;
+    let records = table.stored().records().iter();
+    let wanted = records.filter(|(bucket, _)| name.as_ref().is_none_or(|name| name == *bucket));
+    let bytes: usize = wanted.clone().map(|(bucket, record)| bucket.len() + record.len()).sum();
+    call.memory.reserve(bytes as u64 + FRAME_BYTES_EXTRA).await;
+    let listed = |(name, settings): (&String, &Bytes)| ListedBucket {
+        name: name.clone(),
+        settings: settings.clone(),
+        used_bytes: call.buckets.quotas.used_bytes(name),
+    };
+    Ok(wanted.map(listed).collect())
+}
+
+pub(in crate::service) async fn prepare(call: &ClientCall) -> Result<(), KvError> {
+    let turn = call.buckets.changing.lock().await;
+    prepared(call, leading(call).await?).await?;
+    drop(turn);
+    // Until a group has the head, it refuses tags.
+    call.ranges.buckets().share().await.map_err(texts::feature_off)
+}
+
+/// The caller has the turn to change settings.
+async fn prepared(call: &ClientCall, table: Arc<BucketTable>) -> Result<Arc<BucketTable>, KvError> {
+    if table.is_prepared() {
+        return Ok(table);
+    }
+    call.ranges.buckets().prepare().await.map_err(|error| match error {
+        // No setting has changed.
+        KvError::Unknown(why) => KvError::Unavailable(why),
+        other => other,
+    })?;
+    call.buckets.current(call).await
+}
+
+pub(in crate::service) async fn change(call: ClientCall, name: String, edit: &[u8]) -> Result<(), KvError> {
+    check_name(&name)?;
+    let edit = BucketEdit::decode(edit)?;
+    // A change that has begun must reach the audit log, also if its caller leaves.
+    run_to_end(async move {
+        let request: String = edit.to_string().chars().take(LOGGED_LETTERS_MAX).collect();
+        let stored = store(&call, &name, edit).await;
+        if matches!(stored, Ok(()) | Err(KvError::Unknown(_))) {
+            let user = Some(call.user_name()).filter(|name| !name.is_empty()).unwrap_or("-");
+            let result = stored.as_ref().map_or_else(ToString::to_string, |()| "done".into());
+            tracing::info!(target: "kvnode::audit", user, bucket = name, request, result, "bucket setting");
+        }
+        stored?;
+        call.ranges.buckets().share().await.map_err(|why| {
+            KvError::Unknown(format!(
+                "the setting is stored, but {why}: such a group keeps the old one until it answers again"
+            ))
+        })
+    })
+    .await
+}
+
+async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), KvError> {
+    let _turn = call.buckets.changing.lock().await;
+    let table = leading(call).await?;
+    let before = table.get(name).cloned().unwrap_or_default();
+    let after = edit.apply(name, &before, call.store.unix_ms() / 1000)?;
+    let [old_grants, new_grants] =
+        [&before, &after].map(|it| it.policy.as_ref().map_or(&[][..], PublicPolicy::grants));
+    if !call.buckets.options.allows_public && new_grants.iter().any(|grant| !old_grants.contains(grant)) {
+        return Err(KvError::denied("public buckets are turned off: see the setting s3.public_buckets"));
+    }
+    // This also keeps a user from dropping a quota by deleting its bucket.
+    if (after.quota_bytes, after.is_paused) != (before.quota_bytes, before.is_paused) && !call.is_admin() {
+        return Err(KvError::denied(format!(
+            "user {} needs the role admin to set or remove a quota or a pause",
+            call.user_name()
+        )));
+    }
+    if after == before {
+        return Ok(());
+    }
+    if before.versioning.is_some() && after.versioning.is_none() {
+        return Box::pin(closing::delete(call, &table, name)).await;
+    }
+    let record = (after != BucketSettings::default()).then(|| after.encode());
+    check_total(&table, name, record.as_ref())?;
+    if after.versioning.is_some() {
+        call.ranges.buckets().prepare_versions().await?;
+    }
+    let table = prepared(call, table).await?;
+    call.ranges.buckets().change(table.stored(), name, record).await?;
+    // So that the next put on this leader meets a new quota. Otherwise a job reads the settings within a second.
+    _ = call.buckets.current(call).await;
+    Ok(())
+}
+
+fn check_total(table: &BucketTable, name: &str, record: Option<&Bytes>) -> Result<(), KvError> {
+    let others = table.stored().records().iter().filter(|(other, _)| *other != name);
+    let lengths: Vec<usize> = others.map(|(_, record)| record).chain(record).map(Bytes::len).collect();
+    if lengths.len() > BUCKETS_MAX || lengths.iter().sum::<usize>() > ALL_BYTES_MAX {
+        return Err(KvError::Invalid(format!(
+            "{BUCKETS_MAX} buckets may have settings, with {ALL_BYTES_MAX} bytes in all: remove some; `kvadmin bucket \
+             list` shows them"
+        )));
+    }
+    Ok(())
+}
+
+/// Opens the buckets whose deletion was cut, for example by a crash. Does nothing while a change has the turn.
+pub(super) async fn open_abandoned(call: &ClientCall) -> Result<(), KvError> {
+    let Ok(_turn) = call.buckets.changing.try_lock() else { return Ok(()) };
+    if call.raft.is_leader() && closing::first_closed(&call.buckets.recent()).is_some() {
+        leading(call).await?;
+        closing::open_all(call).await?;
+    }
+    Ok(())
+}

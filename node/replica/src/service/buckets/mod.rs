@@ -1,0 +1,223 @@
+//! Settings of buckets on a node: public reads, CORS, versioning, lifecycle, tags and quotas. `docs/buckets.md` describes them.
+//!
+//! ```text
+//! changes     the leader of the first group checks a change, writes it, and tells the other groups
+//! closing     it deletes a bucket that keeps versions only while no group can store one
+//! table       each node has all settings in memory, and reads them again after a system key has changed
+//! lifecycle   the leader of each group deletes what is due
+//! quota       the leader of each group counts its share of the buckets, and refuses puts
+//! ```
+
+pub(super) mod changes;
+mod closing;
+mod lifecycle;
+mod old_versions;
+mod pages;
+mod quota;
+mod table;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_api::KvError;
+use kv_api::admin::Problem;
+use kv_api::buckets::{DAY_SECONDS, Versioning};
+use kv_api::host::BucketLookup as _;
+use kv_lsm::keeping::KeepRules;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use self::lifecycle::Lifecycle;
+use self::quota::Quotas;
+pub(crate) use self::table::BucketTable;
+use super::access::is_settled;
+use super::call::ClientCall;
+use super::shared::Shared;
+use crate::metrics::Metrics;
+use crate::raft::features::BUCKETS;
+use crate::ranges::StoredBuckets;
+
+const LOG: &str = "kvnode::service::buckets";
+
+/// Time between two looks of the jobs at the settings.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two attempts to reach the leader for the newest settings.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Settings of the node that concern buckets.
+#[derive(Clone, Copy, Debug)]
+pub struct BucketOptions {
+    /// False if no policy may be set, and none has an effect.
+    pub allows_public: bool,
+    /// Length of a day in lifecycle rules.
+    pub day_seconds: u64,
+}
+
+impl Default for BucketOptions {
+    fn default() -> Self {
+        Self { allows_public: true, day_seconds: DAY_SECONDS }
+    }
+}
+
+/// The settings of all buckets, and the jobs that enforce them.
+#[derive(Debug, Default)]
+pub(crate) struct Buckets {
+    options: BucketOptions,
+    /// The last table that was read, and [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before that.
+    last: Mutex<(Arc<BucketTable>, Option<u64>)>,
+    /// Held while the table is read.
+    reading: tokio::sync::Mutex<()>,
+    /// Held during a change, so that the changes of this node do not refuse each other.
+    changing: tokio::sync::Mutex<()>,
+    /// Held while a long value is in memory to get other tags.
+    pub(super) retagging: tokio::sync::Mutex<()>,
+    pub(super) quotas: Quotas,
+    lifecycle: Lifecycle,
+}
+
+/// Returns true if any bucket has versioning. Unlike the list of features, this is current as soon as its entry is applied.
+pub(super) fn has_keep_rules(shared: &Shared) -> bool {
+    !KeepRules::of(&shared.store).by_prefix().is_empty()
+}
+
+impl Buckets {
+    pub(super) fn new(options: BucketOptions) -> Self {
+        Self { options, ..Self::default() }
+    }
+
+    /// Returns settings that may be a second old. Never waits, so they must decide no right.
+    pub(crate) fn recent(&self) -> Arc<BucketTable> {
+        self.last.lock().0.clone()
+    }
+
+    /// Returns the settings for a write. It must see a rule that was just set, but must not fail for unreadable settings.
+    pub(super) async fn for_write(&self, shared: &Arc<Shared>) -> Arc<BucketTable> {
+        if !shared.raft.has_feature(BUCKETS) {
+            return self.recent();
+        }
+        self.current(shared).await.unwrap_or_else(|_| self.recent())
+    }
+
+    /// Returns the versioning of a bucket, as far as this node has applied it.
+    pub(crate) async fn versioning(&self, shared: &Arc<Shared>, bucket: &str) -> Option<Versioning> {
+        if !has_keep_rules(shared) {
+            return None;
+        }
+        self.current(shared).await.unwrap_or_else(|_| self.recent()).get(bucket)?.versioning
+    }
+
+    /// Returns the settings that this node has applied.
+    pub(crate) async fn current(&self, shared: &Arc<Shared>) -> Result<Arc<BucketTable>, KvError> {
+        let changes = shared.raft.system_changes();
+        let cached = || {
+            let (table, read_after) = &*self.last.lock();
+            (*read_after >= Some(changes) && is_settled(changes)).then(|| table.clone())
+        };
+        if let Some(table) = cached() {
+            return Ok(table);
+        }
+        // In a box, because it is rare, and each request would copy its state.
+        Box::pin(async {
+            // One request reads the settings, and all others wait for it.
+            let _reading = self.reading.lock().await;
+            if let Some(table) = cached() {
+                return Ok(table);
+            }
+            let call = ClientCall::without_request(shared.clone());
+            let allows_public = self.options.allows_public;
+            let read = move |store: &_| Ok(BucketTable::new(StoredBuckets::read(store)?, allows_public));
+            let table = Arc::new(call.read_store(read).await?);
+            *self.last.lock() = (table.clone(), Some(changes));
+            Ok(table)
+        })
+        .await
+    }
+
+    /// Returns the settings after each change that was acknowledged before this call.
+    pub(crate) async fn newest(
+        &self,
+        shared: &Arc<Shared>,
+        patience: Duration,
+    ) -> Result<Arc<BucketTable>, KvError> {
+        let mut last_error = KvError::Unavailable("the settings of buckets were not read in time".into());
+        let reading = async {
+            while let Err(error) = shared.raft.read_barrier().await {
+                last_error = error;
+                sleep(RETRY_INTERVAL).await;
+            }
+            self.current(shared).await
+        };
+        timeout(patience, Box::pin(reading)).await.map_err(|_| last_error)?
+    }
+
+    /// Runs the jobs, until aborted.
+    pub(crate) async fn run(shared: Arc<Shared>) {
+        let call = ClientCall::without_request(shared);
+        let buckets = &call.buckets;
+        let refresh = async {
+            loop {
+                if let Err(error) = buckets.current(&call).await {
+                    tracing::debug!(target: LOG, %error, "cannot read the settings of buckets");
+                }
+                buckets.quotas.exchange(&call);
+                sleep(ROUND_INTERVAL).await;
+            }
+        };
+        let reopen = async {
+            loop {
+                sleep(ROUND_INTERVAL).await;
+                if let Err(error) = changes::open_abandoned(&call).await {
+                    tracing::debug!(target: LOG, %error, "a closed bucket is not opened");
+                }
+            }
+        };
+        futures::join!(
+            refresh,
+            Box::pin(reopen),
+            Box::pin(buckets.quotas.run(&call)),
+            Box::pin(buckets.lifecycle.run(&call))
+        );
+    }
+
+    /// Returns what an operator should know: public buckets, paused rules, and quotas that are used up.
+    pub(super) async fn notices(&self, shared: &Arc<Shared>) -> Vec<Problem> {
+        let table = self.current(shared).await.unwrap_or_else(|_| self.recent());
+        let mut notices = Vec::new();
+        for (name, settings) in table.iter() {
+            let mut add = |kind: &str, message: String| {
+                notices.push(Problem { node: None, kind: kind.into(), message, command: None });
+            };
+            if let Some(policy) = table.policy(name) {
+                let grants: String = policy.to_string().chars().take(200).collect();
+                add("public-bucket", format!("the bucket {name} is public: everyone may {grants}"));
+            }
+            if settings.is_paused {
+                add(
+                    "lifecycle-paused",
+                    format!("the lifecycle of the bucket {name} is paused, so nothing expires"),
+                );
+            }
+            if self
+                .quotas
+                .used_bytes(name)
+                .zip(settings.quota_bytes)
+                .is_some_and(|(used, quota)| used >= quota)
+            {
+                add("quota", format!("the bucket {name} has reached its quota, so puts are refused"));
+            }
+        }
+        notices
+    }
+
+    pub(crate) fn metrics(&self, metrics: &mut Metrics<'_>) {
+        let table = self.recent();
+        let public = table.iter().filter(|(name, _)| table.policy(name).is_some()).count();
+        metrics.gauge(
+            "kvnode_public_buckets",
+            "Buckets in which everyone may read something.",
+            public as u64,
+        );
+        self.lifecycle.metrics(metrics);
+        self.quotas.metrics(&table, metrics);
+    }
+}

@@ -1,0 +1,92 @@
+//! The decoded settings of all buckets.
+
+use std::collections::BTreeMap;
+
+use kv_api::buckets::{BucketSettings, PublicGrant, PublicPolicy, split_key};
+use kv_api::host::BucketLookup;
+use kv_api::ranges::OBJECT_PART_INFIX;
+use kv_api::users::{Token, TokenHash};
+
+use crate::ranges::StoredBuckets;
+
+const LOG: &str = "kvnode::service::buckets::table";
+
+/// All settings as of one time.
+#[derive(Debug, Default)]
+pub(crate) struct BucketTable {
+    stored: StoredBuckets,
+    settings: BTreeMap<String, BucketSettings>,
+    /// Hash of the token with which gateways read for the public; `None` if this node allows no public reads.
+    public: Option<TokenHash>,
+}
+
+impl BucketTable {
+    pub(super) fn new(stored: StoredBuckets, allows_public: bool) -> Self {
+        let decode = |(name, record): (&String, &bytes::Bytes)| {
+            let settings = BucketSettings::decode(record);
+            let settings = settings.inspect_err(
+                |error| tracing::warn!(target: LOG, bucket = name, %error, "settings were ignored"),
+            );
+            Some((name.clone(), settings.ok()?))
+        };
+        let settings = stored.records().iter().filter_map(decode).collect();
+        let public = stored.public_token().filter(|_| allows_public).map(|token| token.hash());
+        Self { stored, settings, public }
+    }
+
+    pub(crate) fn stored(&self) -> &StoredBuckets {
+        &self.stored
+    }
+
+    /// Returns the bucket of a key, if it has settings.
+    pub(crate) fn of_key(&self, key: &[u8]) -> Option<(&str, &BucketSettings)> {
+        if self.settings.is_empty() {
+            return None;
+        }
+        self.settings.get_key_value(split_key(key)?.0).map(|(name, settings)| (&**name, settings))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &BucketSettings)> {
+        self.settings.iter().map(|(name, settings)| (&**name, settings))
+    }
+
+    pub(in crate::service) fn is_public_token(&self, token: &TokenHash) -> bool {
+        self.public.as_ref() == Some(token)
+    }
+
+    /// Returns true if everyone may read this key. The parts of an object of an earlier version go with their object.
+    pub(in crate::service) fn is_readable(&self, key: &[u8]) -> bool {
+        let Some((bucket, name)) = split_key(key) else { return false };
+        let object = memchr::memmem::find(name, OBJECT_PART_INFIX).and_then(|end| name.get(..end));
+        self.policy(bucket).is_some_and(|policy| policy.allows_read(object.unwrap_or(name)))
+    }
+
+    /// Returns true if a list that everyone may ask for shows all keys with this prefix.
+    pub(in crate::service) fn is_listable(&self, prefix: &[u8]) -> bool {
+        let Some((bucket, start)) = split_key(prefix) else { return false };
+        let covers = |grant: &PublicGrant| matches!(grant, PublicGrant::List(it) if start.starts_with(it.text.as_bytes()));
+        self.policy(bucket).is_some_and(|policy| policy.grants().iter().any(covers))
+    }
+}
+
+impl BucketLookup for BucketTable {
+    fn is_prepared(&self) -> bool {
+        self.stored.version() > 0
+    }
+
+    fn get(&self, bucket: &str) -> Option<&BucketSettings> {
+        self.settings.get(bucket)
+    }
+
+    fn policy(&self, bucket: &str) -> Option<&PublicPolicy> {
+        self.public.and(self.get(bucket)?.policy.as_ref())
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.settings.keys().map(String::as_str).collect()
+    }
+
+    fn public_token(&self) -> Option<Token> {
+        self.stored.public_token()
+    }
+}

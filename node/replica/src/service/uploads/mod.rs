@@ -1,0 +1,264 @@
+//! Unfinished uploads: their records, and the calls that list and end them.
+//!
+//! The keys of an upload are hidden. After its parts comes its *record*, which names key and user. The revision of the
+//! record is the token of the upload.
+
+mod maintenance;
+mod quota;
+mod receipt_hashes;
+pub(super) mod receipts;
+mod tally;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::kv::Revision;
+use kv_api::multipart::{OpenMultipart, is_multipart};
+use kv_api::ranges::KeySpan;
+use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
+use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
+use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
+
+pub(crate) use maintenance::maintain_uploads;
+pub use quota::UploadLimits;
+pub(crate) use quota::upload_space;
+pub(super) use quota::{CountedWrite, Uploads};
+
+use super::call::{Attempt, ClientCall, Threads};
+use super::hidden_keys::check_keys;
+use super::shared::Shared;
+use crate::raft::features::PARTS;
+use crate::upload_record::{RECORD, UploadRecord};
+
+/// Length of the parts after which a list of parts ends. Each part is read for it.
+const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
+/// Length of the keys after which a list of uploads ends.
+const LISTED_KEY_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of keys that one log entry deletes.
+const DELETES_MAX: usize = 4096;
+
+pub(super) fn part_key(name: &UploadName, number: u32) -> Bytes {
+    Bytes::copy_from_slice(&UploadId(name.id()).part_key(number))
+}
+
+pub(super) fn record_key(name: &UploadName) -> Bytes {
+    part_key(name, RECORD)
+}
+
+/// Returns the number in the name of an upload.
+fn number_of(id: UploadId) -> u64 {
+    id.0.last_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+/// Returns the value of an upload's record.
+pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Result<Bytes, KvError> {
+    let record = postcard::to_stdvec(&UploadRecord::V1 {
+        user: user.into(),
+        key: name.key.clone(),
+        ttl_seconds: ttl.as_secs(),
+    });
+    record.map(Bytes::from).map_err(|error| KvError::Failed(error.to_string()))
+}
+
+/// An upload as the store has it.
+struct FoundUpload {
+    /// Its idle time is 0.
+    upload: UnfinishedUpload,
+    /// Expiries of its record, and of its newest key.
+    expires: [LogTime; 2],
+    /// Time to live with which its record was written.
+    ttl_seconds: u64,
+    /// Revision and write time of its record.
+    record: (Revision, Option<u32>),
+}
+
+/// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record.
+fn each_upload(
+    store: &Store,
+    range: ScanRange,
+    mut each: impl FnMut(FoundUpload) -> bool,
+) -> Result<(), StoreError> {
+    let (mut current, mut parts, mut bytes, mut newest) = (None, 0, 0, (0, 0));
+    for item in store.scan(range)? {
+        let item = item?;
+        let Some((id, number)) = UploadId::of_key(&item.key) else { continue };
+        if current.replace(id) != Some(id) {
+            (parts, bytes, newest) = (0, 0, (0, 0));
+        }
+        newest = newest.max((item.client_revision(), item.slot.expires().stored()));
+        if number != RECORD {
+            let length = item.slot.value_bytes();
+            // An empty part only renews a lease.
+            parts += u32::from(length > 0);
+            bytes += length;
+            continue;
+        }
+        let record = store.read(&item, None)?.value;
+        // A newer version has written a record that cannot be decoded.
+        let Ok(UploadRecord::V1 { user, key, ttl_seconds }) = postcard::from_bytes(&record) else { continue };
+        let name = UploadName { key, number: number_of(id) };
+        let upload = UnfinishedUpload { name, user, parts, bytes, revision: newest.0, idle_seconds: 0 };
+        let expires = [item.slot.expires().stored(), newest.1];
+        let record = (item.client_revision(), item.written_at());
+        if !each(FoundUpload { upload, expires, ttl_seconds, record }) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the next uploads of a range of keys. Only the leader answers, because it decides whether there can be any.
+pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<UploadsReply, KvError> {
+    let now = call.raft.log_time().await?;
+    if let Err(why) = call.raft.facts().can_switch_on(PARTS).await? {
+        return Ok(UploadsReply::Off(why));
+    }
+    let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;
+    Ok(UploadsReply::Listed(listed.into_iter().map(|found| found.upload).collect()))
+}
+
+/// Returns the next multipart uploads of a range of keys.
+pub(super) async fn list_multiparts(
+    call: &ClientCall,
+    request: UploadsRequest,
+) -> Result<Vec<OpenMultipart>, KvError> {
+    call.raft.read_barrier().await?;
+    list_some(call, request, call.raft.log_clock(), is_multipart).await
+}
+
+/// Returns the next uploads whose numbers are wanted.
+pub(super) async fn list_some(
+    call: &ClientCall,
+    request: UploadsRequest,
+    now: LogTime,
+    is_wanted: fn(u64) -> bool,
+) -> Result<Vec<OpenMultipart>, KvError> {
+    let UploadsRequest { from, to, after } = request;
+    let span = KeySpan { from: from.clone(), to: to.clone() };
+    // The uploads of one key are neighbours.
+    let mut hidden = match to.as_ref().and_then(|to| to.strip_suffix(b"\0")).is_some_and(|key| *key == from) {
+        true => {
+            let [first, last] =
+                [0, u64::MAX].map(|number| UploadId(UploadName { key: from.clone(), number }.id()));
+            ScanRange { to: ScanRange::of_upload(last).to, ..ScanRange::of_upload(first) }
+        }
+        false => ScanRange::prefix(PART_PREFIX),
+    };
+    hidden.from = hidden
+        .from
+        .max(after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default());
+    let ttl = call.uploads.ttl().as_secs();
+    let read = move |store: &Arc<Store>| {
+        let (mut listed, mut key_bytes) = (Vec::new(), 0);
+        let each = |found| {
+            let FoundUpload { upload, expires: [ends, newest], ttl_seconds, record: (token, begun_at) } =
+                found;
+            let key = &upload.name.key;
+            if is_wanted(upload.name.number)
+                && ends > now
+                && *key >= from
+                && to.as_ref().is_none_or(|to| key < to)
+            {
+                key_bytes += key.len();
+                // The setting may have changed before or after the newest key was written.
+                let ages =
+                    [ttl, ttl_seconds].map(|ttl| (u64::from(now) + ttl + 1).checked_sub(newest.into()));
+                let idle_seconds = ages.into_iter().flatten().min().unwrap_or_default().saturating_sub(1);
+                let upload = UnfinishedUpload { idle_seconds, ..upload };
+                listed.push(OpenMultipart { upload, token, begun_at: begun_at.unwrap_or_default().into() });
+            }
+            listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
+        };
+        each_upload(store, hidden.clone(), each)?;
+        Ok(listed)
+    };
+    call.while_served(span, call.read_store(read)).await
+}
+
+/// Returns the next parts of an upload, from the number `first` on; none at the end.
+pub(super) async fn parts(
+    call: &ClientCall,
+    name: UploadName,
+    first: u32,
+) -> Result<Vec<PartSummary>, KvError> {
+    check_keys([&name.key])?;
+    call.raft.read_barrier().await?;
+    let range = ScanRange { from: part_key(&name, first), to: Some(record_key(&name)) };
+    let read = move |Shared { store, .. }: &Shared, _: &Attempt| {
+        let (mut listed, mut bytes) = (Vec::new(), 0);
+        for item in store.scan(range.clone())? {
+            let item = item?;
+            let Some((_, number)) = UploadId::of_key(&item.key) else { continue };
+            let value = match store.read_scanned(&item, None) {
+                // The client sends a part again if it is not listed.
+                Err(error) if error.is_damage() => continue,
+                read => read?.value,
+            };
+            listed.push(PartSummary {
+                number,
+                bytes: value.len() as u32,
+                hash: xxhash_rust::xxh3::xxh3_128(&value),
+            });
+            bytes += value.len() as u64;
+            if bytes >= LISTED_PART_BYTES_MAX || listed.len() == LISTED_MAX {
+                break;
+            }
+        }
+        Ok(listed)
+    };
+    call.while_served(KeySpan::of_key(&name.key), call.read(Threads::LongWork, read)).await
+}
+
+/// Ends an upload for a client. If its key moves meanwhile, the client ends it in the new group, too.
+pub(super) async fn end_named(call: &ClientCall, name: UploadName) -> Result<(), KvError> {
+    call.raft.log_time().await?;
+    let span = KeySpan::of_key(&name.key);
+    call.admit(|| vec![span.clone()]).await?;
+    loop {
+        let position = call.store.newest_revision();
+        let owned = call.ranges.gate().state().map(|_| Op::Owned { key: name.key.clone() });
+        end(call, UploadId(name.id()), owned).await?;
+        if call.ranges.gate().confirm(position, &span).is_ok() {
+            return Ok(());
+        }
+        // The ranges have changed meanwhile. If the rest of the upload has moved, the client ends it there.
+        call.admit(|| vec![span.clone()]).await.map_err(|error| {
+            if error.cause() == Some(kv_api::Cause::Moved) { error } else { partly_ended(error) }
+        })?;
+    }
+}
+
+fn partly_ended(error: KvError) -> KvError {
+    KvError::Unknown(format!("parts of the upload are deleted, but perhaps not all: {error}"))
+}
+
+/// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts. Stops
+/// if the condition `owned` does not hold.
+async fn end(call: &ClientCall, id: UploadId, owned: Option<Op>) -> Result<(), KvError> {
+    call.raft.log_time().await?;
+    let _counted = call.uploads.admit_end(id);
+    let range = ScanRange::of_upload(id);
+    let delete_some = async || {
+        let range = range.clone();
+        let read = move |store: &Arc<Store>| {
+            let deletes =
+                store.scan(range.clone())?.take(DELETES_MAX).map(|item| Ok(Op::Delete { key: item?.key }));
+            deletes.collect::<Result<Vec<_>, StoreError>>()
+        };
+        let mut deletes = call.read_store(read).await?;
+        if deletes.is_empty() {
+            return Ok(false);
+        }
+        deletes.extend(owned.clone());
+        call.disk.admit_write(&call.store, kv_vlog::Entry::log_bytes_of(&deletes)).await?;
+        call.raft.write(deletes).await.map(|effect| !matches!(effect.outcome(), WriteOutcome::Refused { .. }))
+    };
+    // The record is the last key. So a part that is stored meanwhile is found in the next round, or refused.
+    let mut has_deleted = delete_some().await?;
+    while has_deleted {
+        has_deleted = delete_some().await.map_err(partly_ended)?;
+    }
+    Ok(())
+}

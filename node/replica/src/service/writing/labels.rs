@@ -1,0 +1,116 @@
+//! Writes the labels of objects: their tags, and the log time at which a wrong clock has dated them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::attributes::Attributes;
+use kv_api::buckets::ObjectLabels;
+use kv_api::cause::texts;
+use kv_api::host::BucketLookup as _;
+use kv_api::kv::WriteReply;
+use kv_api::limits::BATCH_OPS_MAX;
+use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
+use kv_api::ranges::KeySpan;
+use kv_api::versions::VersionEdit;
+use kv_lsm::Store;
+use kv_lsm::keeping::{KeepRules, VersionStamp};
+
+use super::operations::WriteContext;
+use super::{RUNTIME_THREAD_BYTES_MAX, WriteTime, admit_keys, propose, write_reply};
+use crate::ranges::WriteScope;
+use crate::service::buckets::BucketTable;
+use crate::service::call::ClientCall;
+use crate::service::hidden_keys::check_keys;
+use crate::service::lost_keys;
+
+/// Replaces the tags of a key. Its version keeps value, write time and expiry, but gets a new revision.
+pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8]) -> Result<bool, KvError> {
+    check_keys([&key])?;
+    call.limits.check_key(&key)?;
+    let tags = ObjectLabels::decode_tags(tags)?;
+    call.raft.log_time().await?;
+    call.raft.read_barrier().await?;
+    let find = {
+        let key = key.clone();
+        move |store: &Arc<Store>| store.find(&key)
+    };
+    let Some(item) = call.while_served(KeySpan::of_key(&key), call.read_store(find)).await? else {
+        return lost_keys::check_key(&call, &key).await.map(|()| false);
+    };
+    let attributes = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
+    let before = ObjectLabels::of(&attributes);
+    if before.tags == tags {
+        return Ok(true);
+    }
+    if !call.buckets.current(&call).await?.is_prepared() {
+        return Err(texts::feature_off("this group has not learnt of bucket settings yet".into()));
+    }
+    let revision = item.client_revision();
+    let unchanged = Condition::unchanged(key.clone(), Some(revision));
+    if KeepRules::of(&call.store).rule_of(&key).is_some() {
+        // A put would make another version.
+        let edit = VersionEdit::Retag(ObjectLabels::encode_tags(&tags));
+        let change = KeyChange::EditVersion { key, id: VersionStamp::of(&item).id, edit };
+        return write_tags(&call, unchanged, vec![change], WriteTime::Now).await;
+    }
+    let etag_revision = before.etag_revision.or(before.digests.is_empty().then_some(revision));
+    let attributes = ObjectLabels { tags, etag_revision, ..before }.store_in(attributes).encode();
+    Attributes::decode(&attributes).map_err(|why| KvError::Invalid(format!("with these tags, {why}")))?;
+    let written_at = WriteTime::Kept(item.written_at());
+    let is_copied = item.parts().is_none();
+    let is_long = is_copied && item.slot.value_bytes() > RUNTIME_THREAD_BYTES_MAX;
+    let _turn = if is_long { Some(call.buckets.retagging.lock().await) } else { None };
+    let change = if is_copied {
+        let value = call.read_store(move |store| Ok(store.read(&item, None)?.value)).await?;
+        KeyChange::Put { key: key.clone(), value, ttl: PutTtl::Keep }
+    } else {
+        KeyChange::Touch { key: key.clone(), ttl: PutTtl::Keep }
+    };
+    write_tags(&call, unchanged, vec![change, KeyChange::Describe { key, attributes }], written_at).await
+}
+
+async fn write_tags(
+    call: &ClientCall,
+    unchanged: Condition,
+    changes: Vec<KeyChange>,
+    written_at: WriteTime,
+) -> Result<bool, KvError> {
+    let mut write = AtomicWrite { conditions: vec![unchanged], changes };
+    let admitted = admit_keys(call, &mut write, WriteScope::Unit).await?;
+    let session = None;
+    match write_reply(propose(call.clone(), write, session, admitted, written_at).await?.outcome())? {
+        WriteReply::Done { .. } => Ok(true),
+        // The client repeats the call for the new version.
+        WriteReply::Refused { .. } => Err(KvError::Busy { retry_after_ms: 1 }),
+    }
+}
+
+/// Gives the new versions in buckets with a lifecycle the log time, if their write time is far from it.
+pub(super) fn note_log_time(
+    call: &ClientCall,
+    table: &BucketTable,
+    write: &AtomicWrite,
+    context: &mut WriteContext,
+) {
+    let has_rules = |change: &KeyChange| {
+        let is_version = change.ttl().is_some() || matches!(change, KeyChange::JoinPieces { .. });
+        is_version && table.of_key(change.key()).is_some_and(|(_, settings)| !settings.lifecycle.is_empty())
+    };
+    let Some(written_at) = context.written_at.filter(|_| write.changes.iter().any(has_rules)) else { return };
+    // Restored versions keep their times.
+    if context.orders.iter().any(|order| matches!(order, kv_vlog::Op::Kept { .. })) {
+        return;
+    }
+    let now = call.raft.log_clock();
+    // The attributes of each version are an operation of the entry.
+    let has_space = write.ops_count() + (2 * write.changes.len() + context.orders.len()) as u64 + 2
+        < BATCH_OPS_MAX.into();
+    let log_time = if has_space { now } else { written_at };
+    for (number, _) in write.changes.iter().enumerate().filter(|(_, change)| has_rules(change)) {
+        // A touch has the labels of the version before it.
+        let encoded = context.attributes.get(&number).map_or(&[][..], |encoded| encoded);
+        let changed = ObjectLabels::with_log_time(encoded, written_at, log_time);
+        context.attributes.extend(changed.map(|encoded| (number, encoded)));
+    }
+}

@@ -1,0 +1,200 @@
+//! Users as the store contains them. Each is a key below [`USER_PREFIX`], so users are replicated like all data.
+//! `docs/dev/format/objects.md` describes the bytes.
+
+mod provision;
+mod s3_key;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::kv::Revision;
+use kv_api::limits::USERS_MAX;
+use kv_api::users::{SecretKey, TokenHash, User, UserRole};
+use kv_lsm::{ScanRange, Store, StoreError};
+use kv_vlog::USER_PREFIX;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::provision::ProvisionPlan;
+pub use self::provision::{ConfiguredKey, Provision};
+pub(crate) use self::s3_key::NODE_ADMIN_PREFIX;
+pub use self::s3_key::{AccessKey, Password};
+
+/// A user without the name, which is in the key. Each variant is a version of the format.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum UserRecord {
+    V1 {
+        token: TokenHash,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+    },
+    /// An S3 user, whose secret key is the token.
+    V2 {
+        secret: SecretKey,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+    },
+    /// A user who may bypass governance.
+    V3 {
+        token: TokenHash,
+        secret: Option<SecretKey>,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+    },
+    /// An S3 user whose secret key is a password. Only gateways know the token.
+    V4 {
+        secret: SecretKey,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+        password: Password,
+    },
+}
+
+impl UserRecord {
+    pub(crate) fn encode(&self) -> Bytes {
+        // Numbers and texts can always be serialised.
+        postcard::to_stdvec(self).unwrap_or_default().into()
+    }
+
+    pub(crate) fn user(&self, name: &str) -> User {
+        let (Self::V1 { role, prefixes, .. }
+        | Self::V2 { role, prefixes, .. }
+        | Self::V3 { role, prefixes, .. }
+        | Self::V4 { role, prefixes, .. }) = self;
+        User { name: name.into(), role: *role, prefixes: prefixes.clone() }
+    }
+
+    pub(crate) fn token_hash(&self) -> TokenHash {
+        match self {
+            Self::V1 { token, .. } | Self::V3 { token, .. } => *token,
+            Self::V2 { secret, .. } | Self::V4 { secret, .. } => secret.token().hash(),
+        }
+    }
+
+    /// Returns the token of an S3 user. The tokens of others are not stored.
+    pub(crate) fn stored_token(&self) -> Option<&SecretKey> {
+        match self {
+            Self::V1 { .. } => None,
+            Self::V3 { secret, .. } => secret.as_ref(),
+            Self::V2 { secret, .. } | Self::V4 { secret, .. } => Some(secret),
+        }
+    }
+
+    pub(crate) fn password(&self) -> Option<&Password> {
+        if let Self::V4 { password, .. } = self { Some(password) } else { None }
+    }
+
+    pub(crate) fn bypasses_governance(&self) -> bool {
+        matches!(self, Self::V3 { .. })
+    }
+
+    /// Returns the same rights with a new token, which also replaces a password.
+    pub(crate) fn rotated(self, new: SecretKey) -> Self {
+        let token = new.token().hash();
+        match self {
+            Self::V1 { role, prefixes, .. } => Self::V1 { token, role, prefixes },
+            Self::V3 { secret, role, prefixes, .. } => {
+                Self::V3 { token, secret: secret.and(Some(new)), role, prefixes }
+            }
+            Self::V2 { role, prefixes, .. } | Self::V4 { role, prefixes, .. } => {
+                Self::V2 { secret: new, role, prefixes }
+            }
+        }
+    }
+}
+
+/// All keys below [`USER_PREFIX`] as of one time: value and revision, by the rest of the key.
+#[derive(Debug, Default)]
+pub(crate) struct StoredUsers(BTreeMap<String, (Bytes, Revision)>);
+
+impl StoredUsers {
+    pub(crate) fn read(store: &Arc<Store>) -> Result<Self, StoreError> {
+        let mut stored = BTreeMap::new();
+        for item in store.snapshot().scan(ScanRange::prefix(USER_PREFIX))? {
+            let item = item?;
+            // The oldest version let clients write any key.
+            if let Some(Ok(name)) = item.key.strip_prefix(USER_PREFIX).map(str::from_utf8) {
+                stored.insert(name.into(), (store.read(&item, None)?.value, item.client_revision()));
+            }
+        }
+        Ok(Self(stored))
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str).filter(|name| *name != provision::HISTORY_NAME)
+    }
+
+    /// Returns `None` if there is no such user, or if its format is unknown.
+    pub(crate) fn record(&self, name: &str) -> Option<UserRecord> {
+        postcard::from_bytes(self.value(name)?).ok()
+    }
+
+    pub(crate) fn revision(&self, name: &str) -> Option<Revision> {
+        self.0.get(name).map(|(_, revision)| *revision)
+    }
+
+    fn value(&self, name: &str) -> Option<&[u8]> {
+        self.0.get(name).map(|(value, _)| &**value)
+    }
+}
+
+pub(crate) fn key_of(name: &str) -> Bytes {
+    [USER_PREFIX, name.as_bytes()].concat().into()
+}
+
+pub(crate) fn too_many_users() -> KvError {
+    KvError::Invalid(format!("there are {USERS_MAX} users, which is the maximum: remove some"))
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_api::users::Token;
+
+    use super::*;
+
+    /// Catches: another layout, after which no user can connect.
+    #[test]
+    fn records_have_the_documented_bytes() {
+        let token = Token::new([0; 32]);
+        let role = UserRole::Write;
+        let bytes = UserRecord::V1 { token: token.hash(), role, prefixes: vec!["a/".into()] }.encode();
+        // Variant 0, and the start of the 32 bytes of the token hash.
+        assert_eq!(bytes[..3], [0, 0x66, 0x68]);
+        // Role, number of prefixes, length of the first prefix, and the prefix.
+        assert_eq!(bytes[33..], [1, 1, 2, b'a', b'/']);
+        let password = "12345678".parse().unwrap();
+        let bytes =
+            UserRecord::V4 { secret: SecretKey::new(&token), role, prefixes: vec![], password }.encode();
+        assert_eq!(bytes, [&[3][..], &[0; 32], b"\x01\x00\x0812345678"].concat());
+    }
+
+    /// Catches: the token of an administrator in backups; a rotation that takes a right away.
+    #[test]
+    fn rotation_keeps_the_kind_of_a_user() {
+        let old = Token::new([0; 32]);
+        let new = Token::new([1; 32]);
+        let role = UserRole::Write;
+        let prefixes = || vec!["a/".into()];
+        for before in [
+            UserRecord::V1 { token: old.hash(), role, prefixes: prefixes() },
+            UserRecord::V2 { secret: SecretKey::new(&old), role, prefixes: prefixes() },
+            UserRecord::V3 { token: old.hash(), secret: None, role, prefixes: prefixes() },
+            UserRecord::V3 {
+                token: old.hash(),
+                secret: Some(SecretKey::new(&old)),
+                role,
+                prefixes: prefixes(),
+            },
+        ] {
+            let after = before.clone().rotated(SecretKey::new(&new));
+            assert_eq!(after.token_hash(), new.hash());
+            assert_eq!(
+                after.stored_token().map(|it| it.token().hash()),
+                before.stored_token().map(|_| new.hash())
+            );
+            assert_eq!(after.user("a"), before.user("a"));
+            assert_eq!(after.bypasses_governance(), before.bypasses_governance());
+        }
+    }
+}

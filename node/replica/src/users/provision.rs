@@ -1,0 +1,289 @@
+//! Decides what the settings `s3.access_key`, `s3.secret_key` and `s3.buckets` of a node change in the store.
+//!
+//! The store remembers what each node had configured, and only a difference is applied. So a restart undoes no command of an
+//! operator. Nor does it bring back the old secret while a new one is rolled out to one node after the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_api::limits::USERS_MAX;
+use kv_api::users::{SecretKey, TokenHash, UserRole};
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+use super::{Password, StoredUsers, UserRecord, too_many_users};
+
+/// The history is stored among the users, so that it reaches all groups with them. No user has this name.
+pub(super) const HISTORY_NAME: &str = "";
+/// First byte of the history. No record of a user begins with it.
+const HISTORY_FORMAT: u8 = 0x40;
+/// Maximum number of nodes and buckets in the history.
+const HISTORY_NAMES_MAX: usize = 4096;
+
+/// Number of replaced keys that the history remembers.
+const RETIRED_KEYS_MAX: usize = 256;
+
+/// The settings of one node that create users and buckets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Provision {
+    /// `None`: the settings create no user.
+    pub key: Option<ConfiguredKey>,
+    /// The setting `s3.buckets`.
+    pub buckets: Vec<String>,
+}
+
+/// An S3 key, and the token of the node's administrator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConfiguredKey {
+    /// The setting `s3.access_key`.
+    pub access_key: String,
+    /// The setting `s3.secret_key`.
+    pub password: Password,
+    /// Hash of the token in the data directory.
+    pub admin_token: TokenHash,
+}
+
+/// Tells keys apart, without keeping a password that was replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct KeyDigest {
+    access_key: String,
+    password_hash: Vec<u8>,
+}
+
+/// The settings that were applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct History {
+    last_key: Option<KeyDigest>,
+    /// Last key of each node, by the name of its administrator.
+    keys: BTreeMap<String, KeyDigest>,
+    /// Last token of each of these administrators.
+    admin_tokens: BTreeMap<String, TokenHash>,
+    buckets: BTreeSet<String>,
+    /// Keys that later ones have replaced, newest first.
+    retired: Vec<KeyDigest>,
+}
+
+/// Changes that a [`Provision`] needs.
+#[derive(Default)]
+pub(crate) struct ProvisionPlan {
+    /// Buckets to create, before the records are written.
+    pub buckets: Vec<String>,
+    /// New values by name, for one entry; `None`: the user is removed. Empty if all is applied.
+    pub records: BTreeMap<String, Option<Bytes>>,
+    /// Reason why the key cannot be applied. The rest can, so that an administrator can remove the reason.
+    pub conflict: Option<String>,
+}
+
+impl Provision {
+    /// Plans the changes for the node whose administrator has this name. `token`: a random one, for a new password.
+    pub(crate) fn plan(
+        &self,
+        admin: &str,
+        users: &StoredUsers,
+        token: SecretKey,
+    ) -> Result<ProvisionPlan, KvError> {
+        let before = History::of(users)?;
+        let mut history = before.clone();
+        let mut plan = ProvisionPlan::default();
+        plan.buckets
+            .extend(self.buckets.iter().filter(|name| history.buckets.insert((*name).clone())).cloned());
+        if let Some(key) = &self.key {
+            if history.admin_tokens.insert(admin.into(), key.admin_token) != Some(key.admin_token) {
+                let record =
+                    UserRecord::V1 { token: key.admin_token, role: UserRole::Admin, prefixes: Vec::new() };
+                plan.records.insert(admin.into(), Some(record.encode()));
+            }
+            plan.conflict = key.apply(admin, users, token, &mut history, &mut plan).err();
+        }
+        let added = plan.records.keys().filter(|name| users.value(name).is_none()).count();
+        if added > 0 && users.names().count() + added > USERS_MAX {
+            return Err(too_many_users());
+        }
+        if history != before {
+            plan.records.insert(HISTORY_NAME.into(), Some(history.encode()?));
+        }
+        Ok(plan)
+    }
+}
+
+impl ConfiguredKey {
+    fn digest(&self) -> KeyDigest {
+        let salted = format!("kvnode:{}:{}", self.access_key, self.password.reveal());
+        let password_hash = digest(&SHA256, salted.as_bytes()).as_ref().into();
+        KeyDigest { access_key: self.access_key.clone(), password_hash }
+    }
+
+    fn apply(
+        &self,
+        admin: &str,
+        users: &StoredUsers,
+        token: SecretKey,
+        history: &mut History,
+        plan: &mut ProvisionPlan,
+    ) -> Result<(), String> {
+        let digest = self.digest();
+        let name = &self.access_key;
+        if history.keys.get(admin) != Some(&digest) && history.last_key.as_ref() != Some(&digest) {
+            if !history.keys.contains_key(admin) && history.retired.contains(&digest) {
+                return Err(
+                    "the cluster has replaced this key before this node came: give it the key of the others"
+                        .into(),
+                );
+            }
+            let former = history.last_key.as_ref().map(|last| &last.access_key);
+            let is_own =
+                former == Some(name) && users.record(name).is_some_and(|it| has_configured_rights(&it));
+            if users.value(name).is_some() && !is_own {
+                return Err(format!(
+                    "there is already a user {name}: choose another s3.access_key, or run `kvadmin user remove {name}`, \
+                     and restart this node"
+                ));
+            }
+            // After `user rotate`, the former user has no password, and belongs to the operator.
+            let has_password = |name: &&String| users.record(name).is_some_and(|it| it.password().is_some());
+            plan.records.extend(former.filter(has_password).map(|former| (former.clone(), None)));
+            let password = self.password.clone();
+            let record =
+                UserRecord::V4 { secret: token, role: UserRole::Write, prefixes: Vec::new(), password };
+            plan.records.insert(name.clone(), Some(record.encode()));
+            if let Some(replaced) = history.last_key.replace(digest.clone()) {
+                history.retired.insert(0, replaced);
+                history.retired.truncate(RETIRED_KEYS_MAX);
+            }
+        }
+        history.keys.insert(admin.into(), digest);
+        Ok(())
+    }
+}
+
+/// Returns false for a user that an operator has added again with other rights.
+fn has_configured_rights(record: &UserRecord) -> bool {
+    match record {
+        UserRecord::V2 { role, prefixes, .. } => *role == UserRole::Write && prefixes.is_empty(),
+        other => other.password().is_some(),
+    }
+}
+
+impl History {
+    fn of(users: &StoredUsers) -> Result<Self, KvError> {
+        let Some(value) = users.value(HISTORY_NAME) else { return Ok(Self::default()) };
+        match postcard::from_bytes(value) {
+            Ok((HISTORY_FORMAT, history)) => Ok(history),
+            _ => Err(KvError::Failed(
+                "a newer version of kvnode has applied them before: upgrade this node".into(),
+            )),
+        }
+    }
+
+    fn encode(&self) -> Result<Bytes, KvError> {
+        if self.admin_tokens.len() + self.buckets.len() > HISTORY_NAMES_MAX {
+            return Err(KvError::Invalid(format!(
+                "settings can create {HISTORY_NAMES_MAX} buckets and administrators: use kvadmin or S3 for further ones"
+            )));
+        }
+        postcard::to_stdvec(&(HISTORY_FORMAT, self))
+            .map(Bytes::from)
+            .map_err(|error| KvError::Failed(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_api::users::Token;
+
+    use super::*;
+
+    fn secret() -> SecretKey {
+        SecretKey::new(&Token::new([1; 32]))
+    }
+
+    fn provision(access_key: &str, password: &str) -> Provision {
+        let admin_token = Token::new([2; 32]).hash();
+        let key =
+            ConfiguredKey { access_key: access_key.into(), password: password.parse().unwrap(), admin_token };
+        Provision { key: Some(key), buckets: Vec::new() }
+    }
+
+    /// Starts a node with a key. Returns the conflict.
+    fn start(users: &mut StoredUsers, admin: &str, access_key: &str, password: &str) -> Option<String> {
+        let plan = provision(access_key, password).plan(admin, users, secret()).unwrap();
+        for (name, value) in plan.records {
+            users.0.remove(&name);
+            users.0.extend(value.map(|value| (name, (value, 1))));
+        }
+        plan.conflict
+    }
+
+    fn password_of(users: &StoredUsers, name: &str) -> Option<String> {
+        Some(users.record(name)?.password()?.reveal().into())
+    }
+
+    /// Catches: a stolen secret that works again after a crash during the rollout of the new one, or after a node has joined.
+    #[test]
+    fn restart_with_the_old_secret_keeps_the_new_one() {
+        let users = &mut StoredUsers::default();
+        for (node, password) in
+            [("1", "old secret"), ("2", "old secret"), ("1", "new secret"), ("2", "old secret")]
+        {
+            start(users, node, "shop", password);
+        }
+        assert!(start(users, "3", "shop", "old secret").unwrap().contains("has replaced this key"));
+        assert_eq!(password_of(users, "shop").unwrap(), "new secret");
+        start(users, "1", "shop", "old secret");
+        assert_eq!(password_of(users, "shop").unwrap(), "old secret");
+    }
+
+    #[test]
+    fn new_access_key_removes_the_former_user_unless_that_was_rotated() {
+        let users = &mut StoredUsers::default();
+        start(users, "1", "first", "password");
+        start(users, "1", "second", "password");
+        users.0.insert("second".into(), (users.record("second").unwrap().rotated(secret()).encode(), 2));
+        start(users, "1", "third", "password");
+        assert_eq!(Vec::from_iter(users.names()), ["1", "second", "third"]);
+    }
+
+    /// Catches: a setting that takes over the user of another program, or that locks the operator out.
+    #[test]
+    fn user_of_an_operator_is_never_replaced() {
+        let users = &mut StoredUsers::default();
+        start(users, "1", "shop", "password");
+        let reader = UserRecord::V2 { secret: secret(), role: UserRole::Read, prefixes: Vec::new() };
+        users.0.insert("shop".into(), (reader.encode(), 2));
+        for name in ["1", "shop"] {
+            assert!(start(users, "2", name, "another one").unwrap().contains("there is already a user"));
+            assert_eq!(password_of(users, name), None);
+        }
+        assert_eq!(users.record("2").unwrap().user("2").role, UserRole::Admin);
+        users.0.remove("shop");
+        assert_eq!(start(users, "2", "shop", "another one"), None);
+        assert_eq!(password_of(users, "shop").unwrap(), "another one");
+    }
+
+    #[test]
+    fn users_and_history_are_limited() {
+        let with_users = |count| {
+            let users = StoredUsers((0..count).map(|n| (format!("user{n}"), (Bytes::new(), 1))).collect());
+            provision("shop", "password").plan("1", &users, secret()).is_ok()
+        };
+        assert!(with_users(USERS_MAX - 2) && !with_users(USERS_MAX - 1));
+        let with_buckets = |count| {
+            let provision =
+                Provision { key: None, buckets: (0..count).map(|n| format!("bucket{n}")).collect() };
+            provision.plan("1", &StoredUsers::default(), secret()).is_ok()
+        };
+        assert!(with_buckets(HISTORY_NAMES_MAX) && !with_buckets(HISTORY_NAMES_MAX + 1));
+    }
+
+    #[test]
+    fn history_has_the_documented_bytes_and_is_no_user() {
+        let key = KeyDigest { access_key: "k".into(), password_hash: vec![7] };
+        let keys = [("a".into(), key.clone())].into();
+        let bytes = History { last_key: Some(key), keys, buckets: ["b".into()].into(), ..History::default() }
+            .encode()
+            .unwrap();
+        assert_eq!(*bytes, *b"\x40\x01\x01k\x01\x07\x01\x01a\x01k\x01\x07\x00\x01\x01b\x00");
+        assert!(postcard::from_bytes::<UserRecord>(&[&bytes[..], &[0; 64]].concat()).is_err());
+    }
+}

@@ -1,0 +1,117 @@
+//! Translates the settings into the options of engine, replica and gateway.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_gateway::GatewayOptions;
+use kv_lsm::Options;
+use kv_lsm::cold::ColdOptions;
+use kv_lsm::gc::GcOptions;
+use kv_replica::FixedLimits;
+use kv_replica::service::AccessRules;
+use kv_vfs::Objects;
+use kv_vlog::{Compression, OnFatal};
+
+use crate::config::{ColdSettings, Settings};
+
+pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal: OnFatal) -> Options {
+    let engine = &settings.engine;
+    let Options { compression, table_compression_level, .. } = Options::default();
+    let gc = GcOptions {
+        automatic: engine.gc,
+        garbage_ratio_min: engine.gc_garbage_percent_min as f64 / 100.0,
+        age_min: Duration::from_millis(engine.gc_age_ms),
+        bytes_per_second_max: engine.gc_bytes_per_second_max,
+        ..limits.gc.clone()
+    };
+    Options {
+        gc,
+        on_fatal,
+        separate_bytes_min: engine.separate_values_from_bytes,
+        compression: Compression { level: compression.level.filter(|_| engine.compression), ..compression },
+        memtable_bytes_max: engine.memtable_flush_bytes,
+        memtable_entries_max: engine.memtable_flush_entries,
+        log_flush_bytes_max: engine.log_flush_bytes,
+        segment_bytes: engine.segment_bytes_min..=engine.segment_bytes_max,
+        recycled_bytes_max: engine.recycled_bytes_max,
+        group_bytes_max: u32::try_from(engine.group_bytes_max).unwrap_or(u32::MAX),
+        tail_cache_bytes: usize::try_from(engine.tail_cache_bytes).unwrap_or(usize::MAX),
+        table_compression_level: table_compression_level.filter(|_| engine.compression),
+        block_cache_bytes: engine.block_cache_bytes,
+        value_cache_bytes: engine.value_cache_bytes,
+        change_list_bytes: engine.change_list_bytes,
+        open_tables_max: usize::try_from(engine.open_tables_max).unwrap_or(usize::MAX),
+        open_segments_max: usize::try_from(engine.open_segments_max).unwrap_or(usize::MAX),
+        keep_versions: engine.keep_versions,
+        keep_age: (engine.keep_age_ms > 0).then(|| Duration::from_secs(engine.keep_age_ms.div_ceil(1000))),
+        compactions_max: usize::try_from(engine.compactions_max).unwrap_or(usize::MAX),
+        base_bytes: engine.base_bytes,
+        level_multiplier: engine.level_multiplier,
+        accept_level_options: engine.accept_level_options,
+        ..Options::default()
+    }
+}
+
+pub(super) fn cold_options(settings: &ColdSettings, objects: Arc<dyn Objects>, home: u64) -> ColdOptions {
+    ColdOptions {
+        objects: Some(objects),
+        home,
+        seed: rand::random(),
+        disk_percent: settings.disk_percent,
+        age_min: Duration::from_millis(settings.age_ms),
+        value_bytes_min: settings.value_bytes_min,
+        cache_bytes: settings.cache_bytes,
+        bytes_per_second_max: settings.bytes_per_second_max,
+        ..ColdOptions::default()
+    }
+}
+
+/// Returns the callers that a node accepts. `members`: number of the members that the data directory names.
+pub(super) fn access_rules(settings: &Settings, members: usize, has_admin_token: bool) -> AccessRules {
+    let tls = &settings.tls;
+    let has_key = settings.s3.access_key.is_some();
+    let listed = settings.initial_cluster.as_ref().map_or(0, |cluster| cluster.members().len());
+    let is_single = members.max(listed) <= 1 && settings.join.is_none();
+    let is_protected = has_key || has_admin_token && settings.require_tokens;
+    let is_exposed = is_protected && !tls.is_on() && !settings.insecure_peers;
+    if is_exposed && !is_single {
+        tracing::warn!(
+            target: "kvnode::service::access::rules",
+            "without TLS, any caller of {} can act as another node, and needs no key: turn on TLS, or accept \
+             this with insecure_peers = true",
+            settings.listen
+        );
+    }
+    let shown = |file: &Option<PathBuf>| file.clone().unwrap_or_default().display().to_string();
+    let certificate_options = tls.is_on().then(|| {
+        format!("--tls-ca {} --tls-cert {} --tls-key {}", shown(&tls.ca), shown(&tls.cert), shown(&tls.key))
+    });
+    AccessRules {
+        requires_tokens: settings.require_tokens,
+        refuses_peers: is_exposed && is_single,
+        has_key,
+        certificate_options,
+    }
+}
+
+pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
+    let Settings { web, s3, limits, .. } = settings;
+    let hosts = web.hosts.iter().flat_map(|hosts| hosts.0.clone());
+    GatewayOptions {
+        requires_tokens: settings.require_tokens,
+        has_tls: settings.tls.is_on(),
+        hosts: hosts.chain([settings.listen.host().into()]).collect(),
+        origins: web.origins.iter().flat_map(|origins| origins.0.clone()).collect(),
+        has_data_browser: web.browser,
+        has_s3: s3.enabled,
+        s3_domains: s3.domains.iter().flat_map(|domains| domains.0.clone()).collect(),
+        disks_are_encrypted: s3.disks_are_encrypted,
+        allows_public_buckets: s3.public_buckets,
+        lifecycle_day_seconds: s3.lifecycle_day_ms / 1000,
+        compresses_values: settings.engine.compression,
+        value_bytes_max: limits.wire().value_bytes_max,
+        in_flight_bytes_max: limits.in_flight_bytes_max,
+        connections_max: limits.connections_max,
+    }
+}
