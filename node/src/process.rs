@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use kv_api::erased::spawn;
 use kv_api::transport::ConnectionLimits;
-use kv_replica::fatal::CANNOT_HEAL;
+use kv_replica::fatal::is_reporting_damage;
 #[doc(inline)]
 pub use kv_replica::metrics::process::{Usage, usage};
 use kv_vfs::write_last_message;
@@ -39,14 +39,14 @@ impl From<Code> for ExitCode {
     }
 }
 
-/// Ends the process and prints the reason `why`. The exit code is 6 for damage that cannot be healed, and otherwise 1. May be
-/// called from any thread.
+/// Ends the process and prints the reason `why`. The exit code is 6 within a call of `on_fatal` for damage that cannot
+/// be healed, and otherwise 1. May be called from any thread.
 ///
 /// It would be unsafe to continue: after a failed write or sync, the content of the disk is unknown; after a
 /// panic, the state in memory may be wrong. The next start reads what the disk really contains.
 pub fn exit_on_fatal_error(why: &str) {
     log::flush();
-    if why.starts_with(CANNOT_HEAL) {
+    if is_reporting_damage() {
         write_last_message(&format!("kvnode: {why}.\n"));
         std::process::exit(i32::from(Code::Damaged as u8));
     }

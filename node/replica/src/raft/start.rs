@@ -222,7 +222,7 @@ pub(super) async fn watch_raft(
     let state = metrics.borrow_watched().running_state.clone();
     match state {
         Ok(()) | Err(Fatal::Stopped) => {}
-        Err(_) if let Some(damage) = healer.fatal_damage() => on_fatal(&crate::fatal::cannot_heal(damage)),
+        Err(_) if let Some(damage) = healer.fatal_damage() => crate::fatal::report_damage(&on_fatal, damage),
         // The store reports its own failure, too. Either thread may be the first, so both say the same.
         Err(failure) => match store.upgrade().and_then(|store| store.failure()) {
             Some(why) => on_fatal(&crate::fatal::cannot_write(&why)),

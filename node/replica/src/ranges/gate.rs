@@ -30,9 +30,6 @@ const FROZEN_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::fro
 /// Pause of a client whose write is refused, so that a move can catch up, in milliseconds.
 const SLOWED_MS: u32 = 20;
 
-/// Reason why [`RangeGate::confirm`] cancels a read.
-pub(crate) const RANGES_CHANGED: &str = "the ranges of this group have changed during the read";
-
 /// Keys that a write may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteScope {
@@ -170,7 +167,7 @@ impl RangeGate {
     ) -> Result<Option<Arc<GroupState>>, StoreError> {
         match self.state() {
             Some(state) if state.ownership().seq() > position || !state.served().covers(span) => {
-                Err(StoreError::Cancelled(RANGES_CHANGED.into()))
+                Err(StoreError::Cancelled("the ranges of this group have changed during the read".into()))
             }
             state => Ok(state),
         }

@@ -45,7 +45,7 @@ pub(crate) use self::buckets::{BucketSharing, StoredBuckets};
 use self::coordinator::Coordinator;
 use self::directory::GroupDirectory;
 use self::fence::GroupFence;
-pub(crate) use self::gate::{RANGES_CHANGED, RangeGate, WriteScope};
+pub(crate) use self::gate::{RangeGate, WriteScope};
 use self::group::OwnGroup;
 pub(crate) use self::group::put;
 pub(crate) use self::keep_rules::engine_mode;

@@ -3,14 +3,13 @@
 use kv_api::KvError;
 use kv_lsm::StoreError;
 
-use crate::ranges::RANGES_CHANGED;
-
 /// Converts an error of the store. Any user may see the result.
 pub(super) fn to_wire(error: &StoreError) -> KvError {
     match error {
         StoreError::Invalid(why) => KvError::Invalid(why.clone()),
         StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest: *oldest },
-        StoreError::Cancelled(why) if why == RANGES_CHANGED => KvError::Unavailable(why.clone()),
+        // The text of the variant names garbage collection, but reads and repairs are cancelled, too.
+        StoreError::Cancelled(why) => KvError::Unavailable(why.clone()),
         damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
         other => KvError::Unavailable(other.public_text()),
     }
@@ -25,5 +24,17 @@ pub(super) fn read_result<T>(
         Err(error) => {
             Err(KvError::Unavailable(format!("internal task failed: {error}; it is safe to retry")))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a read whose error blames garbage collection.
+    #[test]
+    fn cancelled_work_can_be_repeated_and_names_only_its_reason() {
+        let why = "the store is stopping";
+        assert_eq!(to_wire(&StoreError::Cancelled(why.into())), KvError::Unavailable(why.into()));
     }
 }
