@@ -38,7 +38,12 @@ async fn late_reads_and_deletes_are_refused() {
 
     step(MoveStep::Sending, Some(MoveStep::Frozen)).await;
     assert!(gate.confirm(store.newest_revision(), &span).is_err());
-    step(MoveStep::Frozen, None).await;
+    let aborting = group.update(|record, _| {
+        record.abort(&ticket, "the target is down");
+        Ok(())
+    });
+    aborting.await.unwrap();
+    step(MoveStep::Aborted, None).await;
     assert!(gate.confirm(position, &span).is_err() && gate.confirm(store.newest_revision(), &span).is_ok());
 
     let disowning = group.update(|record, _| {

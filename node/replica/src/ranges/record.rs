@@ -92,6 +92,18 @@ impl Reception {
 }
 
 impl MoveStep {
+    /// Returns true if [`GroupRecord::advance`] may go from this step to `next`. Other arrows of the diagram have methods
+    /// of their own, because they change more than the step.
+    fn may_advance_to(self, next: Option<Self>) -> bool {
+        matches!(
+            (self, next),
+            (Self::Sending, Some(Self::Frozen))
+                | (Self::Frozen, Some(Self::Released(_)))
+                | (Self::Released(_), Some(Self::Cleaning))
+                | (Self::Aborted | Self::Cleaning, None)
+        )
+    }
+
     pub(super) fn phase(self) -> MovePhase {
         match self {
             Self::Sending => MovePhase::Sending,
@@ -176,6 +188,7 @@ impl GroupRecord {
         from: MoveStep,
         to: Option<MoveStep>,
     ) -> Result<(), KvError> {
+        assert!(from.may_advance_to(to), "a move cannot go from {from:?} to {to:?}");
         if self.step_in(ticket) != Some(from) {
             return Err(move_is_over());
         }
