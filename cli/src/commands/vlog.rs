@@ -14,6 +14,7 @@ use kv_vlog::walk_segment;
 use serde::Serialize;
 
 use super::verify::{self, exit_after_verification, note_skipped};
+use super::vlog_gc::GcFindings;
 use super::{cold, inspect, vlog_gc};
 use crate::args::Vlog;
 use crate::cold_storage;
@@ -52,7 +53,7 @@ struct SegmentRow {
 
 impl SegmentRow {
     /// `from_node`: the data comes from a running node, which also knows the readers.
-    fn of(segment: SegmentStatus, gc: &vlog_gc::GcFindings, from_node: bool) -> Self {
+    fn of(segment: SegmentStatus, gc: &GcFindings, from_node: bool) -> Self {
         // A file that has values of several segments is counted only for the segment that owns it.
         let file = gc.status.files.iter().find(|file| file.file == segment.file && !segment.moved);
         let state = match (segment.free, segment.sealed, segment.moved) {
@@ -287,7 +288,7 @@ fn verify_directory(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kv_api::admin::GcFile;
+    use kv_api::admin::{GcFile, GcStatus};
 
     const FROM_NODE: bool = true;
     const FROM_DIRECTORY: bool = false;
@@ -350,7 +351,7 @@ mod tests {
             why: "too young".into(),
         };
         let pins = vec![GcPin { by: "checkpoints".into(), count: 1 }];
-        let gc = GcStatus { files: vec![file], pins, ..GcStatus::default() };
+        let gc = GcFindings::of_node(GcStatus { files: vec![file], pins, ..GcStatus::default() });
         let cells = row(&SegmentRow::of(segment.clone(), &gc, FROM_NODE));
         let expected = [
             "17",
@@ -368,7 +369,7 @@ mod tests {
         ];
         assert_eq!(cells, expected);
         // Cells by column: 0 segment, 1 file, 2 bytes, 4 garbage, 5 garbage in %, 7 state, 10 pins, 11 GC.
-        let without_pins = GcStatus { pins: Vec::new(), ..gc.clone() };
+        let without_pins = GcFindings::of_node(GcStatus { pins: Vec::new(), ..gc.status.clone() });
         assert_eq!(row(&SegmentRow::of(segment.clone(), &without_pins, FROM_NODE))[10], "none");
         assert_eq!(row(&SegmentRow::of(segment.clone(), &gc, FROM_DIRECTORY))[10], "-");
         let held = GcHeld { file: 90, segments: vec![3, 4], bytes: 4096, pins: gc.status.pins.clone() };
@@ -379,11 +380,14 @@ mod tests {
             row(&SegmentRow::of(SegmentStatus { moved: true, bytes: 0, ..segment.clone() }, &gc, FROM_NODE));
         assert_eq!(moved[4..8], ["-", "-", "-", "moved"]);
         let free = SegmentStatus { segment: 0, live_bytes: 0, free: true, sealed: false, ..segment.clone() };
-        let free =
-            row(&SegmentRow::of(SegmentStatus { bytes: 4096, ..free }, &GcStatus::default(), FROM_NODE));
+        let free = row(&SegmentRow::of(
+            SegmentStatus { bytes: 4096, ..free },
+            &GcFindings::of_node(GcStatus::default()),
+            FROM_NODE,
+        ));
         assert_eq!((&free[0][..], &free[2][..], &free[7][..]), ("-", "4.0 KiB", "free"));
         let active = SegmentStatus { sealed: false, bytes: 0, ..segment };
-        let active = row(&SegmentRow::of(active, &GcStatus::default(), FROM_NODE));
+        let active = row(&SegmentRow::of(active, &GcFindings::of_node(GcStatus::default()), FROM_NODE));
         assert_eq!((&active[7][..], &active[5][..], &active[11][..]), ("active", "0.0", ""));
     }
 }

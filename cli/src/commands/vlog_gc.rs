@@ -29,7 +29,8 @@ pub struct GcFindings {
 }
 
 impl GcFindings {
-    fn of_node(status: GcStatus) -> Self {
+    /// Reads the answer of a node, which has each decision only as text.
+    pub fn of_node(status: GcStatus) -> Self {
         let garbage =
             status.files.iter().map(|file| (file.file, FileGarbage::from_wire(&file.why))).collect();
         Self { status, garbage }
