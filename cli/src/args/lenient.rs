@@ -224,11 +224,11 @@ mod tests {
     /// Catches: advice about `-o` for the wrong value of another option.
     #[test]
     fn only_an_invalid_output_format_gets_the_tip_for_files() {
-        let has_tip = |option| {
-            let line = ["kvadmin", "get", "key", option].map(OsString::from);
+        let has_tip = |line: &str| {
+            let line = line.split(' ').map(OsString::from);
             Cli::parse_strictly(line).is_err_and(|error| error.to_string().contains("--out FILE"))
         };
-        assert!(has_tip("-ocat.jpg"));
-        assert!(!has_tip("--progress=--output"));
+        assert!(has_tip("kvadmin get key -o cat.jpg"));
+        assert!(!has_tip("kvadmin --token-file get completions no--output"));
     }
 }
