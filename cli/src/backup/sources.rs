@@ -102,19 +102,22 @@ impl BackupSource {
         })
     }
 
-    async fn begin(
+    #[inline(never)]
+    fn begin(
         client: Client,
         node: String,
         share: Option<(GroupId, SpanSet)>,
         context: &Context,
-    ) -> Result<Self, Failure> {
-        let timeout = context.global.timeout.unwrap_or(BEGIN_TIMEOUT);
-        let admin = client.with_deadline(timeout).admin().on(&node);
-        let pinned = match admin.begin_backup().await {
-            Err(error) if error.cause() == Some(Cause::Moved) => admin.begin_group_backup().await?,
-            pinned => pinned?,
-        };
-        Ok(Self { client, node, pinned, share })
+    ) -> LocalBoxFuture<'_, Result<Self, Failure>> {
+        Box::pin(async move {
+            let timeout = context.global.timeout.unwrap_or(BEGIN_TIMEOUT);
+            let admin = client.with_deadline(timeout).admin().on(&node);
+            let pinned = match admin.begin_backup().await {
+                Err(error) if error.cause() == Some(Cause::Moved) => admin.begin_group_backup().await?,
+                pinned => pinned?,
+            };
+            Ok(Self { client, node, pinned, share })
+        })
     }
 
     /// Releases the files. `has_waited`: the command has already waited for a node in vain, so the deadline is short.

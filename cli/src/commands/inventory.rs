@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt as _;
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, short_size};
@@ -102,7 +103,7 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         }
     };
     let usage = tokio::select! {
-        usage = context.long_request_to(group, count) => usage?,
+        usage = context.long_request_to(group, count).boxed_local() => usage?,
         Err(error) = owners.watch(&client), if group.is_none() => Err(error),
     };
     for (group, failure) in &owners.silent {
