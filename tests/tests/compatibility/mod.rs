@@ -8,6 +8,7 @@
     reason = "a test that cannot go on has failed"
 )]
 
+mod bucket_settings;
 mod commands;
 mod directories;
 mod documents;

@@ -152,6 +152,17 @@ const KVADMIN: &[&str] = &[
     "range pin P --to 2",
     "range unpin P",
     "range limit 50MiB/s",
+    "range allow --all",
+    "range forbid --all",
+    "group add 2 H:1 --spread",
+    "bucket show NAME",
+    "bucket set NAME --public P/ --listable --allow-origin https://app.example --expire P/ --days 30 --quota 100GiB",
+    "bucket set NAME --private P/ --remove-origin https://app.example --keep P/ --no-quota --yes",
+    "bucket pause NAME",
+    "bucket resume NAME --yes",
+    "share KEY --ttl 7d --url https://files.example",
+    "find KEY --data-dir D --cold URL --dump-value --out F",
+    "restore URL --from A --until B",
 ];
 
 /// The same for kvnode.

@@ -1,7 +1,7 @@
 //! Answers over HTTP, on the client port and on the monitoring port: status, headers and body.
 //!
-//! `http.txt` has a line for each fact of an answer, so that further headers and JSON fields are allowed. It leaves out
-//! what differs between runs, and the texts of errors.
+//! `http.txt` and `http_buckets.txt` have a line for each fact of an answer, so that further headers and JSON fields are
+//! allowed. They leave out what differs between runs, and the texts of errors.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,11 +79,43 @@ const REQUESTS: &[&str] = &[
     "GET /a/?list&delimiter=/",
 ];
 
+/// Commands that prepare the bucket `shop` for [`BUCKET_REQUESTS`].
+const BUCKET_COMMANDS: &[&str] = &[
+    "put shop/img/cat first",
+    "bucket set shop --keep-versions forever --object-lock --public img/ --allow-origin https://app.example",
+    "bucket set shop --expire img/ --days 30",
+];
+
+/// Requests about a bucket with settings and versions, in the form of [`REQUESTS`]. `{token}` is that of an S3 user who may
+/// write the bucket.
+const BUCKET_REQUESTS: &[&str] = &[
+    "PUT /shop/img/cat?type=image/png | =second",
+    "PUT /shop/img/old/dog | =woof",
+    "GET /shop/img/cat?stat",
+    "GET /shop/missing?stat",
+    "GET /shop/img/?usage",
+    "GET /?buckets",
+    "GET /shop/?buckets",
+    "DELETE /shop/img/cat",
+    "GET /shop/img/cat?history",
+    "GET /shop/img/cat?history&limit=1",
+    "GET /shop/img/?versions&delimiter=/",
+    "GET /shop/img/cat?versionId=null",
+    "HEAD /shop/img/cat?versionId=null",
+    "GET /shop/img/cat?versionId=00000000ffffffff",
+    "PUT /shop/img/cat?restore&versionId=null | Content-Length: 0",
+    "PUT /shop/img/cat?restore&versionId=null | Content-Length: 0 | If-None-Match: *",
+    "GET /shop/img/cat",
+    "GET /?user",
+    "GET /?user | Authorization: Bearer {token}",
+    "GET /shop/img/cat?share&ttl=1h | Authorization: Bearer {token}",
+];
+
 /// Requests to the monitoring port.
 const MONITORING: &[&str] = &["GET /livez", "GET /readyz", "GET /metrics", "GET /", "GET /status.json"];
 
 /// Headers and JSON fields whose values differ between runs or versions.
-const CHANGING: [&str; 7] = [
+const CHANGING: [&str; 9] = [
     "date",
     "last-modified",
     "written_at",
@@ -91,6 +123,8 @@ const CHANGING: [&str; 7] = [
     "expires_at",
     "error",
     "content-security-policy",
+    "etag",
+    "path",
 ];
 
 /// Facts of the answers so far.
@@ -189,6 +223,17 @@ impl Transcript {
             Value::String(revision) if name == "revision" => {
                 facts.push(format!("{path} = \"{}\"", self.revision(revision)));
             }
+            // The id of a version is its revision in hexadecimal digits.
+            Value::String(id)
+                if name == "id"
+                    && let Ok(revision) = u64::from_str_radix(id, 16) =>
+            {
+                facts.push(format!(
+                    "{path} has {} digits for {}",
+                    id.len(),
+                    self.revision(&revision.to_string())
+                ));
+            }
             Value::String(_) if CHANGING.contains(&name) => facts.push(format!("{path} is a string")),
             Value::Number(_) if CHANGING.contains(&name) => facts.push(format!("{path} is a number")),
             // The suffix keeps a recorded null from matching any value.
@@ -206,46 +251,69 @@ impl Transcript {
     }
 
     /// Replaces the facts that all answers of the client port share by one line each.
-    fn with_common_facts_once(self) -> BTreeSet<String> {
+    fn with_common_facts_once(self, requests: usize) -> BTreeSet<String> {
         let split =
             |fact: &String| fact.split_once(" -> ").map(|(name, fact)| (name.to_owned(), fact.to_owned()));
         let facts: Vec<(String, String)> = self.facts.iter().filter_map(split).collect();
         let is_keys = |name: &str| !name.starts_with("monitoring");
         let line = |(name, fact): &(String, String)| {
             let answers = facts.iter().filter(|other| is_keys(&other.0) && other.1 == *fact).count();
-            let is_common = is_keys(name) && answers == REQUESTS.len();
+            let is_common = is_keys(name) && answers == requests;
             format!("{} -> {fact}", if is_common { "each request to the client port" } else { name })
         };
         facts.iter().map(line).collect()
     }
 }
 
-async fn transcript(node: &Node) -> BTreeSet<String> {
-    let token = node.kvadmin(["user", "add", "ann", "--role=read", "--prefix=a/"]).expect_code(0);
+async fn transcript(node: &Node, requests: &[&str], token: &str) -> Transcript {
+    // reqwest needs it, also without TLS. Another test of this program may have installed it.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let (long, long_key) = ("0123456789".repeat(512 << 10), "k".repeat(2_000));
     let mut transcript = Transcript::default();
-    for (number, line) in REQUESTS.iter().enumerate() {
+    for (number, line) in requests.iter().enumerate() {
         let filled =
             line.replace("{token}", token.trim()).replace("{long}", &long).replace("{long_key}", &long_key);
         let name = format!("{number:02} {}", line.split(" | =").next().unwrap());
         transcript.add(&name, &node.listen, &filled).await;
     }
-    for line in MONITORING {
-        transcript.add(&format!("monitoring {line}"), &node.http, line).await;
-    }
-    transcript.with_common_facts_once()
+    transcript
 }
 
 /// Catches: another status, a header or a JSON field that is removed, renamed, or has another value.
 #[tokio::test(flavor = "multi_thread")]
 async fn http_answers_stay() {
-    // reqwest needs it, also without TLS. Another test of this program may have installed it.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let dir = tempfile::tempdir().unwrap();
     let node = Launch::new(&dir.path().join("data"))
         .setting("web.origins", "https://app.example")
         .setting("limits.key_bytes_max", "1KiB")
         .start();
-    nothing_is_missing("http.txt", include_str!("http.txt"), &transcript(&node).await);
+    let token = node.kvadmin(["user", "add", "ann", "--role=read", "--prefix=a/"]).expect_code(0);
+    let mut transcript = transcript(&node, REQUESTS, &token).await;
+    for line in MONITORING {
+        transcript.add(&format!("monitoring {line}"), &node.http, line).await;
+    }
+    nothing_is_missing(
+        "http.txt",
+        include_str!("http.txt"),
+        &transcript.with_common_facts_once(REQUESTS.len()),
+    );
+    node.terminate().expect_code(0);
+}
+
+/// Catches: a changed answer about versions, bucket settings, usage, users or links.
+#[tokio::test(flavor = "multi_thread")]
+async fn http_answers_about_buckets_and_versions_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    for line in BUCKET_COMMANDS {
+        node.kvadmin(line.split(' ')).expect_code(0);
+    }
+    let token = node.kvadmin(["user", "add", "ann", "--s3", "--role=write", "--prefix=shop/"]).expect_code(0);
+    let mut found =
+        transcript(&node, BUCKET_REQUESTS, &token).await.with_common_facts_once(BUCKET_REQUESTS.len());
+    // Not promised: the wording of a rule, the position in the link to the next page, and the revision of an old version.
+    let left_out = [".lifecycle[0] = ", "&below=", "?versionId=null -> etag"];
+    found.retain(|fact| !left_out.iter().any(|text| fact.contains(text)));
+    nothing_is_missing("http_buckets.txt", include_str!("http_buckets.txt"), &found);
     node.terminate().expect_code(0);
 }

@@ -5,16 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kv_tests::http::HttpClient;
+use kv_tests::s3::{S3Client, encoded};
 use kv_tests::{Launch, Node};
 
 use super::nothing_is_missing;
 use crate::compatibility::s3_facts::facts_of;
-use kv_tests::s3::{S3Client, encoded};
 
-/// Requests in the order in which they are sent. Parts are separated by ` | `: method and path, headers, and after `=`
-/// the body. `{NAME}` stands for the header or element of this name in the last answer that had one, and `{long}` for
-/// 5 MiB. `as NAME:SECRET` replaces the key `anonymous`; `{secret}` is that of `ann`, who may read `shop/a/`. Add new
-/// requests at the end.
+/// Requests for [`transcript`], with the key `anonymous`. `{long}` stands for 5 MiB, and `{secret}` for the secret key of
+/// `ann`, who may read `shop/a/`. Add new requests at the end.
 const REQUESTS: &[&str] = &[
     "PUT /shop",
     "PUT /shop",
@@ -113,18 +112,26 @@ const CHANGING: [&str; 12] = [
     "x-amz-request-id",
 ];
 
-async fn transcript(node: &Node) -> BTreeSet<String> {
-    let add = ["user", "add", "ann", "--s3", "--role=read", "--prefix=shop/a/"];
-    let secret = node.kvadmin(add).expect_code(0).trim().to_owned();
-    let long = "0123456789".repeat(512 << 10);
-    let mut known = BTreeMap::from([("secret".to_owned(), secret), ("long".to_owned(), long)]);
-    let anonymous = S3Client::new(&node.listen);
+/// Sends the requests in their order. Returns the facts of the answers, and the names of the operations in the metrics.
+///
+/// The parts of a request are separated by ` | `: method and path, headers, and after `=` the body. `as NAME:SECRET` replaces
+/// the key of `s3`, and `unsigned` leaves it out. `{NAME}` stands for one of `values`, or for the header or element of this
+/// name in the last answer that had one. Version ids are named `V1`, `V2` and so on, in the order in which they first occur.
+pub async fn transcript(
+    node: &Node,
+    s3: &S3Client,
+    requests: &[&str],
+    values: &[(&str, &str)],
+) -> BTreeSet<String> {
+    let mut known: BTreeMap<String, String> =
+        values.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+    let mut version_names = BTreeMap::new();
     let mut found = BTreeSet::new();
-    for (number, line) in REQUESTS.iter().enumerate() {
+    for (number, line) in requests.iter().enumerate() {
         let mut parts = line.split(" | ");
         let request = filled(parts.next().unwrap(), &known, encoded);
         let parts: Vec<String> = parts.map(|part| filled(part, &known, str::to_owned)).collect();
-        let mut client = anonymous.clone();
+        let mut client = Some(s3.clone());
         let mut headers = Vec::new();
         let mut body = String::new();
         for part in &parts {
@@ -132,18 +139,31 @@ async fn transcript(node: &Node) -> BTreeSet<String> {
                 body = text.to_owned();
             } else if let Some((name, secret)) = part.strip_prefix("as ").and_then(|key| key.split_once(':'))
             {
-                client = client.as_user(name, secret);
+                client = Some(s3.as_user(name, secret));
+            } else if part == "unsigned" {
+                client = None;
             } else {
                 headers.push(part.split_once(": ").unwrap());
             }
         }
         let title = line.split(" | ").next().unwrap();
-        for (path, value) in facts_of(&client.send(&request, &headers, body).await) {
+        let answer = match client {
+            Some(client) => client.send(&request, &headers, body).await,
+            None => HttpClient::new(&node.listen).send(&request, &headers, body).await,
+        };
+        for (path, value) in facts_of(&answer) {
             let name = path.rsplit('/').next().unwrap();
             let shown = match name {
                 // The port differs between runs.
                 "Location" => value.strip_prefix(&format!("http://{}", node.listen)).unwrap(),
+                "location" => value.trim_start_matches(&format!("http://{}", node.listen)),
                 _ if CHANGING.contains(&name) => "...",
+                _ if is_version_id(name, &value) => {
+                    let next = format!("V{}", version_names.len() + 1);
+                    let version = version_names.entry(value.clone()).or_insert(next);
+                    known.insert(version.clone(), value.clone());
+                    version
+                }
                 _ => &value,
             };
             // The suffix keeps a recorded `null` from matching any value.
@@ -151,7 +171,15 @@ async fn transcript(node: &Node) -> BTreeSet<String> {
             known.insert(name.to_owned(), value);
         }
     }
+    let (_, metrics) = node.http_get("/metrics");
+    let counts = metrics.lines().filter(|line| line.starts_with("kvnode_s3_request_seconds_count"));
+    found.extend(counts.map(|line| line.rsplit_once(' ').unwrap().0.to_owned()));
     found
+}
+
+/// Returns true if a header or an element has the id of a version other than `null`.
+fn is_version_id(name: &str, value: &str) -> bool {
+    (name.ends_with("version-id") || name.contains("VersionId")) && value.len() == 16
 }
 
 /// Replaces each `{NAME}` by its value.
@@ -172,10 +200,11 @@ fn filled(text: &str, known: &BTreeMap<String, String>, encode: fn(&str) -> Stri
 async fn s3_answers_stay() {
     let dir = tempfile::tempdir().unwrap();
     let node = Launch::new(&dir.path().join("data")).setting("s3.domains", "s3.test").start();
-    let mut found = transcript(&node).await;
-    let (_, metrics) = node.http_get("/metrics");
-    let counts = metrics.lines().filter(|line| line.starts_with("kvnode_s3_request_seconds_count"));
-    found.extend(counts.map(|line| line.rsplit_once(' ').unwrap().0.to_owned()));
+    let secret =
+        node.kvadmin(["user", "add", "ann", "--s3", "--role=read", "--prefix=shop/a/"]).expect_code(0);
+    let long = "0123456789".repeat(512 << 10);
+    let values = [("secret", secret.trim()), ("long", &long)];
+    let found = transcript(&node, &S3Client::new(&node.listen), REQUESTS, &values).await;
     nothing_is_missing("s3.txt", include_str!("s3.txt"), &found);
     node.terminate().expect_code(0);
 }

@@ -15,11 +15,15 @@
 //! - 2bea7820, in the folder `of_2bea7820`. Instead of `closed`, it has the directories of [`record_features`]:
 //!   `uploads`, `key_spaces`, `cold` with its objects, and a backup of `cold`;
 //! - 7dcde7b8, in the folder `of_7dcde7b8`. Instead of `closed`, it has the directories of [`record_objects`]: `objects`,
-//!   and `groups` with their backup.
+//!   and `groups` with their backup;
+//! - fe6043cd, in the folder `of_fe6043cd`. Instead of `closed` and `killed`, it has `buckets` of [`record_buckets`], with
+//!   its backup.
 
+mod buckets;
 mod list;
 mod objects;
 mod record;
+mod record_buckets;
 mod record_features;
 mod record_objects;
 mod stores;
@@ -35,7 +39,7 @@ use kv_tests::{Cluster, IDS, Launch, files, kvadmin};
 use rustix::fs::{CWD, FlockOperation, Mode, OFlags, flock, openat};
 use tempfile::TempDir;
 
-use super::{s3_client, s3_facts};
+use super::{bucket_settings, s3_client, s3_facts};
 use list::{Entry, List};
 use record_features::{
     UNFINISHED_PARTS, cold_files, content, read_key_spaces, unfinished_content, with_short_parts,
@@ -170,6 +174,8 @@ async fn directories_of_a_cluster_still_work() {
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
     let (dir, list) = unpack("of_7dcde7b8/cluster", include_str!("of_7dcde7b8/cluster.txt"));
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
+    let (dir, list) = unpack("of_fe6043cd/cluster", include_str!("of_fe6043cd/cluster.txt"));
+    three_nodes(cluster(dir.path()).flag("--moved"), list).await;
 }
 
 /// Adds a log entry with the current log time. Until then, a node that has caught up with old entries shows expiries
@@ -217,6 +223,7 @@ fn directory_of_an_embedded_database_still_works() {
     embedded("of_9768bfed/embedded", include_str!("of_9768bfed/embedded.txt"));
     embedded("of_2bea7820/embedded", include_str!("of_2bea7820/embedded.txt"));
     embedded("of_7dcde7b8/embedded", include_str!("of_7dcde7b8/embedded.txt"));
+    embedded("of_fe6043cd/embedded", include_str!("of_fe6043cd/embedded.txt"));
 }
 
 fn embedded(name: &str, list: &str) {

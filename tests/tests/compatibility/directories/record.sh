@@ -37,6 +37,10 @@ if git -C "$here" merge-base --is-ancestor 7dcde7b8 "$commit"; then
     cp "$here/../../../src/s3.rs" "$tree/tests/tests/directories/s3_client.rs"
     printf 'mod %s;\n' http record_objects s3_client s3_facts >>"$tree/tests/tests/directories/main.rs"
 fi
+if git -C "$here" merge-base --is-ancestor fe6043cd "$commit"; then
+    cp "$here"/{record_buckets,../bucket_settings}.rs "$tree/tests/tests/directories/"
+    printf 'mod %s;\n' bucket_settings record_buckets >>"$tree/tests/tests/directories/main.rs"
+fi
 cd "$tree"
 # One at a time, because the recordings use the same addresses.
 KV_RECORD=$out cargo test -p kv-tests --test directories --locked -- --ignored --test-threads=1 ::record

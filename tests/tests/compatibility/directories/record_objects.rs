@@ -41,7 +41,7 @@ pub fn as_ann(node: &Node, dir: &Path) -> S3Client {
 }
 
 /// Prepares a node whose writes stay in the log until it is told to flush.
-fn launch(data: &Path) -> Launch {
+pub fn launch(data: &Path) -> Launch {
     with_small_files(Launch::new(data))
         .setting("engine.memtable_flush_bytes", "64MiB")
         .setting("engine.separate_values_from_bytes", "256")
@@ -73,7 +73,7 @@ pub async fn answers(s3: &S3Client) -> BTreeSet<String> {
 }
 
 /// Begins a multipart upload, and stores its first part. Returns the path with the id of the upload.
-async fn begin(s3: &S3Client, path: &str) -> String {
+pub async fn begin(s3: &S3Client, path: &str) -> String {
     let headers = [("content-type", "application/x-video"), ("x-amz-meta-by", "ann")];
     let begun = s3.send(&format!("POST {path}?uploads"), &headers, "").await.ok();
     let upload = format!("{path}?uploadId={}", begun.fields("UploadId")[0]);
