@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [proofs, engine, size, fuzz, upgrade]
+        part: [semver, proofs, engine, size, fuzz, upgrade]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     # The same container as in ci.yaml.
@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # The upgrade starts from an older commit.
+          # The parts semver and upgrade need an older commit.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends jq
