@@ -143,8 +143,9 @@ fn run_console_blocks(page: &str, matches: fn(&str, &str) -> bool) {
     assert!(steps.len() >= 5, "{session}");
     for step in steps {
         let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
-        let mut bash =
-            shell(&command.replace("127.0.0.1:7400", &node.listen).replace("/tmp/", ""), dir.path());
+        let script = command.replace("127.0.0.1:7400", &node.listen).replace("/tmp/", "");
+        // A command may wait in a loop, which needs a deadline.
+        let mut bash = shell(&format!("{WITH_SERVERS}{script}"), dir.path());
         let ended: ProcessResult = bash.env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap().into();
         let printed = ended.expect_code(0);
         assert!(matches(&printed, shown), "{command} prints\n{printed}\nbut {page} shows\n{shown}");
@@ -213,7 +214,8 @@ fn the_examples_of_s3_clients_work() {
         let script = format!("{ALONE}\n{variables}{script}").replace("127.0.0.1:7400", &node.listen);
         shell(&script, dir.path()).env("KVADMIN_ENDPOINTS", &node.listen).output().unwrap().into()
     };
-    run("mkdir photos; head -c 9000000 /dev/urandom > photos/cat.jpg; kvadmin put shop/ ''").expect_code(0);
+    run("mkdir photos; head -c 9000000 /dev/urandom > photos/cat.jpg; kvadmin bucket create shop")
+        .expect_code(0);
     let boto3 = format!("python3 <<'END'\n{}END\n", blocks(section, "python").concat());
     let has_boto3 =
         "python3 -c 'import boto3; assert list(map(int, boto3.__version__.split(\".\"))) >= [1, 36]'";
@@ -263,12 +265,12 @@ fn the_s3_step_of_the_readme_works_on_a_new_node() {
         return;
     }
     let node = Node::start(&dir.path().join("kvnode-data"));
-    files::write(&dir.path().join("cat.mp4"), b"a film");
+    files::write(&dir.path().join("cat.jpg"), b"a photo");
     let page = text_of("README.md");
     let step = blocks(&page, "sh").into_iter().find(|block| block.contains("aws ")).unwrap();
     let script = format!("{ALONE}\n{step}").replace("127.0.0.1:7400", &node.listen).replace("/tmp/", "");
     ProcessResult::from(shell(&script, dir.path()).output().unwrap()).expect_code(0);
-    assert_eq!(node.kvadmin(["get", "shop/cat.mp4"]).expect_code(0), "a film");
+    assert_eq!(node.kvadmin(["get", "shop/cat.jpg"]).expect_code(0), "a photo");
 }
 
 /// Catches: a line or a count that the tour shows, and the programs no longer print.
