@@ -1,4 +1,4 @@
-//! Tests the links in the documents, and the code in `docs/dev/tour.md`.
+//! Tests the links and source paths in the documents, and the code in `docs/dev/tour.md`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -54,6 +54,23 @@ fn links_lead_to_pages_and_headings_that_exist() {
         }
     }
     assert!(links > 100, "only {links} links found");
+}
+
+/// Catches: a source file that has moved, while the code map or a table for developers still names its old path.
+#[test]
+fn source_paths_in_the_documents_exist() {
+    let root = root();
+    let source_folders = ["cli/", "lsm/", "manifest/", "node/", "vlog/"];
+    let mut paths = 0;
+    for (page, text) in documents() {
+        for quoted in text.split('`').skip(1).step_by(2) {
+            if source_folders.into_iter().any(|folder| quoted.starts_with(folder)) {
+                assert!(root.join(quoted).canonicalize().is_ok(), "{}: there is no {quoted}", page.display());
+                paths += 1;
+            }
+        }
+    }
+    assert!(paths > 100, "only {paths} paths found");
 }
 
 /// Catches: a new page that a reader cannot find.
