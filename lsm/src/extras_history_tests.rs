@@ -3,7 +3,7 @@
 use kv_vfs::{MemObjects, Patience};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::cold::waiting;

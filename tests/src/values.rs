@@ -5,7 +5,7 @@ use std::ops::Range;
 use futures::{Stream, TryStreamExt as _, stream};
 use kv_client::{Bytes, Client, PutOptions};
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 
 const MIB: u64 = 1 << 20;
 const PART_BYTES: u64 = PutOptions::PART_BYTES;

@@ -29,6 +29,8 @@ use crate::output::{Align, TextTable};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::views::{self, count};
 
+type FilesBySource = Vec<Vec<StoredFile>>;
+
 /// Number of objects that are deleted before a prune checks its lease again.
 const DELETED_AT_ONCE: usize = 1_000;
 
@@ -373,7 +375,7 @@ impl Job<'_> {
         &'a self,
         files: &'a [Vec<BackupFile>],
         context: &'a Context,
-    ) -> LocalBoxFuture<'a, Result<(Vec<Vec<StoredFile>>, u64), Failure>> {
+    ) -> LocalBoxFuture<'a, Result<(FilesBySource, u64), Failure>> {
         Box::pin(async move {
             let progress = ProgressLine::start(context.progress(), "backup", Unit::Bytes, TOTAL_FOLLOWS);
             let mut copied = 0;

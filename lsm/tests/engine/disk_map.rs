@@ -9,7 +9,7 @@ use kv_lsm::key::InternalValue;
 use kv_lsm::{Census, Db, DiskMap, DiskPart, Options, ScanRange, Snapshot, VersionUse, offline};
 use kv_vfs::Vfs as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 use super::world::{DIR, World};
 

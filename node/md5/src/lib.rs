@@ -120,7 +120,7 @@ fn compress_first_lanes(waiting: &mut [Lane<'_>]) {
 mod tests {
     use md5::{Digest as _, Md5};
     use rand::rngs::StdRng;
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use kv_client::Client;
 use kv_simulator::simulate;
 use kv_tests::{IDS, next_node, noise};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -9,7 +9,7 @@ use kv_tests::s3::{S3Client, encoded};
 use kv_tests::{IDS, next_node, noise, wait};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// Starts a single node, and creates the bucket `shop`.
 pub async fn node_with_bucket(node: SimulatedCluster) -> (SimulatedCluster, S3Client) {

@@ -22,7 +22,7 @@ use kv_proof::allocator::{Counting, peak};
 use kv_tests::{number_from_env, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedMutRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use self::generate::Generator;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kv_client::Client;
 use kv_tests::{Launch, NO_NODE, Node, Process, files, kvadmin, kvadmin_command, seed, wait};
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 
 use crate::bit_rot::damage_value;

@@ -16,7 +16,7 @@ use kv_tests::{
 };
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 

@@ -10,7 +10,7 @@ use kv_manifest::{Edit, LoggedChangeSet};
 use kv_tests::{Launch, Node, number_from_env, seed};
 use kv_vfs::RealVfs;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 

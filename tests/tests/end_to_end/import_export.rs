@@ -6,7 +6,7 @@ use std::path::Path;
 
 use kv_tests::{Launch, Process, files, kvadmin_command, seed, wait};
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 const VALUE_BYTES_MAX: usize = 1 << 20;
 const SMALL_FILES: usize = 300;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_tests::{Launch, NO_NODE, Node, kvadmin, wait};
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use serde_json::Value;
 
 const KEYS: u64 = 300;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use kv_client::Client;
 use kv_tests::{Launch, Node, programs, seed};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 
 use crate::crash_loop::with_small_limits;

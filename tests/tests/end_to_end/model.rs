@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv_client::{Client, Scan};
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 
 use futures::TryStreamExt as _;
 

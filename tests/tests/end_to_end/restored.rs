@@ -11,7 +11,7 @@ use kv_client::Client;
 use kv_tests::{Cluster, ProcessResult, files, kvadmin, number_from_env, programs, seed, wait};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::identity::{client, copy, run_advised_command};
 

@@ -8,7 +8,7 @@ use kv_client::{CasOutcome, Client, Error, Expect, Revision, Scan};
 use kv_tests::{Cluster, IDS, Launch, NO_NODE, Node, files, kvadmin, programs, seed};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const KEY: &str = "doc";
 

@@ -14,7 +14,7 @@ use kv_tests::{
     Cluster, Disk, IDS, Limit, Node, ProcessResult, Signal, files, next_node, number_from_env, programs, wait,
 };
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::{JoinSet, block_in_place};
 use tokio_util::sync::CancellationToken;
 

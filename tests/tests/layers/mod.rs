@@ -191,6 +191,18 @@ fn every_crate_inherits_the_lints_of_the_workspace() {
     }
 }
 
+/// Catches: a crate that is unoptimised in the packages, because `dist` inherits its level from `release`.
+#[test]
+fn dist_optimises_all_that_release_does_not() {
+    let manifest = String::from_utf8(files::read(&root().join("Cargo.toml"))).unwrap();
+    let crates_with = |profile: &str, level: &str| -> Vec<&str> {
+        let table = manifest.split_once(&format!("[profile.{profile}.package]")).unwrap().1;
+        let lines = table.lines().take_while(|line| !line.starts_with('['));
+        lines.filter(|line| line.contains(level)).filter_map(|line| line.split(' ').next()).collect()
+    };
+    assert_eq!(crates_with("release", "opt-level"), crates_with("dist", "opt-level = 3"));
+}
+
 /// Source files of all crates that are no tests.
 static MODULES: LazyLock<Vec<Module>> = LazyLock::new(|| {
     let mut modules = Vec::new();

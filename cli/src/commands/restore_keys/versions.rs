@@ -22,6 +22,9 @@ use crate::progress::message;
 use crate::stored::kept::{facts_of, key_text};
 use crate::tree::STREAM_BYTES;
 
+/// Result for the current value of a key, and its length in bytes.
+type CurrentResult = (Done, u64);
+
 /// Maximum number of versions of one key. Their comparison needs about 300 bytes for each.
 const VERSIONS_MAX: usize = 250_000;
 /// An id that no version has.
@@ -104,7 +107,9 @@ impl<'a> VersionCopy<'a> {
 
     /// Inserts the versions that the cluster lacks. Also returns the result for the current value, if that was one of them.
     #[inline(never)]
-    pub(super) fn run(mut self) -> LocalBoxFuture<'a, Result<(VersionCounts, Option<(Done, u64)>), Failure>> {
+    pub(super) fn run(
+        mut self,
+    ) -> LocalBoxFuture<'a, Result<(VersionCounts, Option<CurrentResult>), Failure>> {
         Box::pin(async move {
             let mut backup = self.in_backup().await?;
             // A repair may have lost the latest version, and left the older ones.

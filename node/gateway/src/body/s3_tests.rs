@@ -2,7 +2,7 @@
 
 use futures::{FutureExt as _, stream};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use ring::{digest, hmac};
 
 use super::*;

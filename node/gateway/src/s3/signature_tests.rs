@@ -2,7 +2,7 @@
 
 use axum::http::Request;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde::Deserialize;
 
 use super::*;

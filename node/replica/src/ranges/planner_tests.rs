@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use kv_api::ranges::{GroupStatus, MappedGroup, UnitRule, UnitRules};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::super::wire::GroupFacts;
 use super::*;

@@ -13,7 +13,7 @@ use kv_tests::{noise, wait};
 use kvnode::WorkStage;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep};
 
 use super::groups::divided_shop;

@@ -12,7 +12,7 @@ use kv_tests::ranges::is_idle;
 use kv_tests::wait;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::Groups;
 

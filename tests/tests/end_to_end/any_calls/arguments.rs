@@ -13,7 +13,7 @@ use kv_api::uploads::{UploadName, UploadTicket};
 use kv_vlog::UploadId;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
 /// The lowest setting of `limits.batch_ops_max`.
 pub const FEW_OPS: usize = 40;

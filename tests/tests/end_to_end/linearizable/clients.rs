@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kv_client::{CasOutcome, Client, Error, Expect};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use super::history::{Call, Outcome, Record, Seen};

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kv_tests::{Cluster, IDS, Link, PassedBytes, Signal, next_node};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use tokio::task::block_in_place;

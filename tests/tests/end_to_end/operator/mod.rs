@@ -9,7 +9,7 @@ use kv_api::overview::Overview;
 use kv_client::Bytes;
 use kv_tests::{Cluster, IDS, Launch, Node, files, kvadmin, kvadmin_command, next_node, programs, wait};
 use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
 
 fn noise(length: usize) -> Bytes {

@@ -15,7 +15,7 @@ use kv_client::{
 use kv_tests::{Cluster, PassedBytes, number_from_env, seed};
 use kvnode::server::NodeEnvironment;
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::sleep;

@@ -15,7 +15,7 @@ use kv_api::ranges::{GroupId, GroupStatus, KeySpan, RangeCommand, StoreStatus};
 use kv_client::{Bytes, Cause, Client, Scan};
 use kv_tests::{Disk, files, number_from_env, programs};
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

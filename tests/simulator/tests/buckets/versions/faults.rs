@@ -9,7 +9,7 @@ use kv_simulator::{World, simulate};
 use kv_tests::{next_node, noise, wait};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::ranges::Groups;
