@@ -177,18 +177,17 @@ pub fn answer(connection: Connection, serving: Serving, shared: Arc<Shared>) -> 
     })
 }
 
-#[inline(never)]
 fn answer_kv(
     guard: &Arc<Guard>,
     requests: &Arc<ServiceRequests>,
     context: Context,
     request: KvRequest,
-) -> BoxFuture<'static, Result<KvResponse, ServerError>> {
+) -> impl Future<Output = Result<KvResponse, ServerError>> + use<> {
     if let KvRequest::Map { .. } = request {
         guard.note_map();
     }
     // In a box: the future has some KiB, which each function around the handler would copy.
     let handle =
         move |call, request| tarpc::server::Serve::serve(KvService(call).serve(), context, request).boxed();
-    Call::begin(requests, &context, &request).answer(guard.clone().run(request, handle)).boxed()
+    Call::begin(requests, &context, &request).answer(guard.clone().run(request, handle))
 }
