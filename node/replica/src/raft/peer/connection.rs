@@ -23,6 +23,8 @@ use crate::raft::admission::Admission;
 use crate::raft::peer::tls;
 use crate::raft::transfer::progress::TransferFigures;
 
+const LOG: &str = "kvnode::raft::peer::connection";
+
 /// Time without any answer after which a connection is replaced. Heartbeats are cancelled long before their
 /// own deadline, so without this timeout they would never notice a dead connection.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -65,8 +67,6 @@ macro_rules! peer_call {
     };
 }
 pub(crate) use peer_call;
-
-const LOG: &str = "kvnode::raft::peer::connection";
 
 /// Connection to a peer for one service. Clones share it.
 #[derive(Clone)]
