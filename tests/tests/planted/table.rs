@@ -132,7 +132,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
         &[Simulation(1..=1, &["--lose-answers"], "NewLeader: the write took effect twice")]),
     ("sessions not flushed",
         &[Simulation(1..=1, &["--lose-answers"], "FlushAndBlackout: the write took effect twice")]),
-    ("snapshot without sessions", &[Simulation(1..=1, &["--lose-answers"], "different checksums")]),
+    ("snapshot without sessions", &[Simulation(1..=1, &["--lose-answers"], "different sessions")]),
     ("expired session opened again",
         &[Simulation(1..=1, &["--lose-answers"], "TwoHours: the write took effect twice")]),
 
