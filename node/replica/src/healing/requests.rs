@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -47,6 +48,20 @@ pub(crate) struct RoundRequests {
     pub(super) of_state: mpsc::Receiver<RoundRequest>,
     /// For damaged log entries. They must not wait for the repair of a table, which waits until entries are applied.
     pub(super) of_entries: mpsc::Receiver<RoundRequest>,
+}
+
+impl RoundRequests {
+    /// Runs the start of Raft, and meanwhile declines the requests for entries: no member can be asked before its end.
+    pub(crate) async fn declining_during<F: Future>(&mut self, start: F) -> F::Output {
+        let mut start = pin!(start);
+        loop {
+            tokio::select! {
+                biased;
+                started = &mut start => return started,
+                Some(request) = self.of_entries.recv() => { _ = request.send(Healing::Alone); }
+            }
+        }
+    }
 }
 
 /// Access to the repairs of a node. Clones share them.
@@ -200,25 +215,24 @@ mod tests {
     use kv_vlog::{Compression, Op, OpValue, Payload, Position, StoredValue};
 
     use super::*;
-    use crate::raft::storage_tests::disk_with_directory;
+    use crate::raft::RaftNode;
+    use crate::raft::storage_tests::{disk_with_directory, single_node};
 
-    /// Catches: a node that stops because its disk has damaged an entry before it was applied; a copy that waits for the
-    /// repair of a table, which waits for this entry.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn damaged_entry_that_is_not_applied_is_replaced_by_a_copy() {
+    fn entry(index: u64) -> Entry {
+        let uncompressed = Compression { level: None, ..Compression::default() };
+        let value = OpValue::Full(StoredValue::new(b"k", vec![index as u8 + 1; 5_000].into(), &uncompressed));
+        let payload = Payload::Ops(vec![Op::Put { key: "k".into(), value }]);
+        Entry { at: Position { term: 1, index }, time: 0, payload }
+    }
+
+    /// Returns a store with four entries that are not applied, two of them damaged on its disk; and the intact entries.
+    fn store_with_damaged_entries() -> (Arc<Store>, Vec<Entry>) {
         let disk = disk_with_directory();
         let (vfs, clock) = (Arc::new(disk.clone()), Arc::new(SystemClock::default()));
         let environment = Environment { vfs, clock, executor: Arc::new(ThreadExecutor) };
         let identity = StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: 1 };
         let options = Options { tail_cache_bytes: 0, ..Options::default() };
         let store = Store::open(&environment, "/data".as_ref(), options, Some(identity)).unwrap();
-        let entry = |index: u64| {
-            let uncompressed = Compression { level: None, ..Compression::default() };
-            let value =
-                OpValue::Full(StoredValue::new(b"k", vec![index as u8 + 1; 5_000].into(), &uncompressed));
-            let payload = Payload::Ops(vec![Op::Put { key: "k".into(), value }]);
-            Entry { at: Position { term: 1, index }, time: 0, payload }
-        };
         store.log().append((0..4).map(entry).collect(), Box::new(|_| {})).unwrap();
         store.log().wait_durable().unwrap();
         let expected = store.log().entries(0..4, u64::MAX, false).unwrap();
@@ -229,6 +243,26 @@ mod tests {
             let offset = bytes.windows(100).position(|part| part == [byte; 100]).unwrap();
             disk.corrupt(&segment, offset as u64 + 50, 0xf0).unwrap();
         }
+        (store, expected)
+    }
+
+    /// Catches: a start that waits a minute for a copy that cannot come, and then exits as if the data were intact.
+    #[tokio::test(start_paused = true)]
+    async fn start_reports_a_damaged_entry_at_once_and_as_damage() {
+        let (store, _) = store_with_damaged_entries();
+        let began = Instant::now();
+        let config = single_node(Arc::new(SystemClock::default()));
+        let error = RaftNode::start(&config, store.clone()).await.unwrap_err();
+        assert!(error.downcast_ref().is_some_and(StoreError::is_damage), "{error}");
+        assert!(began.elapsed() < ENTRY_DEADLINE);
+        store.stop();
+    }
+
+    /// Catches: a node that stops because its disk has damaged an entry before it was applied; a copy that waits for the
+    /// repair of a table, which waits for this entry.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn damaged_entry_that_is_not_applied_is_replaced_by_a_copy() {
+        let (store, expected) = store_with_damaged_entries();
         let (alone, _) = Healer::new();
         let alone = alone.read_entries(&store, 0..4, u64::MAX, false).await.unwrap();
         assert!(alone.is_err_and(|error| error.is_lost()));

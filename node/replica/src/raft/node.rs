@@ -15,7 +15,7 @@ use kv_api::erased::spawn;
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::once::{SessionGrant, WriteId};
 use kv_api::overview::MemberOverview;
-use kv_lsm::{EntryEffect, LogTime, Store};
+use kv_lsm::{EntryEffect, LogTime, Store, StoreError};
 use kv_vfs::planted_bug;
 use kv_vlog::{Expiry, Op};
 use openraft::Raft;
@@ -109,7 +109,7 @@ impl RaftNode {
         let leader_first_entry = LeaderFirstEntry::default();
         let receiving = SnapshotReceiver::default();
         let transfer = TransferReceiver::new(config.node_id, store.clone(), config.disk.clone());
-        let (healer, round_requests) = Healer::new();
+        let (healer, mut round_requests) = Healer::new();
         let peers = Peers {
             healer: healer.clone(),
             admission: admission.clone(),
@@ -136,7 +136,11 @@ impl RaftNode {
         let options = Arc::new(raft_config(config).validate()?);
         let starting = Raft::new(config.node_id, options, peers.clone(), log, state_machine);
         // `tasks::vital_parent` calls `on_fatal` if a task of openraft panics.
-        let raft = tasks::vital_parent(&config.on_fatal, starting).await?;
+        let started = round_requests.declining_during(tasks::vital_parent(&config.on_fatal, starting)).await;
+        let raft = started.map_err(|error| match healer.fatal_damage() {
+            Some(damage) => anyhow::Error::from(StoreError::Damaged(damage.into())),
+            None => error.into(),
+        })?;
         admission.set_metrics(raft.metrics());
         let retention = Retention {
             raft: raft.clone(),
