@@ -22,11 +22,13 @@ impl Cli {
             .try_get_matches_from(&line)
             .and_then(|matches| Self::from_arg_matches(&matches))
         {
-            Err(error) if error.kind() == ErrorKind::DisplayHelp && is_help_of_offline_command(&error) => {
+            Err(error) if error.kind() == ErrorKind::DisplayHelp && is_offline(&subject_of_help(&line)) => {
                 // These commands contact no node, so their help leaves out the options for connections.
                 let hide = |argument: Arg| argument.hide(true);
                 let mut options = vec!["endpoints", "timeout", "tls_ca", "tls_cert", "tls_key", "token_file"];
-                options.extend((!error.to_string().contains("Usage: kvadmin restore ")).then_some("group"));
+                if subject_of_help(&line) != ["restore"] {
+                    options.push("group");
+                }
                 return Err(parse_again(&line, &options, hide).unwrap_or(error));
             }
             // Clap would show these options as required if their environment variables are set.
@@ -152,11 +154,23 @@ const OFFLINE: [&str; 14] = [
     "vlog inspect",
 ];
 
-/// Returns true if the help is that of a command in [`OFFLINE`], or of one of its subcommands.
-fn is_help_of_offline_command(help: &clap::Error) -> bool {
-    let help = help.to_string();
-    let usage = help.lines().find_map(|line| line.strip_prefix("Usage: kvadmin ")).unwrap_or_default();
-    OFFLINE.iter().any(|name| usage.strip_prefix(name).is_some_and(|rest| rest.starts_with(' ')))
+/// Returns true for a command in [`OFFLINE`], and for its subcommands.
+fn is_offline(command: &[String]) -> bool {
+    OFFLINE.iter().any(|offline| {
+        let words = offline.split(' ');
+        words.clone().eq(command.iter().take(words.count()))
+    })
+}
+
+/// Returns the command whose help the line asks for, such as `["backup", "list"]`.
+fn subject_of_help(line: &[OsString]) -> Vec<String> {
+    // Without its help flag, the parser stops at `--help` as at any unknown option, and keeps the commands before it.
+    let parser = Cli::command().disable_help_flag(true).ignore_errors(true);
+    let Ok(matches) = parser.try_get_matches_from(line.iter().filter(|argument| *argument != "help")) else {
+        return Vec::new();
+    };
+    let commands = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    commands.map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Applies `change` to the definitions of the global arguments `names`, and parses the line again. Returns the
@@ -220,6 +234,30 @@ fn looks_like_option(value: &OsStr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: options for connections in the help of a command that contacts no node, if the program has another name.
+    #[test]
+    fn help_has_only_the_options_that_its_command_uses() {
+        let shown = |line: &str| {
+            let help = Cli::parse_strictly(line.split(' ').map(OsString::from)).err().unwrap();
+            assert_eq!(help.kind(), ErrorKind::DisplayHelp, "{line}");
+            ["--tls-ca <", "--group <"].map(|option| help.to_string().contains(option))
+        };
+        for line in [
+            "kvadmin backup list --help",
+            "kvadmin help sst inspect",
+            "kvadmin backup help list",
+            "kva check -h",
+        ] {
+            assert_eq!(shown(line), [false, false], "{line}");
+        }
+        for line in
+            ["kvadmin --help check", "kvadmin backup --help", "kvadmin help", "kvadmin get check --help"]
+        {
+            assert_eq!(shown(line), [true, true], "{line}");
+        }
+        assert_eq!(shown("kvadmin --json restore --help"), [false, true]);
+    }
 
     /// Catches: advice about `-o` for the wrong value of another option.
     #[test]
