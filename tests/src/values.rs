@@ -4,19 +4,11 @@ use std::ops::Range;
 
 use futures::{Stream, TryStreamExt as _, stream};
 use kv_client::{Bytes, Client, PutOptions};
-use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+// kv-fixture is optimised. A generator of `rand` is generic, so it would be compiled here, without optimisation.
+pub use kv_fixture::dice::noise;
 
 const MIB: u64 = 1 << 20;
 const PART_BYTES: u64 = PutOptions::PART_BYTES;
-
-/// Returns random bytes.
-#[must_use]
-pub fn noise(seed: u64, bytes: usize) -> Vec<u8> {
-    let mut value = vec![0; bytes];
-    StdRng::seed_from_u64(seed).fill_bytes(&mut value);
-    value
-}
 
 /// Content that can be computed at any offset. From 4,000 MB on, most of its bytes are zeros.
 #[derive(Clone, Copy)]
@@ -33,7 +25,7 @@ impl LongValue {
         (range.start / MIB..range.end.div_ceil(MIB)).map(move |number| {
             let mut piece = vec![0; MIB as usize];
             let random_bytes = if self.bytes < 4_000_000_000 { piece.len() } else { 64 };
-            StdRng::seed_from_u64(self.seed << 32 | number).fill_bytes(&mut piece[..random_bytes]);
+            piece[..random_bytes].copy_from_slice(&noise(self.seed << 32 | number, random_bytes));
             let [start, end] =
                 [range.start, range.end].map(|at| at.saturating_sub(number * MIB).min(MIB) as usize);
             Bytes::from(piece).slice(start..end)

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use kv_client::Client;
 use kv_tests::{Launch, NO_NODE, Node, Process, files, kvadmin, kvadmin_command, seed, wait};
-use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 
 use crate::bit_rot::damage_value;
@@ -16,11 +14,10 @@ use kv_tests::noise;
 
 /// Writes `count` keys with incompressible values.
 async fn fill(client: &Client, prefix: &str, count: usize, value_bytes: usize) {
-    let mut rng = StdRng::seed_from_u64(seed());
-    let mut value = vec![0; value_bytes];
+    let first_seed = seed();
     for number in 0..count {
-        rng.fill_bytes(&mut value);
-        client.put(format!("{prefix}{number:03}"), value.clone()).await.unwrap();
+        let value = noise(first_seed.wrapping_add(number as u64), value_bytes);
+        client.put(format!("{prefix}{number:03}"), value).await.unwrap();
     }
 }
 
@@ -154,8 +151,7 @@ async fn a_prefix_returns_to_the_running_cluster_with_its_long_values() {
     files::make_dir(&backups, 0o755);
     let node = Node::start(&dir.path().join("data"));
     let client = node.client();
-    let mut long = vec![0; 20 << 20];
-    StdRng::seed_from_u64(seed()).fill_bytes(&mut long);
+    let long = noise(seed(), 20 << 20);
     let content = futures::stream::iter([Ok::<_, std::io::Error>(long.clone().into())]);
     client.put_stream("a/long", content).await.unwrap();
     client.put("a/short", "value").await.unwrap();

@@ -4,17 +4,15 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use kv_tests::{Launch, Process, files, kvadmin_command, seed, wait};
+use kv_tests::{Launch, Process, files, kvadmin_command, noise, seed, wait};
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngExt as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const VALUE_BYTES_MAX: usize = 1 << 20;
 const SMALL_FILES: usize = 300;
 
 fn random(rng: &mut StdRng, bytes: usize) -> Vec<u8> {
-    let mut content = vec![0; bytes];
-    rng.fill_bytes(&mut content);
-    content
+    noise(rng.random(), bytes)
 }
 
 fn make_tree(root: &Path, rng: &mut StdRng) {

@@ -3,9 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kv_tests::{Launch, NO_NODE, Node, kvadmin, wait};
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use kv_tests::{Launch, NO_NODE, Node, kvadmin, noise, wait};
 use serde_json::Value;
 
 const KEYS: u64 = 300;
@@ -69,12 +67,10 @@ fn compare_reports(node: &Node, data: &Path) -> Reports {
 /// because there would be nothing to compare before.
 async fn overwrite(node: &Node) {
     let client = node.client();
-    let mut bytes = vec![0; VALUE_BYTES];
-    let mut random = StdRng::seed_from_u64(1);
     for turn in 0..5 {
         for number in (0..KEYS).filter(|number| turn == 0 || number % 5 == turn % 2) {
-            random.fill_bytes(&mut bytes);
-            client.put(format!("key{number}"), bytes.clone()).await.unwrap();
+            let value = noise(turn * KEYS + number, VALUE_BYTES);
+            client.put(format!("key{number}"), value).await.unwrap();
         }
         client.admin().flush().await.unwrap();
     }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kv_client::{Client, Scan};
+use rand::RngExt as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngExt as _};
 
 use futures::TryStreamExt as _;
 
@@ -76,7 +76,7 @@ fn random_value(rng: &mut StdRng) -> Bytes {
     let most = *[1_000, 16 << 10, 256 << 10].get(rng.random_range(0..3)).unwrap();
     let mut value = vec![0; rng.random_range(0..=most)];
     let filled = if rng.random() { value.len() } else { value.len() / 4 };
-    rng.fill_bytes(&mut value[..filled]);
+    value[..filled].copy_from_slice(&kv_tests::noise(rng.random(), filled));
     value.into()
 }
 

@@ -8,14 +8,10 @@ use std::time::Duration;
 use kv_api::overview::Overview;
 use kv_client::Bytes;
 use kv_tests::{Cluster, IDS, Launch, Node, files, kvadmin, kvadmin_command, next_node, programs, wait};
-use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
 
 fn noise(length: usize) -> Bytes {
-    let mut value = vec![0; length];
-    SmallRng::seed_from_u64(length as u64).fill_bytes(&mut value);
-    value.into()
+    kv_tests::noise(length as u64, length).into()
 }
 
 /// Returns the first `/status.json` of which `holds` is true.
