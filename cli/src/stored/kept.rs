@@ -62,6 +62,11 @@ pub fn order_text(encoded: &[u8]) -> String {
         Some(KeepOrder::Restore(stamp)) => {
             format!("insert as {}", facts(VersionMetadata::default().with_stamp(stamp)))
         }
+        Some(KeepOrder::Insert { stamp, written_at }) => {
+            format!("insert as {}", facts(VersionMetadata::new(written_at, Bytes::new()).with_stamp(stamp)))
+        }
+        Some(KeepOrder::Mend(id)) => format!("mend version {}", format_id(id)),
+        Some(KeepOrder::Discard) => "discard".into(),
         Some(KeepOrder::Remove { bypasses_governance }) => format!("remove{}", bypass(bypasses_governance)),
         Some(KeepOrder::Expire) => "expire".into(),
         Some(KeepOrder::SetRetention { retention, bypasses_governance }) => {

@@ -1,12 +1,15 @@
 //! Orders that a log entry gives for single versions, and the reasons for refusing them.
 
 use bytes::Bytes;
+use kv_vfs::varint;
 use kv_vlog::{ATTRIBUTES_BYTES_MAX, Op};
 
-use super::stamp::{RetainUntil, VersionLock, VersionStamp, put_retention, take_flag, take_retention};
+use super::stamp::{
+    RetainUntil, VersionLock, VersionStamp, put_retention, take_flag, take_number, take_retention,
+};
 use crate::store::WriteOutcome;
 
-/// Content of an [`Op::Keeping`]. The first two are for a put, the others for an [`Op::EditVersion`].
+/// Content of an [`Op::Keeping`]. `Lock`, `Restore`, `Insert` and `Mend` are for a put, the others for an [`Op::EditVersion`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeepOrder {
     /// Locks the new version. Without a retention, it gets the default one.
@@ -32,6 +35,18 @@ pub enum KeepOrder {
     SetLegalHold(bool),
     /// Replaces the attributes.
     SetAttributes(Bytes),
+    /// [`KeepOrder::Restore`], but an old version that keeps its id never revives a key: it gets a delete marker if no
+    /// newer version hides it.
+    Insert {
+        /// Id, lock and state of the version.
+        stamp: VersionStamp,
+        /// Its write time, in seconds since 1970.
+        written_at: Option<u32>,
+    },
+    /// Replaces the value of the version with this id by one of the same length. All else of the version stays.
+    Mend(u64),
+    /// Removes the version in spite of its lock. If it is the current value, no older one takes its place.
+    Discard,
 }
 
 impl KeepOrder {
@@ -39,6 +54,12 @@ impl KeepOrder {
     #[must_use]
     pub fn for_op(&self, op: u16) -> Op {
         Op::Keeping { op, order: self.encode() }
+    }
+
+    /// Returns true if the put with this order may go straight to a hidden key.
+    #[must_use]
+    pub fn may_hide_put(&self) -> bool {
+        matches!(self, Self::Restore(_) | Self::Insert { .. } | Self::Mend(_))
     }
 
     /// Encodes the order, as `docs/dev/format/versions.md` describes.
@@ -65,6 +86,16 @@ impl KeepOrder {
                 out.push(7);
                 out.extend_from_slice(attributes);
             }
+            Self::Insert { stamp, written_at } => {
+                out.push(8);
+                stamp.put(&mut out);
+                varint::put(&mut out, written_at.map_or(0, |seconds| u64::from(seconds) + 1));
+            }
+            Self::Mend(id) => {
+                out.push(9);
+                varint::put(&mut out, *id);
+            }
+            Self::Discard => out.push(10),
         }
         out.into()
     }
@@ -86,6 +117,12 @@ impl KeepOrder {
             7 if rest.len() <= ATTRIBUTES_BYTES_MAX => {
                 Self::SetAttributes(Bytes::copy_from_slice(std::mem::take(rest)))
             }
+            8 => Self::Insert {
+                stamp: VersionStamp::take(rest)?,
+                written_at: take_number(rest)?.checked_sub(1).map(u32::try_from).transpose().ok()?,
+            },
+            9 => Self::Mend(take_number(rest)?),
+            10 => Self::Discard,
             _ => return None,
         };
         rest.is_empty().then_some(order)
@@ -151,13 +188,17 @@ mod tests {
             replaced_at: Some(7),
             origin: Some(5),
         };
-        let examples: [(KeepOrder, &[u8]); 6] = [
+        let examples: [(KeepOrder, &[u8]); 10] = [
             (KeepOrder::Lock(lock), &[1, 2, 0xac, 2, 1]),
             (KeepOrder::Restore(stamp), &[2, 13, 2, 0xac, 2, 1, 9, 7, 5]),
             (KeepOrder::Remove { bypasses_governance: true }, &[3, 1]),
             (KeepOrder::Expire, &[4]),
             (KeepOrder::SetRetention { retention, bypasses_governance: false }, &[5, 0, 2, 0xac, 2]),
             (KeepOrder::SetLegalHold(true), &[6, 1]),
+            (KeepOrder::Insert { stamp, written_at: None }, &[8, 13, 2, 0xac, 2, 1, 9, 7, 5, 0]),
+            (KeepOrder::Insert { stamp, written_at: Some(3) }, &[8, 13, 2, 0xac, 2, 1, 9, 7, 5, 4]),
+            (KeepOrder::Mend(300), &[9, 0xac, 2]),
+            (KeepOrder::Discard, &[10]),
         ];
         for (order, bytes) in examples {
             assert_eq!(order.encode(), bytes);

@@ -7,6 +7,8 @@
 //! | either, while suspended | the new version replaces the null version |
 //! | removal | a tombstone; if the newest remaining version is a hidden value, it moves back |
 //! | new lock or attributes | the version is inserted again, with the same pointer |
+//! | insertion | the version takes its place by its id; a new delete marker hides an old one that would become current |
+//! | mending | the version is inserted again, with the new value |
 //!
 //! Each change sees the earlier ones of its entry. All replicas must decide alike, so these rules are part of the format.
 
@@ -163,15 +165,23 @@ impl ObjectChange<'_> {
                 .insert(self.object.clone(), plain.filter(|_| order.is_none()).ok_or(KeepRefusal::NoRule)?);
             return Ok(());
         };
-        let is_removal = matches!(order, Some(KeepOrder::Remove { .. } | KeepOrder::Expire));
+        let is_removal =
+            matches!(order, Some(KeepOrder::Remove { .. } | KeepOrder::Expire | KeepOrder::Discard));
         refuse_if(is_too_long && !is_removal, KeepRefusal::KeyTooLong)?;
         refuse_if(rule.is_closed && !is_removal, KeepRefusal::Closed)?;
         match (op, plain, order) {
             (_, Some(row), None) => self.write(rule, row, VersionLock::default()),
-            (Op::Put { .. }, Some(row), Some(KeepOrder::Lock(lock))) => self.write(rule, row, lock),
-            (Op::Put { .. }, Some(row), Some(KeepOrder::Restore(stamp))) => {
-                self.restore(StampedRow { stamp, row })
+            (Op::Put { .. } | Op::Add { .. }, Some(row), Some(KeepOrder::Lock(lock))) => {
+                self.write(rule, row, lock)
             }
+            (Op::Put { .. }, Some(row), Some(KeepOrder::Restore(stamp))) => {
+                self.place(StampedRow { stamp, row })?.map_or(Ok(()), |_| self.uncover_newest())
+            }
+            (Op::Put { .. }, Some(row), Some(KeepOrder::Insert { stamp, written_at })) => {
+                self.insert(StampedRow { stamp, row }, written_at)
+            }
+            (Op::Put { .. }, Some(row), Some(KeepOrder::Mend(id))) => self.mend(id, row),
+            (Op::EditVersion { id, .. }, _, Some(KeepOrder::Discard)) => self.discard(*id),
             (Op::EditVersion { id, .. }, _, Some(KeepOrder::Remove { bypasses_governance })) => {
                 self.remove(*id, bypasses_governance)
             }
@@ -224,7 +234,7 @@ impl ObjectChange<'_> {
         }
         row.extras.metadata = row.extras.metadata.or_written_at(self.written_at);
         let stamp = VersionStamp {
-            id: self.seq + self.shift,
+            id: self.revision(),
             is_null: rule.is_suspended,
             is_marker,
             lock,
@@ -235,25 +245,82 @@ impl ObjectChange<'_> {
         Ok(())
     }
 
-    fn restore(&mut self, mut version: StampedRow) -> Result<(), Unplanned> {
+    fn insert(&mut self, mut version: StampedRow, written_at: Option<u32>) -> Result<(), Unplanned> {
+        let metadata = &mut version.row.extras.metadata;
+        *metadata =
+            VersionMetadata::new(written_at, metadata.attributes()).with_revision(self.stored_revision());
+        let stamp = version.stamp;
+        let was_absent = self.read(self.object)?.is_none();
+        let Some(id) = self.place(version)? else { return Ok(()) };
+        if stamp.is_marker || self.read(self.object)?.is_some() || self.newest_hidden_id()? != Some(id) {
+            return Ok(());
+        }
+        match stamp.replaced_at {
+            // The lifecycle may have removed the marker that was restored before this version.
+            Some(replaced_at) if was_absent && id < self.revision() => {
+                self.add_marker(replaced_at.max(written_at.unwrap_or(0)));
+                Ok(())
+            }
+            _ => self.uncover_newest(),
+        }
+    }
+
+    /// Stores a restored version under its hidden key, and hides a current value that is older. Returns its id; `None` if
+    /// it exists already.
+    fn place(&mut self, mut version: StampedRow) -> Result<Option<u64>, Unplanned> {
         assert!(self.object.len() <= KEPT_KEY_BYTES_MAX, "a restored version must fit under a hidden key");
         let VersionStamp { id, is_null, is_marker, lock, .. } = version.stamp;
         let is_locked = lock != VersionLock::default();
         refuse_if(id == NULL_VERSION || is_marker && is_locked, KeepRefusal::Malformed)?;
         refuse_if(version.expires() && (is_locked || !is_null), KeepRefusal::Expires)?;
         if self.find(id)?.is_some() {
-            return Ok(());
+            return Ok(None);
         }
         // Later writes must get higher ids.
-        version.stamp.id = id.min(self.seq + self.shift);
+        let id = id.min(self.revision());
+        version.stamp.id = id;
         version.stamp.origin = None;
         version.stamp.is_null = is_null && self.find(NULL_VERSION)?.is_none();
-        if let Some(older) = self.read(self.object)?.filter(|current| current.stamp.id < version.stamp.id) {
+        if let Some(older) = self.read(self.object)?.filter(|current| current.stamp.id < id) {
             self.delete(&older);
             self.hide(older)?;
         }
         self.hide(version)?;
-        self.uncover_newest()
+        Ok(Some(id))
+    }
+
+    fn mend(&mut self, id: u64, mut row: StoredVersion) -> Result<(), Unplanned> {
+        let damaged = self.find(id)?.ok_or(KeepRefusal::NoVersion)?;
+        refuse_if(damaged.stamp.is_marker, KeepRefusal::IsMarker)?;
+        refuse_if(damaged.row.value.value_bytes() != row.value.value_bytes(), KeepRefusal::Malformed)?;
+        refuse_if(damaged.expires() != (row.value.expires() != Expiry::NEVER), KeepRefusal::Expires)?;
+        row.extras.metadata = damaged.row.extras.metadata.with_revision(self.stored_revision());
+        self.store(StampedRow { stamp: VersionStamp { origin: None, ..damaged.stamp }, row });
+        Ok(())
+    }
+
+    fn discard(&mut self, id: u64) -> Result<(), Unplanned> {
+        let Some(version) = self.find(id)? else { return Ok(()) };
+        refuse_if(version.stamp.is_marker, KeepRefusal::IsMarker)?;
+        self.delete(&version);
+        if version.is_current() && self.newest_hidden_id()?.is_some() {
+            self.add_marker(self.written_at);
+        }
+        Ok(())
+    }
+
+    /// Adds a delete marker in front of all versions of an object that has no current value.
+    fn add_marker(&mut self, written_at: u32) {
+        let mut row = self.tombstone();
+        row.extras.metadata =
+            VersionMetadata::of_time(Some(written_at)).with_revision(self.stored_revision());
+        let stamp = VersionStamp {
+            id: self.revision(),
+            is_marker: true,
+            replaced_at: Some(self.time),
+            ..VersionStamp::default()
+        };
+        self.store(StampedRow { stamp, row });
     }
 
     fn remove(&mut self, id: u64, bypasses_governance: bool) -> Result<(), Unplanned> {
@@ -299,6 +366,16 @@ impl ObjectChange<'_> {
         Ok(())
     }
 
+    /// Returns the revision of this change for clients.
+    fn revision(&self) -> u64 {
+        self.seq + self.shift
+    }
+
+    /// Returns the revision as metadata has it: 0 stands for the sequence number.
+    fn stored_revision(&self) -> u64 {
+        if self.shift == 0 { 0 } else { self.revision() }
+    }
+
     /// Returns the time by which locks end. A clock that jumps ahead ends none, because log time does not follow it.
     fn now(&self) -> u64 {
         u64::from(self.written_at).min(u64::from(self.time) + CLOCK_LEAD_MAX)
@@ -339,8 +416,7 @@ impl ObjectChange<'_> {
         }
         if seq != self.seq {
             // With its old revision, a condition on a range would miss that the version has returned.
-            extras.metadata =
-                extras.metadata.with_revision(if self.shift == 0 { 0 } else { self.seq + self.shift });
+            extras.metadata = extras.metadata.with_revision(self.stored_revision());
         }
         extras.metadata = extras.metadata.with_stamp(stamp);
         self.rows.insert(key, StoredVersion { seq: self.seq, value, extras });
@@ -374,6 +450,10 @@ impl ObjectChange<'_> {
             }
         }
         Ok(None)
+    }
+
+    fn newest_hidden_id(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.newest_hidden(1)?.first().map(|version| version.stamp.id))
     }
 
     /// Returns up to `count` hidden versions, newest first.

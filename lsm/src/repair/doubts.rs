@@ -289,7 +289,7 @@ impl Doubts {
         }
         for op in ops {
             if let Op::Keeping { op, order } = op
-                && let Some(KeepOrder::Restore(_)) = KeepOrder::decode(order)
+                && KeepOrder::decode(order).is_some_and(|order| order.may_hide_put())
                 && let Some(put) = ops.get(usize::from(*op))
             {
                 certainty = certainty.min(self.of_object(before, put.key())?);

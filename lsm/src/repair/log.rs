@@ -494,7 +494,7 @@ impl<'a> LogReading<'a> {
         if self.rules.concern(ops) || self.rules.seq().is_some_and(|seq| seq >> 16 >= entry.at.index) {
             self.complete_from = self.complete_from.max(entry.at.index + 1);
             // Such a put may have gone straight to a hidden key, and must not become the current value.
-            let is_restore = |op: &Op| matches!(op, Op::Keeping { order, .. } if matches!(KeepOrder::decode(order), Some(KeepOrder::Restore(_))));
+            let is_restore = |op: &Op| matches!(op, Op::Keeping { order, .. } if KeepOrder::decode(order).is_some_and(|order| order.may_hide_put()));
             if ops.iter().any(is_restore) {
                 return Ok(());
             }

@@ -216,6 +216,8 @@ pub enum VersionEdit {
     Hold(bool),
     /// Replaces its [encoded tags](crate::buckets::ObjectLabels::encode_tags).
     Retag(Bytes),
+    /// Removes it in spite of its lock, if no member can read its value. Needs the role admin.
+    Discard,
 }
 
 /// Properties of the version that a put makes.
@@ -224,13 +226,21 @@ pub enum VersionTerms {
     /// It has this lock.
     Locked(ObjectLock),
     /// It comes from a backup, and takes its former place among the versions of its key, unless that has this id. A
-    /// marker is an empty put. Needs the role admin.
+    /// marker is an empty put. An old version that keeps its id revives no key. Needs the role admin.
     Restored {
         /// Its id and lock.
         facts: VersionFacts,
         /// Time of its first write.
         written_at: Option<u32>,
     },
+    /// Its value replaces that of an existing version, which no member can read. Length and ETag must match. Needs the
+    /// role admin.
+    Mended {
+        /// Id of that version.
+        id: u64,
+    },
+    /// It replaces no null version, even while versioning is suspended.
+    Added,
 }
 
 impl VersionTerms {
@@ -239,6 +249,7 @@ impl VersionTerms {
     pub fn lock(&self) -> ObjectLock {
         match self {
             Self::Locked(lock) | Self::Restored { facts: VersionFacts { lock, .. }, .. } => *lock,
+            Self::Mended { .. } | Self::Added => ObjectLock::default(),
         }
     }
 }

@@ -18,7 +18,8 @@ use kv_api::{
 };
 
 use crate::{
-    Batch, Client, Download, Error, IntoBytes, Limits, PieceMemory, PutOptions, Revision, ValueStream,
+    Batch, Client, Download, Error, IntoBytes, Limits, PieceMemory, PutOptions, Revision, Ttl, Upload,
+    ValueStream,
     download::FIRST_BYTES_MAX,
     group::call::{read_from_owner, reply_of},
     prefix_end,
@@ -194,8 +195,24 @@ impl<'a> VersionCalls<'a> {
         attributes: Bytes,
         terms: VersionTerms,
     ) -> Result<Revision, Error> {
+        let batch_with =
+            |upload| Batch::new().put_upload(upload, Ttl::Never).described(attributes.clone()).stamped(terms);
+        self.put_in_batch(key, content, length, &batch_with).await
+    }
+
+    /// Stores content of this length, and writes the batch that `batch_with` makes of it. Leaves no unused parts.
+    ///
+    /// # Errors
+    /// See [`Client::put_stream`].
+    pub async fn put_in_batch<E: Display>(
+        self,
+        key: Bytes,
+        content: impl Stream<Item = Result<Bytes, E>> + Send,
+        length: u64,
+        batch_with: &(dyn Fn(Upload) -> Batch + Sync),
+    ) -> Result<Revision, Error> {
         let upload = ValueUpload::new(self.client, key, PutOptions::new().length(length).discard_on_error());
-        upload.put_stamped(BoxedPartReader::of_stream(content), attributes, terms).await
+        upload.put_in_batch(BoxedPartReader::of_stream(content), batch_with).await
     }
 }
 

@@ -26,12 +26,18 @@ pub type Tags = BTreeMap<String, String>;
 pub struct ObjectLabels {
     /// The tags.
     pub tags: Tags,
-    /// Revision from which the ETag of a native value comes, if new tags have given it another one since.
+    /// Revision from which the ETag of a native value comes, if new tags have given it another one since. Each restored
+    /// version has it, too: it identifies a version that has got another id.
     pub etag_revision: Option<Revision>,
     /// Log time of the write, if the clock of its leader was far from it. The write time may then show a wrong age.
+    /// For a restored version, that of the restore.
     pub log_time: Option<u32>,
     /// The digests within this layer.
     pub digests: Bytes,
+    /// Time at which a restore has put the version in front of others. It is stored after the other fields, where older
+    /// programs ignore it.
+    #[serde(skip)]
+    pub restored_at: Option<u32>,
 }
 
 impl ObjectLabels {
@@ -39,7 +45,10 @@ impl ObjectLabels {
     #[must_use]
     pub fn of(attributes: &Attributes) -> Self {
         match attributes.digests().split_first() {
-            Some((&MARK, layer)) => postcard::from_bytes(layer).unwrap_or_default(),
+            Some((&MARK, layer)) => match postcard::take_from_bytes(layer) {
+                Ok((labels, rest)) => Self { restored_at: postcard::from_bytes(rest).ok(), ..labels },
+                Err(_) => Self::default(),
+            },
             _ => Self { digests: attributes.digests().clone(), ..Self::default() },
         }
     }
@@ -47,10 +56,27 @@ impl ObjectLabels {
     /// Replaces the labels and the digests in these attributes.
     #[must_use]
     pub fn store_in(self, attributes: Attributes) -> Attributes {
-        if self.tags.is_empty() && self.etag_revision.is_none() && self.log_time.is_none() {
-            return attributes.with_digests(self.digests);
-        }
-        attributes.with_digests(super::encode(&(MARK, self)))
+        let has_times = self.log_time.is_some() || self.restored_at.is_some();
+        attributes.with_digests(match self.restored_at {
+            _ if self.tags.is_empty() && self.etag_revision.is_none() && !has_times => self.digests,
+            None => super::encode(&(MARK, self)),
+            Some(restored_at) => super::encode(&(MARK, self, restored_at)),
+        })
+    }
+
+    /// Returns encoded attributes with changed labels; `None` if they are invalid, or would be too long.
+    #[must_use]
+    pub fn changed_in(encoded: &[u8], change: &dyn Fn(Self) -> Self) -> Option<Bytes> {
+        let attributes = Attributes::decode(encoded).ok()?;
+        let changed = change(Self::of(&attributes)).store_in(attributes).encode();
+        (changed.len() <= ATTRIBUTES_BYTES_MAX).then_some(changed)
+    }
+
+    /// Returns the time from which a past moment shows a version with these encoded attributes.
+    #[must_use]
+    pub fn shown_since(encoded: &[u8], written_at: Option<u64>) -> Option<u64> {
+        let restored_at = Attributes::decode(encoded).ok().and_then(|it| Self::of(&it).restored_at);
+        written_at.max(restored_at.map(u64::from))
     }
 
     /// Returns encoded attributes that tell the log time of a write; `None` if they do so already, or would be too long.
@@ -124,7 +150,12 @@ mod tests {
     fn only_an_object_with_labels_has_the_layer() {
         let plain = ObjectLabels { digests: vec![0, 7].into(), ..ObjectLabels::default() };
         let tagged = ObjectLabels { tags: [("k".into(), "v".into())].into(), ..plain.clone() };
-        for (labels, bytes) in [(plain, &[0, 7][..]), (tagged, &[2, 1, 1, b'k', 1, b'v', 0, 0, 2, 0, 7])] {
+        let restored = ObjectLabels { restored_at: Some(9), ..plain.clone() };
+        for (labels, bytes) in [
+            (plain, &[0, 7][..]),
+            (tagged, &[2, 1, 1, b'k', 1, b'v', 0, 0, 2, 0, 7]),
+            (restored, &[2, 0, 0, 0, 2, 0, 7, 9]),
+        ] {
             let attributes = labels.clone().store_in(Attributes::new());
             assert_eq!((&attributes.digests()[..], ObjectLabels::of(&attributes)), (bytes, labels));
         }

@@ -214,9 +214,10 @@ pub fn first_expiry<'a>(
     object: &ListedKey,
     day_seconds: u64,
 ) -> Option<(u64, &'a LifecycleRule)> {
-    let (rules, _) = selecting(rules, object);
-    let expiries =
-        rules.into_iter().filter_map(|rule| Some((rule.expiry(object.written_at, day_seconds)?, rule)));
+    let (rules, labels) = selecting(rules, object);
+    // The age of a restored object begins anew.
+    let since = object.written_at.max(labels.log_time.map(u64::from));
+    let expiries = rules.into_iter().filter_map(|rule| Some((rule.expiry(since, day_seconds)?, rule)));
     expiries.min_by_key(|(time, _)| *time)
 }
 

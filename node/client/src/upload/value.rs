@@ -18,7 +18,6 @@ use kv_api::{
         LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, is_leased,
         leased_number,
     },
-    versions::VersionTerms,
 };
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -156,19 +155,16 @@ impl<'a> ValueUpload<'a> {
         })
     }
 
-    /// Stores the content, and makes it a version with these properties.
+    /// Stores the content, and writes the batch that `batch_with` makes of it.
     #[inline(never)]
-    pub(crate) fn put_stamped<'b>(
+    pub(crate) fn put_in_batch<'b>(
         &'b self,
         reader: BoxedPartReader<'b>,
-        attributes: Bytes,
-        terms: VersionTerms,
+        batch_with: &'b (dyn Fn(Upload) -> Batch + Sync),
     ) -> BoxFuture<'b, Result<Revision, Error>> {
         Box::pin(async move {
             let upload = self.store(reader).await?;
-            let batch =
-                Batch::new().put_upload(upload.clone(), Ttl::Never).described(attributes).stamped(terms);
-            let written = self.client.commit(batch).await;
+            let written = self.client.commit(batch_with(upload.clone())).await;
             // Also after a success: a version that exists already takes no parts.
             if let Content::Parts(parts) = upload.content {
                 self.client.unfinished_uploads().end_if_possible(parts.ticket.name).await;

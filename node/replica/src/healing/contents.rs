@@ -18,12 +18,12 @@ use kv_api::KvError;
 use kv_api::admin::{ContentsReport, DifferingRange, Problem};
 use kv_api::blocking::run_blocking;
 use kv_api::erased::join_all;
-use kv_lsm::keeping::{VersionStamp, history_of};
-use kv_lsm::{DamagedValue, RangeHash, ScanRange, StateExport, Store};
+use kv_lsm::{RangeHash, ScanRange, StateExport, Store};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::Repairer;
+use super::losses::advice_for_first_loss;
 use crate::members::MemberPoll;
 use crate::members::state::rebuild_command;
 use crate::raft::peer::wire::ComparisonStep;
@@ -336,9 +336,7 @@ impl Contents {
 
     /// Checks what can be known in advance: this node can read its data, and the member has space for it.
     async fn check_transfer(&self, id: u64) -> Result<(), String> {
-        let inspect = |store: Arc<Store>| {
-            (store.lost_values().into_iter().find(|lost| is_needed(&store, lost)), store.export().bytes())
-        };
+        let inspect = |store: Arc<Store>| (advice_for_first_loss(&store), store.export().bytes());
         let mut rounds = 0;
         let (lost, bytes) = loop {
             // The repair of a file may find further lost values. The next round fetches them.
@@ -351,12 +349,8 @@ impl Contents {
                 break (lost, bytes);
             }
         };
-        if let Some(lost) = lost {
-            return Err(format!(
-                "the leader has lost a value that no other node has sent: write or delete the key \"{}\", \
-                 and remove that version if its bucket keeps it",
-                lost.key.escape_ascii()
-            ));
+        if let Some(advice) = lost {
+            return Err(format!("the leader has lost a value that no other node has sent: {advice}"));
         }
         let member = self.core.peers().separate(id);
         let asking = member.call(STEP_DEADLINE, peer_call!(space_for_snapshot(bytes)));
@@ -413,14 +407,6 @@ impl Contents {
         }
         Ok(sources)
     }
-}
-
-/// Returns true if a lost value is that of the current version of its key, or of an old one that a bucket keeps.
-fn is_needed(store: &Arc<Store>, lost: &DamagedValue) -> bool {
-    let current = store.find(&lost.key).ok().flatten();
-    let old = store.scan(history_of(&lost.key)).into_iter().flatten().map_while(Result::ok);
-    let mut versions = current.into_iter().chain(old);
-    versions.any(|version| VersionStamp::of(&version).origin.unwrap_or(version.revision) == lost.revision)
 }
 
 fn not_rebuilt(id: u64, why: impl std::fmt::Display) -> KvError {

@@ -7,6 +7,7 @@
 //! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew.
 
 pub(crate) mod contents;
+pub(crate) mod losses;
 pub(crate) mod requests;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -32,7 +32,7 @@ use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
 use crate::raft::features::{
-    BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, ON_DEMAND, PREFIX, PROVISIONING, TRANSFER,
+    BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PREFIX, PROVISIONING, TRANSFER,
 };
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
@@ -374,7 +374,7 @@ impl MemberFacts {
         let disk = &self.core.peers().disk;
         match feature {
             // A rule of expiry, or an administrator, may be what makes space, and a full group must be attached, too.
-            BUCKETS | LOST_KEYS | PROVISIONING => {
+            BUCKETS | LOST_KEYS | MENDING | PROVISIONING => {
                 disk.admit_write(self.core.store(), key.len() as u64).await?
             }
             _ => disk.check_put()?,

@@ -34,6 +34,7 @@ pub const FEATURES: &[Feature] = &[
     LOST_KEYS,
     VERSIONS,
     PROVISIONING,
+    MENDING,
 ];
 
 /// Features that only their first use switches on.
@@ -76,6 +77,9 @@ pub const VERSIONS: Feature = Feature { name: "versions", title: "the keeping of
 /// Users with a password, and the history of the settings that have created users and buckets.
 pub const PROVISIONING: Feature =
     Feature { name: "provisioning", title: "the creation of users and buckets by settings" };
+
+/// Orders that insert, mend and discard versions, and the lock of an addition.
+pub const MENDING: Feature = Feature { name: "mending", title: "the exact restore of versions" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

@@ -21,6 +21,7 @@ use super::record::MoveTicket;
 use super::state::{kept_span, scan_range};
 use super::uploads::upload_items;
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
+use crate::healing::losses::with_advice;
 
 /// Length of the keys and values after which a page ends.
 pub(super) const PAGE_BYTES: u64 = 4 << 20;
@@ -336,12 +337,14 @@ impl<'a> RangeCopier<'a> {
                 page.iter().map(read_one).collect()
             }
         };
-        self.group.read(read).await.map_err(|error| {
-            let key = quoted(&last_key.lock());
-            KvError::Failed(format!(
-                "cannot read the value of {key}: {error}; if it is damaged, write or delete this key"
-            ))
-        })
+        let error = match self.group.read(read).await {
+            Ok(versions) => return Ok(versions),
+            Err(error) => error,
+        };
+        let stored = last_key.lock().clone();
+        let why =
+            format!("cannot read the value of {}: {error}", quoted(&object_of(&stored).unwrap_or(stored)));
+        Err(KvError::Failed(with_advice(self.group.store(), why).await))
     }
 
     async fn send(&mut self, versions: Vec<MovedVersion>, bytes: u64) -> Result<LogTime, KvError> {

@@ -64,14 +64,23 @@ impl ObjectHistory {
         written: Option<Row>,
         at: ChangeMoment,
     ) -> Option<()> {
-        allow(!rule.is_closed || matches!(order, Some(KeepOrder::Remove { .. } | KeepOrder::Expire)))?;
+        allow(
+            !rule.is_closed
+                || matches!(order, Some(KeepOrder::Remove { .. } | KeepOrder::Expire | KeepOrder::Discard)),
+        )?;
         let now = u64::from(at.written_at.min(at.time + 3_600));
         match (op, order) {
+            (Op::EditVersion { id, .. }, Some(KeepOrder::Discard)) => self.discard(*id, at),
             (Op::EditVersion { id, .. }, order) => self.edit(*id, order?, now),
             (_, Some(KeepOrder::Restore(stamp))) => {
                 self.restore(stamp, written?, at);
                 Some(())
             }
+            (_, Some(KeepOrder::Insert { stamp, written_at })) => {
+                self.insert(stamp, written?, written_at, at);
+                Some(())
+            }
+            (_, Some(KeepOrder::Mend(id))) => self.mend(id, written?),
             (_, Some(KeepOrder::Lock(lock))) => self.write(rule, written, lock, now, at),
             _ => self.write(rule, written, VersionLock::default(), now, at),
         }
@@ -122,6 +131,43 @@ impl ObjectHistory {
         }
     }
 
+    fn insert(&mut self, stamp: VersionStamp, mut row: Row, written_at: Option<u32>, at: ChangeMoment) {
+        let newest = self.stamps().next_back();
+        let would_revive = newest.is_none_or(|newest| newest.is_marker && newest.id < stamp.id)
+            && !stamp.is_marker
+            && stamp.id < at.seq + at.shift;
+        row.3 = VersionMetadata::new(written_at, row.3.attributes());
+        self.restore(VersionStamp { replaced_at: None, ..stamp }, row, at);
+        if let Some(replaced_at) = stamp.replaced_at.filter(|_| would_revive) {
+            self.add_marker(replaced_at.max(written_at.unwrap_or(0)), at);
+        }
+    }
+
+    fn mend(&mut self, id: u64, (seq, value, ..): Row) -> Option<()> {
+        let at = self.position(id)?;
+        let ModelVersion { stamp, row, stored_as } = &mut self.versions[at];
+        allow(!stamp.is_marker && row.1.len() == value.len())?;
+        (row.0, row.1) = (seq, value);
+        stamp.origin = stamp.replaced_at.map(|_| seq);
+        *stored_as = None;
+        Some(())
+    }
+
+    fn discard(&mut self, id: u64, at: ChangeMoment) -> Option<()> {
+        let Some(position) = self.position(id) else { return Some(()) };
+        allow(!self.versions.remove(position).stamp.is_marker)?;
+        if position > 0 && position == self.versions.len() {
+            self.add_marker(at.written_at, at);
+        }
+        Some(())
+    }
+
+    fn add_marker(&mut self, written_at: u32, at: ChangeMoment) {
+        let stamp = VersionStamp { id: at.seq + at.shift, is_marker: true, ..VersionStamp::default() };
+        let row = (at.seq, Bytes::new(), Expiry::NEVER, VersionMetadata::new(Some(written_at), Bytes::new()));
+        self.versions.push(ModelVersion { stamp, row, stored_as: None });
+    }
+
     fn edit(&mut self, id: u64, order: KeepOrder, now: u64) -> Option<()> {
         let Some(at) = self.position(id) else {
             return allow(matches!(order, KeepOrder::Remove { .. } | KeepOrder::Expire));
@@ -156,7 +202,7 @@ impl ObjectHistory {
             KeepOrder::SetAttributes(attributes) => {
                 row.3 = VersionMetadata::new(row.3.written_at(), attributes)
             }
-            KeepOrder::Lock(_) | KeepOrder::Restore(_) => return None,
+            _ => return None,
         }
         *stored_as = None;
         allow(!stamp.is_marker)

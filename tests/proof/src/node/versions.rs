@@ -64,7 +64,7 @@ fn random_change(object: &Bytes, ids: &[u64], time: LogTime, dice: &mut Dice) ->
     let until = u64::from(time) + dice.pick(&[0, 1, 3, 9, 9, 5_000]);
     let retention = (!dice.once_in(4)).then(|| RetainUntil { mode: mode(dice), until });
     let bypasses_governance = dice.once_in(2);
-    match dice.below(16) {
+    match dice.below(20) {
         0..3 => (overwrite(object, dice), None),
         3 => (
             overwrite(object, dice),
@@ -76,6 +76,8 @@ fn random_change(object: &Bytes, ids: &[u64], time: LogTime, dice: &mut Dice) ->
         12 => edit(KeepOrder::SetRetention { retention, bypasses_governance }),
         13 => edit(KeepOrder::SetLegalHold(dice.once_in(3))),
         14 => edit(KeepOrder::SetAttributes(dice.bytes(12, INCOMPRESSIBLE))),
+        15 => edit(KeepOrder::Discard),
+        16 => (overwrite(object, dice), Some(KeepOrder::Mend(id))),
         _ => {
             let id = dice.pick(&[id.max(2), id + 9, 1 << 60]);
             let stamp = VersionStamp {
@@ -86,7 +88,11 @@ fn random_change(object: &Bytes, ids: &[u64], time: LogTime, dice: &mut Dice) ->
             };
             let op =
                 if stamp.is_marker { put(object.clone(), Bytes::new()) } else { overwrite(object, dice) };
-            (op, Some(KeepOrder::Restore(stamp)))
+            let insert = KeepOrder::Insert {
+                stamp: VersionStamp { replaced_at: (!dice.once_in(3)).then_some(time - 7), ..stamp },
+                written_at: dice.pick(&[None, Some(time - 9), Some(time)]),
+            };
+            (op, Some(if dice.once_in(3) { KeepOrder::Restore(stamp) } else { insert }))
         }
     }
 }

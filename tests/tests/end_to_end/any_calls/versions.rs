@@ -100,7 +100,7 @@ fn changes(p: &mut ArgumentPools, key: Bytes) -> Vec<KeyChange> {
         KeyChange::Put { key: key.clone(), value: p.value(), ttl: PutTtl::Never }
     };
     let stamp = |terms| KeyChange::Stamp { key: key.clone(), terms: Box::new(terms) };
-    match p.below(12) {
+    match p.below(15) {
         0 | 1 => edit(VersionEdit::Remove { bypasses_governance: p.one_in(2) }),
         2 => edit(VersionEdit::Retain { retention, bypasses_governance: p.one_in(2) }),
         3 => edit(VersionEdit::Hold(lock.has_legal_hold)),
@@ -112,6 +112,9 @@ fn changes(p: &mut ArgumentPools, key: Bytes) -> Vec<KeyChange> {
         6 | 7 => {
             vec![first, stamp(VersionTerms::Restored { facts, written_at: p.rarely(2, |p| time(p) as u32) })]
         }
+        8 => edit(VersionEdit::Discard),
+        9 => vec![first, stamp(VersionTerms::Mended { id })],
+        10 => vec![first, stamp(VersionTerms::Added)],
         _ => vec![first],
     }
 }

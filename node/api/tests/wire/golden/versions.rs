@@ -82,6 +82,9 @@ fn changes() -> Vec<Sample> {
         write: AtomicWrite { conditions: Vec::new(), changes },
         turn: None,
     };
+    let changes =
+        vec![edit(VersionEdit::Discard), stamp(VersionTerms::Mended { id: 300 }), stamp(VersionTerms::Added)];
+    let mending = OnceRequest { write: AtomicWrite { conditions: Vec::new(), changes }, ..request.clone() };
     let lock =
         |period| BucketChange::ObjectLock(Some(DefaultRetention { mode: LockMode::Governance, period }));
     let locking = BucketEdit::from(vec![
@@ -93,6 +96,7 @@ fn changes() -> Vec<Sample> {
     let change = |edit: BucketEdit| KvRequest::ChangeBucket { name: "b".into(), change: edit.encode() };
     vec![
         request_of("write once, versions", &KvRequest::WriteOnce { request }),
+        request_of("write once, mending", &KvRequest::WriteOnce { request: mending }),
         request_of("change bucket, versioning and locks", &change(locking)),
         request_of("change bucket, delete", &change(BucketChange::Delete.into())),
         reply_of(

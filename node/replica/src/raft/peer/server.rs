@@ -27,6 +27,7 @@ use super::wire::{
     WireVote, from_wire_vote, to_wire_vote,
 };
 use crate::healing::contents::Contents;
+use crate::healing::losses::has_intact_bytes;
 use crate::identity::{Envelope, MessageRefusal};
 use crate::members::MemberPoll;
 use crate::members::facts::MemberFacts;
@@ -418,6 +419,18 @@ impl Peer for PeerService {
             Ok(found.map(WireRecord::from))
         };
         self.answer(envelope, reading).await
+    }
+
+    async fn can_read(
+        self,
+        _: Context,
+        envelope: Envelope,
+        key: Bytes,
+        id: u64,
+        start: u64,
+        end: u64,
+    ) -> Answer<bool> {
+        self.answer(envelope, has_intact_bytes(self.parts.core.store().clone(), key, id, start..end)).await
     }
 
     async fn versions(self, _: Context, envelope: Envelope, range: VersionRange) -> Answer<VersionPage> {

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::disk::{DiskGuard, Keeps};
+use crate::healing::losses::with_advice;
 use crate::healing::requests::Healer;
 use crate::raft::log_holds::LogHolds;
 use crate::raft::transfer::progress::ProgressReport;
@@ -120,7 +121,11 @@ impl TransferTarget {
         export: &Arc<E>,
         read: impl Fn(&E) -> Result<T, StoreError> + Clone + Send + 'static,
     ) -> Result<T, CallError> {
-        self.healer.read_export(export, RESUME_MAX, read).await.map_err(CallError::Declined)
+        let why = match self.healer.read_export(export, RESUME_MAX, read).await {
+            Ok(found) => return Ok(found),
+            Err(why) => why,
+        };
+        Err(CallError::Declined(with_advice(&self.store, why).await))
     }
 }
 

@@ -194,6 +194,9 @@ pub trait Peer {
     async fn end_transfer(envelope: Envelope, round: u64, end: TransferEnd) -> Answer<WireVote>;
     /// Records durably that transfers must reuse no value of this node until it has the entry `index`.
     async fn distrust(envelope: Envelope, index: u64) -> Answer<()>;
+    /// Returns true if this node has the version of an object with this id, and can read these bytes of its value.
+    /// Nodes of commit fe6043cd do not support this call.
+    async fn can_read(envelope: Envelope, key: Bytes, id: u64, start: u64, end: u64) -> Answer<bool>;
 }
 
 /// Reason why a message of a peer is invalid.

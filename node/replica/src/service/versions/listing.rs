@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::ObjectLabels;
 use kv_api::ranges::KeySpan;
 use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionsRequest};
 use kv_lsm::keeping::{ScannedVersion, VersionScan, VersionStep};
@@ -29,7 +30,7 @@ pub(in crate::service) async fn page(
 
 /// A version without a write time is older than all times.
 pub(super) fn is_written_after(item: &ScanItem, time: u64) -> bool {
-    item.written_at().is_some_and(|written_at| u64::from(written_at) > time)
+    ObjectLabels::shown_since(&item.attributes(), item.written_at().map(u64::from)) > Some(time)
 }
 
 fn fill(

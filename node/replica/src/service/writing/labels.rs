@@ -1,5 +1,6 @@
 //! Writes the labels of objects: their tags, and the log time at which a wrong clock has dated them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,7 +15,8 @@ use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
 use kv_api::ranges::KeySpan;
 use kv_api::versions::VersionEdit;
 use kv_lsm::Store;
-use kv_lsm::keeping::{KeepRules, VersionStamp};
+use kv_lsm::keeping::{KeepOrder, KeepRules, VersionStamp};
+use kv_vlog::Op;
 
 use super::operations::WriteContext;
 use super::{RUNTIME_THREAD_BYTES_MAX, WriteTime, admit_keys, propose, write_reply};
@@ -86,7 +88,8 @@ async fn write_tags(
     }
 }
 
-/// Gives the new versions in buckets with a lifecycle the log time, if their write time is far from it.
+/// Gives the new versions in buckets with a lifecycle the log time, if their write time is far from it, or if they are
+/// restored: their age begins anew.
 pub(super) fn note_log_time(
     call: &ClientCall,
     table: &BucketTable,
@@ -98,10 +101,10 @@ pub(super) fn note_log_time(
         is_version && table.of_key(change.key()).is_some_and(|(_, settings)| !settings.lifecycle.is_empty())
     };
     let Some(written_at) = context.written_at.filter(|_| write.changes.iter().any(has_rules)) else { return };
-    // Restored versions keep their times.
-    if context.orders.iter().any(|order| matches!(order, kv_vlog::Op::Kept { .. })) {
-        return;
-    }
+    let restored = BTreeSet::from_iter(context.orders.iter().filter_map(|order| match order {
+        Op::Keeping { op, order } if KeepOrder::decode(order)?.may_hide_put() => Some(usize::from(*op)),
+        _ => None,
+    }));
     let now = call.raft.log_clock();
     // The attributes of each version are an operation of the entry.
     let has_space = write.ops_count() + (2 * write.changes.len() + context.orders.len()) as u64 + 2
@@ -110,7 +113,11 @@ pub(super) fn note_log_time(
     for (number, _) in write.changes.iter().enumerate().filter(|(_, change)| has_rules(change)) {
         // A touch has the labels of the version before it.
         let encoded = context.attributes.get(&number).map_or(&[][..], |encoded| encoded);
-        let changed = ObjectLabels::with_log_time(encoded, written_at, log_time);
+        let changed = if has_space && restored.contains(&(write.conditions.len() + number)) {
+            ObjectLabels::changed_in(encoded, &|labels| ObjectLabels { log_time: Some(now), ..labels })
+        } else {
+            ObjectLabels::with_log_time(encoded, written_at, log_time)
+        };
         context.attributes.extend(changed.map(|encoded| (number, encoded)));
     }
 }

@@ -11,7 +11,9 @@
 //! to_ops        compress the values; then Raft replicates and applies the entry
 //! ```
 
+mod default_retention;
 mod labels;
+mod lost_versions;
 mod operations;
 mod range_checks;
 mod reservations;
@@ -316,6 +318,7 @@ async fn propose(
             context.has_ranges = call.ranges.gate().state().is_some();
         }
         let changes = write.changes.len();
+        let versions_written_at = context.written_at.filter(|_| has_versions);
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
         let convert = move || to_ops(write, session, &context, &compression);
         let ops = match (is_long, has_parts) {
@@ -325,7 +328,11 @@ async fn propose(
                 Box::pin(call.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
             }
         };
-        call.raft.write(ops?).await.inspect(|_| call.requests.count_writes(changes))
+        let mut ops = ops?;
+        if let Some(written_at) = versions_written_at {
+            default_retention::add_if_lagging(&call, &mut ops, written_at).await?;
+        }
+        call.raft.write(ops).await.inspect(|_| call.requests.count_writes(changes))
     })
     .await
 }

@@ -15,6 +15,8 @@ use kv_lsm::keeping::{
 use kv_lsm::{Store, WriteOutcome};
 use kv_vlog::Op;
 
+use super::lost_versions::{LossRemedy, admit_lost};
+use crate::raft::features::MENDING;
 use crate::service::access::may_bypass_governance;
 use crate::service::call::ClientCall;
 use crate::service::lost_keys::is_among_lost;
@@ -38,8 +40,14 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
     let may_bypass = may_bypass_governance(call).await?;
     let mut orders = Vec::new();
     let mut count = write.conditions.len();
+    let mut attributes = Bytes::new();
     for change in &mut write.changes {
         count += usize::from(!change.is_annotation());
+        match change {
+            KeyChange::Describe { attributes: of_put, .. } => attributes = of_put.clone(),
+            KeyChange::Stamp { .. } => {}
+            _ => attributes.clear(),
+        }
         if !change.concerns_versions() {
             continue;
         }
@@ -67,12 +75,35 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
                 VersionEdit::Retag(ref tags) => {
                     KeepOrder::SetAttributes(retagged(call, key.clone(), id, tags).await?)
                 }
-            },
-            KeyChange::Stamp { terms, .. } => {
-                if let VersionTerms::Restored { written_at, .. } = **terms {
-                    orders.push(Op::Kept { op, revision: 0, written_at });
+                VersionEdit::Discard => {
+                    *id = admit_lost(call, key, *id, LossRemedy::Discard).await?;
+                    KeepOrder::Discard
                 }
-                order_of_stamp(call, terms, versioning.has_locks)?
+            },
+            KeyChange::Stamp { key, terms } => {
+                if terms.lock() != ObjectLock::default() {
+                    check_lock(versioning.has_locks, terms.lock().retention)?;
+                }
+                match **terms {
+                    VersionTerms::Locked(lock) => KeepOrder::Lock(engine_lock(lock)),
+                    VersionTerms::Restored { facts, .. } if facts.id == NULL_ID => return Err(malformed()),
+                    VersionTerms::Restored { facts, written_at } => {
+                        // It could forge the past, and avoid the default retention.
+                        require_admin(call, "restore a version with its id")?;
+                        orders.extend(insertion(call, op, engine_stamp(facts), written_at).await?);
+                        continue;
+                    }
+                    VersionTerms::Added if versioning.is_suspended => {
+                        let newest = VersionStamp { id: u64::MAX, ..VersionStamp::default() };
+                        let now = u32::try_from(call.store.unix_ms() / 1000).ok();
+                        orders.extend(insertion(call, op, newest, now).await?);
+                        continue;
+                    }
+                    VersionTerms::Added => continue,
+                    VersionTerms::Mended { id } => {
+                        KeepOrder::Mend(admit_lost(call, key, id, LossRemedy::Mend(&attributes)).await?)
+                    }
+                }
             }
             _ => continue,
         };
@@ -81,19 +112,26 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
     Ok(orders)
 }
 
-fn order_of_stamp(call: &ClientCall, terms: &VersionTerms, has_locks: bool) -> Result<KeepOrder, KvError> {
-    if terms.lock() != ObjectLock::default() {
-        check_lock(has_locks, terms.lock().retention)?;
+pub(super) fn require_admin(call: &ClientCall, purpose: &str) -> Result<(), KvError> {
+    if call.is_admin() {
+        return Ok(());
     }
-    match *terms {
-        VersionTerms::Locked(lock) => Ok(KeepOrder::Lock(engine_lock(lock))),
-        // It could forge the past, and avoid the default retention.
-        VersionTerms::Restored { .. } if !call.is_admin() => Err(KvError::denied(format!(
-            "user {} needs the role admin to restore a version with its id",
-            call.user_name()
-        ))),
-        VersionTerms::Restored { facts, .. } if facts.id == NULL_ID => Err(malformed()),
-        VersionTerms::Restored { facts, .. } => Ok(KeepOrder::Restore(engine_stamp(facts))),
+    Err(KvError::denied(format!("user {} needs the role admin to {purpose}", call.user_name())))
+}
+
+/// Returns the operations by which the put `op` inserts a version with this stamp.
+async fn insertion(
+    call: &ClientCall,
+    op: u16,
+    stamp: VersionStamp,
+    written_at: Option<u32>,
+) -> Result<Vec<Op>, KvError> {
+    let newest = call.store.newest_revision();
+    match call.raft.facts().require(MENDING).await? {
+        Ok(()) => Ok(vec![KeepOrder::Insert { stamp, written_at }.for_op(op)]),
+        // The older order leaves out the shift of the revisions, so the version could get that of another value.
+        Err(why) if call.ranges.gate().revision_of(newest) != newest => Err(texts::feature_off(why)),
+        Err(_) => Ok(vec![Op::Kept { op, revision: 0, written_at }, KeepOrder::Restore(stamp).for_op(op)]),
     }
 }
 
@@ -127,6 +165,8 @@ pub(super) fn keys_under_rules(store: &Store, write: &AtomicWrite) -> Vec<(Bytes
         KeyChange::EditVersion { key, id, .. } => Some((key.clone(), Some(*id))),
         KeyChange::Stamp { key, terms } => match **terms {
             VersionTerms::Restored { facts, .. } => Some((key.clone(), Some(facts.id))),
+            VersionTerms::Mended { id } => Some((key.clone(), Some(id))),
+            VersionTerms::Added => Some((key.clone(), Some(NULL_ID))),
             VersionTerms::Locked(_) => None,
         },
         KeyChange::BeginUpload { .. }

@@ -231,6 +231,7 @@ fn rebuild_is_refused_while_an_old_version_is_lost() {
         let admin = cluster.client().with_deadline(Duration::from_secs(120)).admin();
         let refused = admin.rebuild_node(next_node(leader)).await.unwrap_err().to_string();
         assert!(refused.contains("has lost a value") && refused.contains("nothing was changed"), "{refused}");
+        assert!(refused.contains(&format!("version {old} of the key \"shop/a\"")), "{refused}");
         s3.ask(&format!("DELETE /shop/a?versionId={old}")).await.ok();
         admin.rebuild_node(next_node(leader)).await.unwrap();
     });

@@ -6,6 +6,7 @@ mod groups;
 mod locks;
 mod native;
 mod past;
+mod restores;
 mod s3;
 
 use futures::TryStreamExt as _;

@@ -354,6 +354,11 @@ fn states() -> Vec<Sample> {
         compare_step("hash", ComparisonStep::Hash { index: 300, from: "a".into(), to: Some("k".into()) }),
         compare_step("end", ComparisonStep::End { differs: true, has_majority: false }),
         request_of("range end", &PeerRequest::RangeEnd { envelope, index: 300, from: "a".into() }),
+        request_of(
+            "can read",
+            &PeerRequest::CanRead { envelope, key: "k".into(), id: 300, start: 1, end: 2 },
+        ),
+        reply_of("can read", &PeerResponse::CanRead(answer(true))),
         reply_of("range end", &PeerResponse::RangeEnd(answer(Some("k".into())))),
         reply_of("entry", &PeerResponse::Entry(answer(None))),
         reply_of("compare", &PeerResponse::Compare(answer(70_000))),
