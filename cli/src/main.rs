@@ -14,6 +14,7 @@ mod context;
 mod exit;
 mod groups;
 mod interruption;
+mod key_failures;
 mod keys;
 mod local;
 mod offline;

@@ -27,8 +27,13 @@ pub async fn finish_second(client: &Client) -> Result<u64, Failure> {
     Ok(now_ms / 1000)
 }
 
+/// Returns the present time in milliseconds since 1970.
+///
 /// A node repeats its overview for some seconds. So its time counts only if this machine confirms it, or once it changes.
-async fn present_ms(client: &Client) -> Result<u64, Failure> {
+///
+/// # Errors
+/// No node answers.
+pub async fn present_ms(client: &Client) -> Result<u64, Failure> {
     let asked = SystemTime::now();
     let first = overview_ms(client).await?;
     let own_ms = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();

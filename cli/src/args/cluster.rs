@@ -405,6 +405,10 @@ pub struct Restore {
     /// With --prefix or --from: also replace keys that have another value in the cluster.
     #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub overwrite: bool,
+    /// With --prefix or --from: also read the old versions that the cluster has, and mend those that are damaged on all
+    /// nodes. --overwrite does so, too.
+    #[arg(long, requires = "keys", conflicts_with_all = ["data_dir", "current_only"])]
+    pub mend: bool,
     /// With --prefix or --from: leave out old versions, delete markers and locks.
     #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub current_only: bool,

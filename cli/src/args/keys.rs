@@ -165,6 +165,13 @@ pub struct Delete {
     /// Confirm --prefix or --all. Without it, the command only counts the keys, and fails.
     #[arg(long)]
     pub yes: bool,
+    /// Remove this version permanently, whose id `history` shows. If it is the newest one, the next takes its place.
+    #[arg(long, value_name = "ID", value_parser = kv_api::versions::parse_id, conflicts_with_all = ["prefix", "all"])]
+    pub version: Option<u64>,
+    /// With --version: remove it even under a lock, but only if no node can read its value. No older version takes its
+    /// place.
+    #[arg(long, requires = "version")]
+    pub accept_loss: bool,
 }
 
 /// List keys.

@@ -88,7 +88,12 @@ impl OnDemandCopy {
 
     /// Returns the failure of a download, if there was one, in place of what the engine has made of it.
     pub fn cause_of(&self, failure: Failure) -> Failure {
-        locked(&self.source.failure).take().unwrap_or(failure)
+        self.take_failure().unwrap_or(failure)
+    }
+
+    /// Returns the last failure of a download, and forgets it.
+    pub fn take_failure(&self) -> Option<Failure> {
+        locked(&self.source.failure).take()
     }
 
     fn missing_in(&self, path: &Path) -> Option<Arc<MissingParts>> {

@@ -9,15 +9,17 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::multipart::is_multipart;
 use kv_api::uploads::is_leased;
-use kv_client::{Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload};
+use kv_api::versions::{VersionChoice, VersionEdit, VersionFacts};
+use kv_client::{Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload, VersionCalls};
 use serde::Serialize;
 
 use super::node::require_attributes;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::local::{self, PIECE_BYTES, Source};
 use crate::progress::{ProgressLine, Unit, message};
 use crate::tree::upload::upload_failure;
+use crate::versions::no_such_version;
 use crate::views::count;
 use crate::{args, keys};
 
@@ -172,7 +174,10 @@ struct Deleted {
 /// The cluster refuses, or `--yes` is missing.
 pub async fn delete(args: args::Delete, context: &mut Context) -> Result<Exit, Failure> {
     match (args.key, args.prefix) {
-        (Some(key), _) => delete_key(key.0.into(), context).await,
+        (Some(key), _) => match args.version {
+            Some(id) => remove_version(key.0.into(), id, args.accept_loss, context).await,
+            None => delete_key(key.0.into(), context).await,
+        },
         (None, prefix) => {
             let prefix = prefix.map(|prefix| prefix.0).unwrap_or_default();
             if prefix.is_empty() && !args.all {
@@ -199,6 +204,19 @@ async fn delete_key(key: Bytes, context: &mut Context) -> Result<Exit, Failure> 
         message(&format!("there is no key {name}{hint}"));
     }
     let revision = client.delete_object(key).await?;
+    context.out.result(&Deleted { revision: Some(revision), deleted: None }, &revision.to_string())?;
+    Ok(Exit::Ok)
+}
+
+async fn remove_version(key: Bytes, id: u64, is_lost: bool, context: &mut Context) -> Result<Exit, Failure> {
+    let client = context.patient_client()?;
+    let calls = VersionCalls::new(&client);
+    let found = calls.info(key.clone(), VersionChoice::Id(id)).await.map_err(failure_of_new_call)?;
+    // By its number: meanwhile, a client may write another null version.
+    let (VersionFacts { id, .. }, _) = found.ok_or_else(|| no_such_version(&key, id, false))?;
+    let edit =
+        if is_lost { VersionEdit::Discard } else { VersionEdit::Remove { bypasses_governance: false } };
+    let revision = calls.edit(key, id, edit).await.map_err(failure_of_new_call)?;
     context.out.result(&Deleted { revision: Some(revision), deleted: None }, &revision.to_string())?;
     Ok(Exit::Ok)
 }

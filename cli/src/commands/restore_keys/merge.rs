@@ -1,28 +1,51 @@
-//! Decides which versions of one key a restore inserts.
+//! Decides where the versions of one key go: which the cluster has already, and which ids the others get.
 //!
-//! A version takes its place by its id. In the store of the backup, later writes have higher ids, and stay in front. Another
-//! store gives a new id to each version whose id it has not reached, so versions are also recognised by their contents.
+//! Both lists have the newest version first, and are compared page by page. A version takes its place by its id. In the
+//! store of the backup, later writes have higher ids, and stay in front. Another store lowers each id that it has not
+//! reached, so versions are also recognised by their contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kv_api::buckets::etag_of;
-use kv_api::versions::VersionFacts;
+use futures::TryStreamExt as _;
+use futures::stream::LocalBoxStream;
+use kv_api::buckets::{ObjectLabels, etag_of};
+use kv_api::versions::{LockMode, ObjectLock, VersionEdit, VersionFacts};
 use kv_client::Attributes;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::exit::Failure;
+
+/// Number of versions of the backup that are compared at a time. A page needs at most 8 MiB of memory.
+pub(super) const PAGE_VERSIONS: usize = 10_000;
+/// An id that no version has.
+pub(super) const UNUSED_ID: u64 = 1;
+
 /// A version in a backup or in the cluster.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ComparedVersion {
     pub facts: VersionFacts,
     pub written_at: Option<u64>,
+    pub value_bytes: u64,
+    /// Hash of the names of its parts; `None` in the cluster, and for a value without parts.
+    pub parts: Option<u64>,
     /// Hash of the ETag; 0 for a marker.
     content: u64,
+    /// Its id before any restore, if its labels have it.
+    first_id: Option<u64>,
 }
 
 impl ComparedVersion {
-    pub(super) fn new(facts: VersionFacts, written_at: Option<u64>, attributes: &[u8]) -> Self {
-        let etag = etag_of(&Attributes::decode(attributes).unwrap_or_default(), facts.id, None);
-        Self { facts, written_at, content: if facts.is_marker { 0 } else { xxh3_64(etag.as_bytes()) } }
+    pub(super) fn new(
+        facts: VersionFacts,
+        written_at: Option<u64>,
+        value_bytes: u64,
+        attributes: &[u8],
+    ) -> Self {
+        let attributes = Attributes::decode(attributes).unwrap_or_default();
+        let etag = etag_of(&attributes, facts.id, None);
+        let content = if facts.is_marker { 0 } else { xxh3_64(etag.as_bytes()) };
+        let first_id = ObjectLabels::of(&attributes).etag_revision;
+        Self { facts, written_at, value_bytes, parts: None, content, first_id }
     }
 
     fn identity(&self) -> (Option<u64>, u64) {
@@ -30,102 +53,144 @@ impl ComparedVersion {
     }
 }
 
-/// The versions that the cluster lacks, each list with the newest first.
-#[derive(Debug, Default)]
-pub(super) struct VersionMerge {
-    /// They become the newest versions of the key. The first is the latest one of the backup.
-    pub in_front: Vec<ComparedVersion>,
-    /// They leave the current value as it is.
-    pub behind: Vec<ComparedVersion>,
-    /// They would delete the key, or give it a wrong value, or another version has their id.
-    pub left_out: u64,
+/// Place of a version that the cluster lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct VersionPlace {
+    /// The cluster lowers it if it has not reached it.
+    pub id: u64,
+    /// True if it becomes the newest version of the key.
+    pub is_newest: bool,
+    /// True if it comes in front of versions that the cluster had.
+    pub displaces: bool,
 }
 
-/// Compares two lists that have the newest version first. `has_latest`: the first of `backup` is the latest one, and intact.
-pub(super) fn merge(
-    backup: &[ComparedVersion],
-    cluster: &[ComparedVersion],
-    has_latest: bool,
-    overwrite: bool,
-) -> VersionMerge {
-    let twins = twins(backup, cluster);
-    let ends_deleted = backup.first().is_some_and(|latest| latest.facts.is_marker);
-    let may_displace = cluster.first().is_none_or(|latest| {
-        match twins.iter().find(|(_, twin)| **twin == latest.facts.id) {
-            _ if !latest.facts.is_current() => true,
-            // Only an interrupted restore leaves an older version with a new id in front.
-            Some((own, twin)) if own != twin => true,
-            _ => overwrite && !ends_deleted,
+/// Comparison of the versions of one key.
+pub(super) struct VersionMerge<'a> {
+    cluster: LocalBoxStream<'a, Result<ComparedVersion, Failure>>,
+    /// Versions of the cluster near the present page, by id.
+    window: BTreeMap<u64, ComparedVersion>,
+    newest: Option<ComparedVersion>,
+    /// Lowest id in the cluster of the versions that are done. Older ones must stay below it.
+    ceiling: u64,
+}
+
+impl<'a> VersionMerge<'a> {
+    pub(super) async fn begin(
+        mut cluster: LocalBoxStream<'a, Result<ComparedVersion, Failure>>,
+    ) -> Result<Self, Failure> {
+        let newest = cluster.try_next().await?;
+        let window = newest.iter().map(|version| (version.facts.id, *version)).collect();
+        Ok(Self { cluster, window, newest, ceiling: u64::MAX })
+    }
+
+    /// Returns the current value that the key had at the start.
+    pub(super) fn current(&self) -> Option<ComparedVersion> {
+        self.newest.filter(|newest| newest.facts.is_current())
+    }
+
+    /// Returns the version in the cluster for each id of the next page that is there.
+    pub(super) async fn twins(
+        &mut self,
+        page: &[ComparedVersion],
+    ) -> Result<BTreeMap<u64, ComparedVersion>, Failure> {
+        self.read_ahead(page).await?;
+        let mut others = self.window.clone();
+        let mut twins = BTreeMap::new();
+        for version in page {
+            let id = version.facts.id;
+            if others.get(&id).is_some_and(|twin| twin.identity() == version.identity()) {
+                twins.extend(others.remove_entry(&id));
+            }
         }
-    });
-    let taken = BTreeSet::from_iter(cluster.iter().map(|version| version.facts.id));
-    let mut merged = VersionMerge::default();
-    for version in backup.iter().filter(|version| !twins.contains_key(&version.facts.id)) {
+        let mut alike =
+            BTreeSet::from_iter(others.values().map(|it| (it.identity(), it.first_id, it.facts.id)));
+        for version in page.iter().rev() {
+            let id = version.facts.id;
+            // A new id is lower than the former one. Older programs have not noted that in each version.
+            let find = |first_id| {
+                alike
+                    .range((version.identity(), first_id, 0)..(version.identity(), first_id, id))
+                    .next()
+                    .copied()
+            };
+            let found = find(version.first_id.or(Some(id))).or_else(|| find(None));
+            if let Some(found @ (.., twin)) = found.filter(|_| !twins.contains_key(&id)) {
+                alike.remove(&found);
+                twins.extend(others.get(&twin).map(|twin| (id, *twin)));
+            }
+        }
+        Ok(twins)
+    }
+
+    /// Moves the window to the ids of the page, and to two pages of lower ones.
+    async fn read_ahead(&mut self, page: &[ComparedVersion]) -> Result<(), Failure> {
+        let (Some(first), Some(last)) = (page.first(), page.last()) else { return Ok(()) };
+        let highest = first.facts.id.min(self.ceiling - 1);
+        let lowest = last.facts.id.min(highest);
+        self.window.retain(|id, _| *id <= highest);
+        let mut below = self.window.range(..lowest).count();
+        while below < 2 * PAGE_VERSIONS
+            && let Some(version) = self.cluster.try_next().await?
+        {
+            let id = version.facts.id;
+            let is_in_page = || page.binary_search_by(|own| id.cmp(&own.facts.id)).is_ok();
+            below += usize::from(id < lowest);
+            if id < lowest || id <= highest && (self.window.len() < 2 * PAGE_VERSIONS || is_in_page()) {
+                self.window.insert(id, version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a version that may be this one after a repair, which keeps the value, but not always its stamp and metadata.
+    pub(super) fn stripped_twin(&self, version: &ComparedVersion) -> Option<ComparedVersion> {
         let id = version.facts.id;
-        if Some(&id) < taken.last() && !taken.contains(&id) {
-            merged.behind.push(*version);
-        } else if has_latest && may_displace && !taken.contains(&id) && twins.range(id..).next().is_none() {
-            merged.in_front.push(*version);
-        } else {
-            merged.left_out += 1;
-        }
+        // Without its metadata, a value of a range that has moved has a lower revision.
+        let moved = self
+            .current()
+            .filter(|it| version.facts.is_current() && it.facts.id < id && it.written_at.is_none());
+        self.window.get(&id).copied().or(moved).filter(|it| {
+            let has_lost = !version.facts.is_null || it.written_at.is_none() && version.written_at.is_some();
+            let are_values = !it.facts.is_marker && !version.facts.is_marker;
+            are_values && it.facts.is_null && has_lost && it.value_bytes == version.value_bytes
+        })
     }
-    merged
+
+    /// Returns the place of a missing version; `None` if it would be the newest one, and must not.
+    pub(super) fn place(&self, version: &ComparedVersion, may_be_newest: bool) -> Option<VersionPlace> {
+        let highest = version.facts.id.min(self.ceiling - 1);
+        let id = (UNUSED_ID + 1..=highest).rev().find(|id| !self.window.contains_key(id))?;
+        let is_in_front = self.newest.is_none_or(|newest| newest.facts.id < id);
+        let is_newest = is_in_front && self.ceiling == u64::MAX;
+        let displaces = is_in_front && self.newest.is_some();
+        (may_be_newest || !is_newest).then_some(VersionPlace { id, is_newest, displaces })
+    }
+
+    /// Notes the id that the last version has in the cluster.
+    pub(super) fn passed(&mut self, id: u64) {
+        self.ceiling = self.ceiling.min(id.max(UNUSED_ID));
+    }
 }
 
-/// Returns the id in the cluster for each id of the backup that is there.
-fn twins(backup: &[ComparedVersion], cluster: &[ComparedVersion]) -> BTreeMap<u64, u64> {
-    let mut unmatched =
-        BTreeSet::from_iter(cluster.iter().map(|version| (version.identity(), version.facts.id)));
-    let (same, others): (Vec<&ComparedVersion>, Vec<_>) =
-        backup.iter().partition(|version| unmatched.remove(&(version.identity(), version.facts.id)));
-    let mut twins = BTreeMap::from_iter(same.iter().map(|version| (version.facts.id, version.facts.id)));
-    for version in others.iter().rev() {
-        // A new id is lower than the former one.
-        let alike = (version.identity(), 0)..(version.identity(), version.facts.id);
-        if let Some(twin @ (_, id)) = unmatched.range(alike).next().copied() {
-            unmatched.remove(&twin);
-            twins.insert(version.facts.id, id);
-        }
+/// Returns the edits that give a version its lock from the backup, as far as that is stronger. `now`: seconds since 1970.
+pub(super) fn lock_edits(backup: ObjectLock, cluster: ObjectLock, now: u64) -> Vec<VersionEdit> {
+    let [former, present] = [backup, cluster].map(|lock| lock.retention.filter(|it| now < it.until));
+    let mut edits = Vec::new();
+    if let Some(former) = former
+        && present.is_none_or(|present| {
+            let keeps_mode = former.mode == LockMode::Compliance || present.mode == LockMode::Governance;
+            present != former && present.until <= former.until && keeps_mode
+        })
+    {
+        let bypasses_governance = present.is_some_and(|present| present.mode != former.mode);
+        edits.push(VersionEdit::Retain { retention: Some(former), bypasses_governance });
     }
-    twins
+    if backup.has_legal_hold && !cluster.has_legal_hold {
+        edits.push(VersionEdit::Hold(true));
+    }
+    edits
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A version is its id and its content.
-    fn merged(backup: &[(u64, u64)], cluster: &[(u64, u64)], has_latest: bool, overwrite: bool) -> String {
-        let version = |&(id, content): &(u64, u64)| {
-            let facts = VersionFacts { id, is_marker: content == 0, ..VersionFacts::default() };
-            ComparedVersion { facts, written_at: None, content }
-        };
-        let [backup, cluster] = [backup, cluster].map(|list| Vec::from_iter(list.iter().map(version)));
-        let VersionMerge { in_front, behind, left_out } = merge(&backup, &cluster, has_latest, overwrite);
-        let [in_front, behind] =
-            [in_front, behind].map(|list| Vec::from_iter(list.iter().map(|it| it.facts.id)));
-        format!("{in_front:?} {behind:?} {left_out}")
-    }
-
-    /// Catches: a restore that deletes a key whose marker was removed; a deleted object that a damaged backup revives.
-    #[test]
-    fn deleted_key_is_neither_revived_nor_deleted_again() {
-        let backup = [(30, 0), (20, 2), (10, 1)];
-        assert_eq!(merged(&backup, &[], true, false), "[30, 20, 10] [] 0");
-        assert_eq!(merged(&backup, &[(20, 2)], true, true), "[] [10] 1");
-        assert_eq!(merged(&backup[1..], &[], false, true), "[] [] 2");
-        assert_eq!(merged(&backup, &[(40, 4)], true, false), "[] [30, 20, 10] 0");
-    }
-
-    /// Catches: versions that each run inserts again; a value of another store that is replaced without `--overwrite`.
-    #[test]
-    fn versions_with_new_ids_are_recognised() {
-        let backup = [(30, 1), (20, 2), (10, 1)];
-        assert_eq!(merged(&backup, &[(3, 1)], true, false), "[30, 20] [] 0");
-        assert_eq!(merged(&backup, &[(5, 1), (4, 2), (3, 1)], true, false), "[] [] 0");
-        assert_eq!(merged(&backup, &[(5, 1), (3, 1)], true, true), "[] [] 1");
-        assert_eq!(merged(&backup, &[(15, 9)], true, false), "[] [10] 2");
-        assert_eq!(merged(&backup, &[(15, 9)], true, true), "[30, 20] [10] 0");
-    }
-}
+#[path = "merge_tests.rs"]
+mod tests;

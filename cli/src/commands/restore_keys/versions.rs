@@ -1,59 +1,36 @@
 //! Copies the versions and delete markers of a key from a backup, with their ids, write times and locks.
+//!
+//! The newest version comes first, and each one is a single write. So no older version is ever the value of the key, and the
+//! command can be interrupted anywhere.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
+use futures::stream::{self, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
-use kv_api::ranges::KeySpan;
+use kv_api::listing::ListedKey;
+use kv_api::ranges::{KeySpan, STILL_LOST};
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, VersionTerms};
-use kv_client::{Batch, BrowseVersions, BucketCalls, Cause, Ttl, UserRole, VersionCalls, own_user};
+use kv_client::{Batch, BrowseVersions, BucketCalls, Cause, Error, Expect, UserRole, VersionCalls, own_user};
 use kv_lsm::ScanRange;
 use kv_lsm::keeping::{VersionScan, VersionStep, history_of, kept_key};
 use kv_vlog::BUCKET_PREFIX;
-use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::merge::{ComparedVersion, VersionMerge, merge};
-use super::{Copier, Done};
+use super::copier::{ATTEMPTS, BUSY, Copier, now};
+use super::merge::{ComparedVersion, PAGE_VERSIONS, UNUSED_ID, VersionMerge, VersionPlace, lock_edits};
+use super::summary::{Done, VersionCounts};
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::keys;
 use crate::progress::message;
-use crate::stored::kept::{facts_of, key_text};
+use crate::stored::kept::facts_of;
 use crate::tree::STREAM_BYTES;
+use crate::versions::lock_text;
 
-/// Result for the current value of a key, and its length in bytes.
-type CurrentResult = (Done, u64);
-
-/// Maximum number of versions of one key. Their comparison needs about 300 bytes for each.
-const VERSIONS_MAX: usize = 250_000;
-/// An id that no version has.
-const UNUSED_ID: u64 = 1;
 const ALTERNATIVE: &str = "--current-only restores the current values without their versions and locks";
-
-/// Numbers of versions by what happened to them. Current values and delete markers count, too.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct VersionCounts {
-    pub written: u64,
-    pub unchanged: u64,
-    /// See [`VersionMerge::left_out`].
-    pub left_out: u64,
-    pub damaged: u64,
-    /// Those of `written` that have a new id.
-    pub renumbered: u64,
-    pub bytes: u64,
-}
-
-impl VersionCounts {
-    pub(super) fn add(&mut self, other: Self) {
-        self.written += other.written;
-        self.unchanged += other.unchanged;
-        self.left_out += other.left_out;
-        self.damaged += other.damaged;
-        self.renumbered += other.renumbered;
-        self.bytes += other.bytes;
-    }
-}
+const REMOVAL: VersionEdit = VersionEdit::Remove { bypasses_governance: false };
 
 /// Checks that the cluster accepts the versions and locks of the wanted keys.
 pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
@@ -91,69 +68,317 @@ pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Reason why a version was not written.
+enum Unwritten {
+    /// A client has written the key since its versions were listed.
+    Overtaken,
+    Failed(Failure),
+}
+
+impl<T: Into<Failure>> From<T> for Unwritten {
+    fn from(failure: T) -> Self {
+        Self::Failed(failure.into())
+    }
+}
+
 /// The restore of the versions of one key.
 pub(super) struct VersionCopy<'a> {
     copier: &'a Arc<Copier>,
     key: &'a Bytes,
-    counts: VersionCounts,
-    /// Length of the backup's current value, if that was inserted.
-    current_bytes: Option<u64>,
+    pub counts: VersionCounts,
+    /// Result for the backup's current value, and its length. `None` if it is not the value of the key.
+    pub current: Option<(Done, u64)>,
+    /// True if the key is in a range that waits for its restore.
+    is_lost: bool,
+    /// Parts of the last long version that is intact in the cluster, and its id there.
+    intact_parts: Option<(u64, u64)>,
 }
 
 impl<'a> VersionCopy<'a> {
     pub(super) fn new(copier: &'a Arc<Copier>, key: &'a Bytes) -> Self {
-        Self { copier, key, counts: VersionCounts::default(), current_bytes: None }
+        Self {
+            copier,
+            key,
+            counts: VersionCounts::default(),
+            current: None,
+            is_lost: false,
+            intact_parts: None,
+        }
     }
 
-    /// Inserts the versions that the cluster lacks. Also returns the result for the current value, if that was one of them.
+    /// Inserts the versions that the cluster lacks, and mends the others.
     #[inline(never)]
-    pub(super) fn run(
-        mut self,
-    ) -> LocalBoxFuture<'a, Result<(VersionCounts, Option<CurrentResult>), Failure>> {
+    pub(super) fn run(&mut self) -> LocalBoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
-            let mut backup = self.in_backup().await?;
-            // A repair may have lost the latest version, and left the older ones.
-            let has_latest = backup.first().is_some_and(|first| {
-                !self.is_withheld(&first.facts) && (first.facts.is_marker || first.facts.is_current())
-            });
-            backup.retain(|version| !self.is_withheld(&version.facts));
-            let cluster = self.in_cluster(&backup).await?;
-            if backup.len().max(cluster.len()) > VERSIONS_MAX {
-                return Err(Failure::error(format!(
-                    "the key has over {VERSIONS_MAX} versions. {ALTERNATIVE}"
-                )));
+            for _ in 0..ATTEMPTS {
+                match self.attempt().await {
+                    // Only the first write has a condition, so nothing is counted yet.
+                    Err(Unwritten::Overtaken) => {}
+                    Err(Unwritten::Failed(failure)) => return Err(failure),
+                    Ok(()) => return Ok(()),
+                }
             }
-            let mut merged = merge(&backup, &cluster, has_latest, self.copier.overwrite);
-            if let Some(latest) = merged.in_front.first()
-                && !self.is_usable(&latest.facts).await?
-            {
-                merged = merge(&backup, &cluster, false, self.copier.overwrite);
-            }
-            let VersionMerge { in_front, behind, left_out } = merged;
-            self.counts.unchanged = (backup.len() - in_front.len() - behind.len()) as u64 - left_out;
-            self.counts.left_out = left_out;
-            if left_out > 0 {
-                message(&format!(
-                    "{}: left out {left_out} of its versions, which conflict with its present state",
-                    keys::format(self.key)
-                ));
-            }
-            self.insert_in_front(in_front).await?;
-            let done = if cluster.first().is_none_or(|latest| !latest.facts.is_current()) {
-                Done::Written
-            } else {
-                Done::Replaced
-            };
-            let current = self.current_bytes.map(|bytes| (done, bytes));
-            for version in &behind {
-                self.insert(version).await?;
-            }
-            Ok((self.counts, current))
+            Err(Failure::error(BUSY))
         })
+    }
+
+    async fn attempt(&mut self) -> Result<(), Unwritten> {
+        let mut merge = self.compare().await?;
+        let mut pages = pages_in_backup(self.copier, self.key);
+        let mut is_latest = true;
+        while let Some(page) = pages.try_next().await? {
+            let twins = merge.twins(&page).await?;
+            for version in &page {
+                let is_latest = std::mem::take(&mut is_latest);
+                if self.is_withheld(&version.facts) {
+                    continue;
+                }
+                match self.restore(version, twins.get(&version.facts.id), is_latest, &mut merge).await {
+                    Err(Unwritten::Failed(failure)) => {
+                        self.copier.go_on_after(&self.name(version), failure)?
+                    }
+                    done => done?,
+                }
+            }
+        }
+        if self.counts.left_out > 0 {
+            message(&format!(
+                "{}: left out {} of its versions, which conflict with its present state",
+                keys::format(self.key),
+                self.counts.left_out
+            ));
+        }
+        Ok(())
+    }
+
+    async fn restore(
+        &mut self,
+        version: &ComparedVersion,
+        twin: Option<&ComparedVersion>,
+        is_latest: bool,
+        merge: &mut VersionMerge<'_>,
+    ) -> Result<(), Unwritten> {
+        if let Some(stripped) = merge.stripped_twin(version)
+            && self.has_content_of(&stripped, version).await?
+        {
+            merge.passed(version.facts.id);
+            return self.replace_stripped(&stripped, version).await;
+        }
+        if let Some(twin) = twin {
+            merge.passed(twin.facts.id);
+            return self.complete(twin, version).await;
+        }
+        // A repair may have lost the latest version, and left the older ones.
+        let is_final_state = is_latest && (version.facts.is_marker || version.facts.is_current());
+        let may_replace = self.copier.overwrite && version.facts.is_current();
+        let Some(place) = merge.place(version, is_final_state && (may_replace || merge.current().is_none()))
+        else {
+            self.counts.left_out += 1;
+            return Ok(());
+        };
+        if let Some(id) = self.insert(version, place, may_replace).await? {
+            merge.passed(id);
+            if place.is_newest && version.facts.is_current() {
+                let done = if merge.current().is_some() { Done::Replaced } else { Done::Written };
+                self.current = Some((done, version.value_bytes));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the id that the version has got; `None` if it is damaged, or has expired.
+    async fn insert(
+        &mut self,
+        version: &ComparedVersion,
+        place: VersionPlace,
+        may_replace: bool,
+    ) -> Result<Option<u64>, Unwritten> {
+        let mut start = Batch::new();
+        if place.is_newest && !may_replace {
+            start = start.check(self.key.clone(), if self.is_lost { STILL_LOST } else { Expect::Absent });
+        }
+        if place.is_newest {
+            self.reserve_ids().await?;
+        }
+        let restored_at = if place.displaces { Some(self.copier.store_time().await?) } else { None };
+        let terms = restored(version, VersionFacts { id: place.id, ..version.facts });
+        let Some(revision) = self.write(version, start, terms, restored_at).await? else { return Ok(None) };
+        let id = place.id.min(revision);
+        self.counts.written += 1;
+        self.counts.renumbered += u64::from(id != version.facts.id);
+        self.note_intact(version, id);
+        Ok(Some(id))
+    }
+
+    /// Mends the value and the lock of a version that the cluster has.
+    async fn complete(&mut self, twin: &ComparedVersion, version: &ComparedVersion) -> Result<(), Unwritten> {
+        let id = twin.facts.id;
+        let edits = lock_edits(version.facts.lock, twin.facts.lock, now());
+        if !edits.is_empty() {
+            if !self.copier.dry_run {
+                let add = |batch: Batch, edit| batch.edit_version(self.key.clone(), id, edit);
+                self.copier.client.commit(edits.into_iter().fold(Batch::new(), add)).await?;
+            }
+            let lock = lock_text(version.facts.lock).unwrap_or_default();
+            message(&format!("{}: gets its lock of the backup again: {lock}", self.name(twin)));
+            self.counts.locked += 1;
+        }
+        let is_current = twin.facts.is_current() && version.facts.is_current();
+        let is_wanted = self.copier.mends || self.copier.overwrite && self.sharer_of(version).is_none();
+        if !(is_current || is_wanted) || version.facts.is_marker || self.is_readable(id).await? {
+            self.counts.unchanged += 1;
+            if is_current || is_wanted {
+                self.note_intact(version, id);
+            }
+        } else if self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some() {
+            self.counts.mended += 1;
+            self.note_intact(version, id);
+        }
+        if is_current {
+            self.current = Some((Done::Unchanged, version.value_bytes));
+        }
+        Ok(())
+    }
+
+    /// Exchanges a value that has lost its id, lock or metadata for the whole version.
+    async fn replace_stripped(
+        &mut self,
+        stripped: &ComparedVersion,
+        version: &ComparedVersion,
+    ) -> Result<(), Unwritten> {
+        let removal = Batch::new().edit_version(self.key.clone(), stripped.facts.id, REMOVAL);
+        // A current value stays current, even if the backup has it as an old version.
+        let facts = VersionFacts { replaced_at: stripped.facts.replaced_at, ..version.facts };
+        if self.write(version, removal, restored(version, facts), None).await?.is_some() {
+            self.counts.mended += 1;
+            if facts.is_current() && version.facts.is_current() {
+                self.current = Some((Done::Unchanged, version.value_bytes));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a version to a batch, and writes that. Returns the revision; `None` if the version is damaged, or has expired.
+    #[inline(never)]
+    fn write<'b>(
+        &'b mut self,
+        version: &'b ComparedVersion,
+        start: Batch,
+        terms: VersionTerms,
+        restored_at: Option<u32>,
+    ) -> LocalBoxFuture<'b, Result<Option<u64>, Unwritten>> {
+        Box::pin(async move {
+            let Self { copier, key, .. } = *self;
+            let stored = self.stored_key(&version.facts);
+            if copier.is_damaged(&stored).await {
+                message(&format!("{}: the value is damaged in the backup", self.name(version)));
+                self.counts.damaged += 1;
+                return Ok(None);
+            }
+            let (head, bytes) = copier.head(&stored).await?;
+            let Some(ttl) = copier.ttl_of(&head) else { return Ok(None) };
+            let mut revision = u64::MAX;
+            if !copier.dry_run {
+                // The ETag of a native value must not depend on a new id, and the next run must recognise the version.
+                let etag_revision = |labels: &ObjectLabels| labels.etag_revision.or(Some(version.facts.id));
+                let label =
+                    |labels| ObjectLabels { etag_revision: etag_revision(&labels), restored_at, ..labels };
+                let attributes = ObjectLabels::changed_in(&head.attributes, &label)
+                    .unwrap_or_else(|| head.attributes.clone());
+                let batch_with = |upload| {
+                    start.clone().put_upload(upload, ttl).described(attributes.clone()).stamped(terms)
+                };
+                let _share = copier.budget.take(bytes.min(STREAM_BYTES)).await;
+                let content = copier.content(&stored, &head);
+                revision = match self.calls().put_in_batch(key.clone(), content, bytes, &batch_with).await {
+                    Err(Error::Refused { .. }) => return Err(Unwritten::Overtaken),
+                    written => written.map_err(failure_of_new_call)?,
+                };
+            }
+            self.counts.bytes += bytes;
+            Ok(Some(revision))
+        })
+    }
+
+    /// Makes sure that a young store has an id for each version of a long history: each write passes 65,536 of them.
+    async fn reserve_ids(&self) -> Result<(), Failure> {
+        let mut further_pages = pages_in_backup(self.copier, self.key).skip(1);
+        while !self.copier.dry_run && !self.is_lost && further_pages.try_next().await?.is_some() {
+            self.calls().edit(self.key.clone(), UNUSED_ID, REMOVAL).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns false if the value of a version is damaged in the cluster.
+    async fn is_readable(&self, id: u64) -> Result<bool, Failure> {
+        let reading = async {
+            match self.calls().open(self.key.clone(), VersionChoice::Id(id), 0..u64::MAX).await? {
+                Some((_, value)) => value.try_for_each(async |_| Ok(())).await,
+                None => Ok(()),
+            }
+        };
+        match reading.await {
+            Err(Error::Corrupt(_)) => Ok(false),
+            read => Ok(read.map(|()| true)?),
+        }
+    }
+
+    async fn has_content_of(
+        &self,
+        stripped: &ComparedVersion,
+        version: &ComparedVersion,
+    ) -> Result<bool, Failure> {
+        let stored = self.stored_key(&version.facts);
+        let (head, _) = self.copier.head(&stored).await?;
+        let choice = VersionChoice::Id(stripped.facts.id);
+        let Some((_, value)) = self.calls().open(self.key.clone(), choice, 0..u64::MAX).await? else {
+            return Ok(false);
+        };
+        Ok(Copier::has_content(value, self.copier.content(&stored, &head)).await? == Some(true))
+    }
+
+    fn note_intact(&mut self, version: &ComparedVersion, id: u64) {
+        self.intact_parts = version.parts.map(|parts| (parts, id)).or(self.intact_parts);
+    }
+
+    /// Returns the id of an intact version in the cluster that has the same parts.
+    fn sharer_of(&self, version: &ComparedVersion) -> Option<u64> {
+        self.intact_parts.filter(|(parts, _)| Some(*parts) == version.parts).map(|(_, id)| id)
+    }
+
+    /// Begins to read the versions in the cluster.
+    async fn compare(&mut self) -> Result<VersionMerge<'a>, Failure> {
+        let Self { copier, key, .. } = *self;
+        let calls = self.calls();
+        let listed = calls.list(BrowseVersions::key(key.clone()));
+        let listed = listed.map_ok(|it| in_cluster((it.facts, it.stored))).map_err(Failure::from);
+        match VersionMerge::begin(listed.boxed_local()).await {
+            Err(failure) if failure.cause == Some(Cause::KeysLost) => self.is_lost = true,
+            begun => return begun,
+        }
+        // A lost range has no list, but answers for each version that exists.
+        let find = move |choice| async move {
+            match calls.info(key.clone(), choice).await {
+                Err(error) if error.cause() == Some(Cause::KeysLost) => Ok(None),
+                found => Ok::<_, Failure>(found?.map(in_cluster)),
+            }
+        };
+        let Some(latest) = find(VersionChoice::Latest).await? else {
+            return VersionMerge::begin(stream::empty().boxed_local()).await;
+        };
+        let former = pages_in_backup(copier, key).map_ok(|page| stream::iter(page).map(Ok::<_, Failure>));
+        let older =
+            former.try_flatten().try_filter(move |it| std::future::ready(it.facts.id < latest.facts.id));
+        let found = older.try_filter_map(move |it| find(VersionChoice::Id(it.facts.id)));
+        VersionMerge::begin(stream::iter([Ok(latest)]).chain(found).boxed_local()).await
     }
 
     fn calls(&self) -> VersionCalls<'a> {
         VersionCalls::new(&self.copier.client)
+    }
+
+    fn name(&self, version: &ComparedVersion) -> String {
+        format!("{} (version {})", keys::format(self.key), version.facts.shown_id())
     }
 
     fn stored_key(&self, facts: &VersionFacts) -> Bytes {
@@ -168,128 +393,49 @@ impl<'a> VersionCopy<'a> {
         losses.withholds(&self.stored_key(facts))
             || facts.replaced_at.is_some() && losses.withholds(&history_of(self.key).from)
     }
+}
 
-    /// Returns false if the version is damaged, or has expired.
-    async fn is_usable(&self, facts: &VersionFacts) -> Result<bool, Failure> {
-        let stored = self.stored_key(facts);
-        Ok(!self.copier.is_damaged(&stored).await
-            && self.copier.ttl_of(&self.copier.head(&stored).await?.0).is_some())
-    }
+fn restored(version: &ComparedVersion, facts: VersionFacts) -> VersionTerms {
+    VersionTerms::Restored { facts, written_at: version.written_at.and_then(|time| time.try_into().ok()) }
+}
 
-    async fn in_backup(&self) -> Result<Vec<ComparedVersion>, Failure> {
-        let range = ScanRange::between(&self.key[..]..=&self.key[..]);
+fn in_cluster((facts, stored): (VersionFacts, ListedKey)) -> ComparedVersion {
+    ComparedVersion::new(facts, stored.written_at, stored.value_bytes, &stored.attributes)
+}
+
+/// Returns the versions of a key in the backup, the newest first. No page is empty.
+fn pages_in_backup<'a>(
+    copier: &'a Arc<Copier>,
+    key: &'a Bytes,
+) -> LocalBoxStream<'a, Result<Vec<ComparedVersion>, Failure>> {
+    let next_page = move |below: Option<Option<u64>>| async move {
+        let Some(below) = below else { return Ok(None) };
+        let range = ScanRange::between(&key[..]..=&key[..]);
         let list = move |copier: &Copier| {
-            let mut scan = VersionScan::new(&copier.contents, range, None)?;
-            let mut versions = Vec::new();
+            let mut scan = VersionScan::new(&copier.contents, range, below)?;
+            let mut page = Vec::new();
             let mut budget = u64::MAX;
-            while versions.len() <= VERSIONS_MAX
+            while page.len() < PAGE_VERSIONS
                 && let VersionStep::Version(found) = scan.next_within(&mut budget)?
             {
-                let written_at = found.item.written_at().map(u64::from);
-                versions.push(ComparedVersion::new(
+                let item = &found.item;
+                let written_at = item.written_at().map(u64::from);
+                let mut version = ComparedVersion::new(
                     facts_of(&found.stamp),
                     written_at,
-                    &found.item.attributes(),
-                ));
+                    item.slot.value_bytes(),
+                    &item.attributes(),
+                );
+                version.parts = item.parts().map(|parts| {
+                    xxh3_64(&Vec::from_iter(parts.iter().flat_map(|part| part.seq.to_le_bytes())))
+                });
+                page.push(version);
             }
-            Ok(Some(versions))
+            Ok(Some(page))
         };
-        self.copier.read(list).await
-    }
-
-    async fn in_cluster(&self, backup: &[ComparedVersion]) -> Result<Vec<ComparedVersion>, Failure> {
-        let listed = self.calls().list(BrowseVersions::key(self.key.clone())).take(VERSIONS_MAX + 1);
-        let listed =
-            listed.map_ok(|it| ComparedVersion::new(it.facts, it.stored.written_at, &it.stored.attributes));
-        match listed.try_collect().await {
-            Err(error) if error.cause() == Some(Cause::KeysLost) => {}
-            listed => return Ok(listed?),
-        }
-        // A lost range has no list, but answers for each version that exists.
-        let mut found: Vec<ComparedVersion> = Vec::new();
-        for choice in
-            [VersionChoice::Latest].into_iter().chain(backup.iter().map(|it| VersionChoice::Id(it.facts.id)))
-        {
-            match self.calls().info(self.key.clone(), choice).await {
-                Ok(Some((facts, stored))) => {
-                    found.push(ComparedVersion::new(facts, stored.written_at, &stored.attributes))
-                }
-                Err(error) if error.cause() != Some(Cause::KeysLost) => return Err(error.into()),
-                _ if found.is_empty() => break,
-                _ => {}
-            }
-        }
-        Ok(found)
-    }
-
-    /// Inserts the latest version first, so that no client sees an older one as the value. If the cluster gives them new
-    /// ids, only the opposite order keeps theirs.
-    async fn insert_in_front(&mut self, mut versions: Vec<ComparedVersion>) -> Result<(), Failure> {
-        if let [latest, _, ..] = versions[..]
-            && !self.copier.dry_run
-        {
-            // This changes nothing, and returns the revision of the group.
-            let removal = VersionEdit::Remove { bypasses_governance: false };
-            let keeps_ids = match self.calls().edit(self.key.clone(), UNUSED_ID, removal).await {
-                Err(error) if error.cause() == Some(Cause::KeysLost) => {
-                    self.insert(&latest).await?;
-                    let keeps_id = self.counts.renumbered == 0;
-                    if keeps_id {
-                        versions.remove(0);
-                    }
-                    keeps_id
-                }
-                revision => latest.facts.id <= revision?,
-            };
-            if !keeps_ids {
-                versions.reverse();
-            }
-        }
-        for version in &versions {
-            self.insert(version).await?;
-        }
-        Ok(())
-    }
-
-    #[inline(never)]
-    fn insert<'b>(&'b mut self, version: &'b ComparedVersion) -> LocalBoxFuture<'b, Result<(), Failure>> {
-        Box::pin(async move {
-            let Self { copier, key, .. } = *self;
-            let facts = version.facts;
-            let stored = self.stored_key(&facts);
-            if copier.is_damaged(&stored).await {
-                message(&format!("{}: the value is damaged in the backup", key_text(&stored)));
-                self.counts.damaged += 1;
-                return Ok(());
-            }
-            let (head, bytes) = copier.head(&stored).await?;
-            let Some(ttl) = copier.ttl_of(&head) else { return Ok(()) };
-            if !copier.dry_run {
-                let _share = copier.budget.take(bytes.min(STREAM_BYTES)).await;
-                let content = copier.content(&stored, &head);
-                // The ETag of a native value must not depend on a new id.
-                let named =
-                    ObjectLabels::with_etag_revision(&head.attributes, facts.id).filter(|_| !facts.is_marker);
-                let attributes = named.unwrap_or(head.attributes);
-                let written_at = version.written_at.and_then(|time| time.try_into().ok());
-                let terms = VersionTerms::Restored { facts, written_at };
-                let revision = if ttl == Ttl::Never {
-                    self.calls().put(key.clone(), content, bytes, attributes, terms).await?
-                } else {
-                    let upload = copier.client.upload(key.clone(), content).await?;
-                    copier
-                        .client
-                        .commit(Batch::new().put_upload(upload, ttl).described(attributes).stamped(terms))
-                        .await?
-                };
-                self.counts.renumbered += u64::from(revision < facts.id);
-            }
-            self.counts.written += 1;
-            self.counts.bytes += bytes;
-            if facts.replaced_at.is_none() {
-                self.current_bytes = Some(bytes);
-            }
-            Ok(())
-        })
-    }
+        let page = copier.read(list).await?;
+        let next = page.last().filter(|_| page.len() == PAGE_VERSIONS).map(|last| Some(last.facts.id));
+        Ok((!page.is_empty()).then_some((page, next)))
+    };
+    stream::try_unfold(Some(None), next_page).boxed_local()
 }

@@ -1,7 +1,7 @@
 //! Decides what `undo` does with each key, from the list of all versions.
 
 use bytes::Bytes;
-use kv_api::buckets::{BucketSettings, DAY_SECONDS, split_key};
+use kv_api::buckets::{BucketSettings, DAY_SECONDS, ObjectLabels, split_key};
 use kv_api::versions::ObjectVersion;
 use kv_client::Expect;
 use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
@@ -37,7 +37,8 @@ impl UndoPlanner {
     /// Takes the next version, or the end of the list. Returns the steps for the key before it, and for its own.
     pub(super) fn add(&mut self, version: Option<ObjectVersion>) -> Vec<UndoStep> {
         let Some(version) = version else { return Vec::from_iter(self.decide(None)) };
-        let is_newer = version.stored.written_at > Some(self.to);
+        let is_newer =
+            ObjectLabels::shown_since(&version.stored.attributes, version.stored.written_at) > Some(self.to);
         let mut steps = Vec::new();
         if self.latest.as_ref().is_none_or(|latest| latest.stored.key != version.stored.key) {
             steps.extend(self.decide(None));

@@ -2,7 +2,8 @@
 
 use kv_api::versions::{VersionEdit, parse_id};
 use kv_client::{Cause, VersionCalls};
-use kv_tests::{Node, files};
+use kv_tests::s3::S3Client;
+use kv_tests::{Launch, Node, files, noise};
 use serde_json::json;
 
 use super::{Shop, all_versions, finished_second};
@@ -90,4 +91,126 @@ async fn another_store_gets_the_versions_in_their_order() {
     let without_ids =
         async |node| Vec::from_iter(all_versions(node, "shop").await.into_iter().map(|(_, rest)| rest));
     assert_eq!(without_ids(&other.node).await, without_ids(&shop.node).await);
+}
+
+/// Catches: a second backup that deletes or replaces keys of another store without `--overwrite`; a replacement that `undo`
+/// does not see.
+#[tokio::test(flavor = "multi_thread")]
+async fn later_backup_replaces_values_of_another_store_only_if_told() {
+    let [shop, other] = [(); 2].map(|()| Shop::without_versions());
+    let client = shop.node.client();
+    for _ in 0..100 {
+        client.put("ahead", "").await.unwrap();
+    }
+    other.json("bucket set shop --keep-versions 30d");
+    for line in ["bucket set shop --keep-versions 30d", "put shop/a monday", "put shop/b monday"] {
+        shop.json(line);
+    }
+    let restore = format!("restore {}/backups --prefix shop/", shop.dir.path().display());
+    shop.json("backup create {dir}/backups");
+    other.json(&restore);
+    for line in ["delete shop/a", "put shop/b tuesday", "put shop/b wednesday", "backup create {dir}/backups"]
+    {
+        shop.json(line);
+    }
+    let before = finished_second();
+    let done = other.run(&format!("{restore} --json")).json_with_code(1);
+    assert_eq!(
+        json!([done["different"], done["versions"]["left_out"], done["versions"]["written"]]),
+        json!([1, 3, 0])
+    );
+    other.shows("get shop/b", &["monday"]);
+
+    other.run(&format!("{restore} --overwrite")).fails_with_code(1, &["shop/a: left out 1"]);
+    other.shows("get shop/a", &["monday"]);
+    other.shows("get shop/b", &["wednesday"]);
+    other.json(&format!("undo shop/ --to {before} --yes"));
+    other.shows("get shop/b", &["monday"]);
+}
+
+/// Catches: a key that comes back by a put, which destroys the null version of a suspended bucket.
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_destroys_no_null_version() {
+    let shop = Shop::without_versions();
+    for line in [
+        "put shop/a saved",
+        "backup create {dir}/backups",
+        "put shop/a only-copy",
+        "bucket set shop --keep-versions 30d",
+        "delete shop/a",
+        "bucket set shop --keep-versions off",
+        "restore {dir}/backups --prefix shop/",
+    ] {
+        shop.json(line);
+    }
+    shop.shows("get shop/a", &["saved"]);
+    shop.shows("get shop/a --version null", &["only-copy"]);
+}
+
+/// Catches: a lock that only the backup has, and that the restore takes for "there already".
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_gives_a_version_its_lock_again() {
+    let shop = Shop::filled().await;
+    let before = all_versions(&shop.node, "shop").await;
+    shop.json("backup create {dir}/backups");
+    let s3 = S3Client::new(&shop.node.listen);
+    s3.send("PUT /shop/a?legal-hold", &[], "<LegalHold><Status>OFF</Status></LegalHold>").await.ok();
+    assert_eq!(shop.json("restore {dir}/backups --prefix shop/")["versions"]["locked"], 1);
+    assert_eq!(all_versions(&shop.node, "shop").await, before);
+}
+
+/// Catches: a restore that ends at the first key that fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn key_that_fails_stops_no_other() {
+    let shop = Shop::without_versions();
+    let client = shop.node.client();
+    for number in 0..40 {
+        client.put(format!("shop/{number}"), vec![1; 2_000]).await.unwrap();
+    }
+    for line in
+        ["put z last", "backup create {dir}/backups", "delete --all --yes", "bucket set shop --quota 1KiB"]
+    {
+        shop.json(line);
+    }
+    let ended = shop.run("restore {dir}/backups --prefix= --json");
+    assert_eq!(ended.json_with_code(1)["failed"], 40);
+    shop.shows("get z", &["last"]);
+}
+
+/// Catches: damage that nothing removes from a bucket with locks, so that no node can join; a restore that ends at the
+/// damaged value that it should replace.
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_values_are_mended_replaced_or_given_up() {
+    let shop = Shop::filled().await;
+    shop.json("vlog gc pause");
+    let hold = [("x-amz-object-lock-legal-hold", "ON")];
+    let client = shop.node.client();
+    client.put("plain", noise(3, 50_000)).await.unwrap();
+    shop.json("backup create {dir}/backups");
+    let before = all_versions(&shop.node, "shop").await;
+    S3Client::new(&shop.node.listen).send("PUT /shop/unsaved", &hold, noise(4, 50_000)).await.ok();
+    shop.json("flush");
+    let unsaved = shop.id_of("shop/unsaved", 0);
+    let discard = format!("delete shop/unsaved --version {unsaved} --accept-loss");
+    shop.run(&discard).fails_with_code(1, &["is not lost"]);
+    let places =
+        ["plain".into(), format!("shop/a --version {}", shop.id_of("shop/a", 1)), "shop/unsaved".into()]
+            .map(|name| shop.json(&format!("find {name} {{dir}}/data")));
+    let Shop { node, dir } = shop;
+    node.terminate().expect_code(0);
+    let data = dir.path().join("data");
+    for at in places {
+        files::flip_bit(&data.join(at["file"].as_str().unwrap()), at["offset"].as_u64().unwrap() + 1_000);
+    }
+    let shop = Shop { node: Launch::new(&data).start(), dir };
+    shop.run("scrub run").expect_code(6);
+
+    shop.run("restore {dir}/backups --prefix plain")
+        .fails_with_code(1, &["damaged in the cluster", "--overwrite"]);
+    assert_eq!(shop.json("restore {dir}/backups --prefix plain --overwrite")["replaced"], 1);
+    assert_eq!(shop.json("restore {dir}/backups --prefix shop/ --mend")["versions"]["mended"], 1);
+    shop.run(&format!("delete shop/unsaved --version {unsaved}")).expect_code(5);
+    shop.json(&discard);
+    assert_eq!(all_versions(&shop.node, "shop").await, before);
+    shop.json("scrub run");
 }
