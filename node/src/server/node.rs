@@ -41,7 +41,7 @@ pub struct NodeEnvironment {
     /// Called with the reason when the node cannot continue, such as a failed write or a panic in Raft. The
     /// node must not answer requests after that.
     pub on_fatal: OnFatal,
-    /// See [`NodeConfig::resume_term`](crate::raft::NodeConfig::resume_term). Always false in production.
+    /// Has no effect: a restarted leader never resumes its term.
     pub resume_term: bool,
     /// See [`NodeConfig::features`](crate::raft::NodeConfig::features).
     pub features: &'static [Feature],

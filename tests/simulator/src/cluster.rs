@@ -76,8 +76,6 @@ pub struct Cluster {
     pub absent: Option<Host>,
     /// True if reads rely on the lease of the leader.
     pub lease_reads: bool,
-    /// True if a leader resumes its term after a restart: the mistake that [`crate::runs::resume`] shows.
-    pub resume_term: bool,
     /// False if the nodes do not use the object store of the scenario.
     pub has_objects: bool,
     /// True if the scenario judges the exits of nodes with working disks: see [`Cluster::take_exit`].
@@ -140,7 +138,6 @@ impl Cluster {
             watch: Watch::default(),
             absent: None,
             lease_reads: seed.is_multiple_of(2),
-            resume_term: false,
             has_objects: true,
             expects_damage: false,
             exits: DamageExits::default(),
@@ -287,7 +284,7 @@ impl Cluster {
     /// Starts a node with the data on its disk. If the disk fails meanwhile, the node does not run.
     #[expect(clippy::panic, reason = "the simulation fails if a node does not start on a good disk")]
     async fn start(&mut self, id: Host) {
-        let (net, rng, resume_term) = (self.net.clone(), self.rng.clone(), self.resume_term);
+        let (net, rng) = (self.net.clone(), self.rng.clone());
         let machine = self.machine(id);
         if let Some(end_task) = machine.end_task.take() {
             drop(end_task.await);
@@ -316,7 +313,7 @@ impl Cluster {
             environment: Environment { vfs: vfs.clone(), clock: Arc::new(machine.clock.clone()), executor },
             on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone(), exits),
             dialer: Arc::new(dialer),
-            resume_term,
+            resume_term: false,
             features,
             limits,
             objects,

@@ -11,6 +11,7 @@ mod attributes;
 mod buckets;
 mod combined;
 mod downloads;
+mod elections;
 mod expiry;
 mod first_start;
 mod http;

@@ -187,17 +187,12 @@ fn cold_values_survive_a_failing_object_store() {
 /// A leader sends an entry to the followers before it has written the entry itself.
 ///
 /// Catches: a leader that is killed in between, resumes its term, and gives another entry the same term and
-/// index. The second assertion makes this mistake on purpose, to show that the scenario finds it.
+/// index.
 #[test]
-fn a_leader_that_resumed_its_term_would_make_replicas_differ() {
-    let contents = |flag: &str| {
-        let output = simulate(&["1", flag]);
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let text = String::from_utf8(output.stdout).unwrap();
-        text.lines().next().unwrap().to_owned()
-    };
-    assert_eq!(contents("--kill-leader"), "contents=same");
-    assert_eq!(contents("--kill-leader-and-resume"), "contents=different");
+fn replicas_agree_after_a_leader_is_killed_before_its_own_write() {
+    let output = simulate(&["1", "--kill-leader"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(String::from_utf8(output.stdout).unwrap().lines().next(), Some("contents=same"));
 }
 
 /// Catches: a leader that answers reads after its lease.

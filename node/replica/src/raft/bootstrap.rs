@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::core::Core;
+use super::joint::JointChange;
 use super::peer::{ReportedBy, peer_call};
 use super::restored::DIFFERS;
 use super::types::{RaftMembership, Step, StoredRaftMembership};
@@ -309,11 +310,8 @@ impl DirectoryRecorder {
             let members = || membership.membership().nodes();
             let is_changing = membership.membership().get_joint_config().len() > 1;
             if is_changing {
-                // A previous leader has started a membership change, and openraft does not complete it. An
-                // empty change completes it.
-                if let Err(why) =
-                    self.bootstrap.change(&membership, vec![Step::AddVoterIds(BTreeSet::new())]).await
-                {
+                // A previous leader has started a membership change, and openraft does not complete it.
+                if let Err(why) = self.bootstrap.change(&membership, vec![JointChange::completion()]).await {
                     tracing::debug!(target: LOG, why, "a change of the membership was not completed");
                 }
                 continue;

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::admission::Admission;
 use super::health::Health;
+use super::joint::JointChange;
 use super::peer::{Peers, peer_call};
 use super::restored::Comparison;
 use super::start::NodeConfig;
@@ -466,9 +467,17 @@ impl Core {
         steps: Vec<Step>,
         retain: bool,
     ) -> Result<(), String> {
-        let unchanged =
-            Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id: *based_on.log_id() };
-        let changing = self.raft.change_membership_if(Step::Batch(steps), retain, [unchanged]);
+        let append = |steps, last_membership_log_id| {
+            let unchanged = Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id };
+            self.raft.change_membership_if(JointChange::new(steps), retain, [unchanged])
+        };
+        let changing = async {
+            let first = append(steps, *based_on.log_id()).await?;
+            if first.membership().as_ref().is_some_and(|members| members.get_joint_config().len() > 1) {
+                return append(vec![JointChange::completion()], Some(*first.log_id())).await;
+            }
+            Ok(first)
+        };
         let new_log_id = match timeout(CHANGE_DEADLINE, changing).await {
             Ok(Ok(changed)) => Some(*changed.log_id()),
             Ok(Err(error)) if error.forward_to_leader().is_some() => {

@@ -1,5 +1,5 @@
 //! Checks of this node against the data directories that the cluster has recorded, and the problems
-//! reported to operators. They decide whether this node may vote, be a candidate, and keep running.
+//! reported to operators. They decide whether this node may be a candidate, and keep running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use kv_api::admin::Problem;
 use openraft::raft::VoteRequest;
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::core::Core;
@@ -93,8 +92,6 @@ pub(crate) struct Directories {
     facts: Arc<MemberFacts>,
     /// True until this node has skipped the terms that a moved directory must not use again.
     is_moved: AtomicBool,
-    /// Time until which this node must not vote after a restart. Only the start changes it.
-    vote_blocked_until: Mutex<Instant>,
 }
 
 impl Directories {
@@ -104,7 +101,7 @@ impl Directories {
         facts: Arc<MemberFacts>,
         is_moved: bool,
     ) -> Self {
-        Self { core, members, facts, is_moved: is_moved.into(), vote_blocked_until: Instant::now().into() }
+        Self { core, members, facts, is_moved: is_moved.into() }
     }
 
     /// Compares the members in the settings with those in the data directory. Returns an error if the node
@@ -188,17 +185,28 @@ impl Directories {
         }
     }
 
-    /// Lets the node become a candidate, except while it must not vote after a restart, or runs with a directory
-    /// that is not recorded. Also reports problems with directories. Runs until aborted.
-    pub(super) async fn run(self: Arc<Self>) {
+    /// Lets the node become a candidate, except while it runs with a directory that is not recorded, or has yet to skip
+    /// terms. Also reports problems with directories. `lease` is the duration of a leader's lease. Runs until aborted.
+    pub(super) async fn run(self: Arc<Self>, lease: Duration) {
         let mut address_changes = AddressChanges::default();
+        let began = Instant::now();
+        let is_sole_voter = || self.core.voters() == [self.core.id()];
+        // A joining node may be the sole voter of an old membership that it replays.
+        let began_as_sole_voter = is_sole_voter();
         loop {
             let is_unrecorded = self.core.admission().runs_with_copy() || self.core.admission().is_awaited();
-            let may_be_candidate = Instant::now() >= *self.vote_blocked_until.lock() && !is_unrecorded;
-            if may_be_candidate {
+            let is_eligible = !is_unrecorded || began_as_sole_voter && is_sole_voter();
+            // At the start, openraft renews the lease of the last leader, and would refuse to skip terms. In this time,
+            // a leader that still runs makes itself known.
+            if is_eligible && began.elapsed() > lease {
                 self.skip_terms_if_moved().await;
             }
-            self.core.raft().runtime_config().elect(may_be_candidate);
+            let may_be_candidate = is_eligible && !self.is_moved.load(Ordering::Relaxed);
+            let switches = self.core.raft().runtime_config();
+            // Each call wakes the core.
+            if switches.is_elect_enabled() != may_be_candidate {
+                switches.elect(may_be_candidate);
+            }
             self.core.health().set_problems("directories", self.problems());
             // Only the leader: another node may be replaying old changes from the log.
             let addresses = if self.core.is_leader() { self.core.addresses() } else { Vec::new() };
@@ -349,11 +357,8 @@ impl Directories {
         let log = self.core.store().log().state();
         // As if this node had been a candidate in that term. While a leader is known, openraft refuses the
         // vote, and the terms of that leader are new already.
-        let request = VoteRequest {
-            vote: RaftVote::new(term, self.core.id()),
-            last_log_id: log.last.max(log.purged).map(log_id),
-            leadership_transfer: false,
-        };
+        let last = log.last.max(log.purged).map(log_id);
+        let request = VoteRequest::new(RaftVote::new(term, self.core.id()), last);
         match self.core.raft().vote(request).await {
             Ok(answer) => {
                 tracing::debug!(target: LOG, term, answer.vote_granted, "the data directory was moved")
@@ -381,31 +386,6 @@ impl Directories {
             voters: members.get_joint_config().clone(),
             directories: members.nodes().map(|(id, member)| (*id, recorded(member.directory))).collect(),
         }
-    }
-
-    /// Continues after a restart. A sole voter starts an election at once. Any other node neither votes nor
-    /// stands for election until every leader lease that it may have confirmed has expired.
-    pub(super) async fn resume_after_restart(&self, lease: Duration) -> anyhow::Result<()> {
-        if self.core.voters() == [self.core.id()] {
-            self.skip_terms_if_moved().await;
-            let pre_vote = true;
-            self.core.raft().trigger().elect(pre_vote).await?;
-            return Ok(());
-        }
-        *self.vote_blocked_until.lock() = Instant::now() + lease;
-        // `run` allows elections again after this time.
-        self.core.raft().runtime_config().elect(false);
-        Ok(())
-    }
-
-    /// Returns an error while this node must not vote after a restart: it may have confirmed the lease of a leader
-    /// before. In a transfer, that leader, or a later one, has given up its lease before the election, so the node
-    /// may vote at once.
-    pub(super) fn may_vote(&self, is_transfer: bool) -> Result<(), String> {
-        if !is_transfer && Instant::now() < *self.vote_blocked_until.lock() {
-            return Err("vote refused: this node restarted less than one election timeout ago".into());
-        }
-        Ok(())
     }
 }
 

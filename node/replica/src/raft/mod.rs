@@ -6,10 +6,13 @@
 //!                                                -> StateMachine::apply -> kv-lsm (pointers only)
 //! ```
 //! Properties of openraft 0.10, and the rules that follow from them:
-//! - The leader sends an entry to followers before its own sync has finished. If it is killed in between
-//!   and then resumes its term, it can give the same `(term, index)` to another entry. So the option
-//!   `enable_leader_restore`, by which a restarted leader resumes its term, is off. A sole voter elects
-//!   itself at start instead. (A simulation turns the option on, to show that replicas then differ.)
+//! - The leader sends an entry to followers before its own sync has finished. So a restarted leader must not resume its
+//!   term, and openraft never does: it could give the same `(term, index)` to another entry.
+//! - A restarted follower renews the lease of its last leader, and neither votes nor stands until it ends. Elections are
+//!   off until `directories` allows them.
+//! - A change of one voter would skip joint consensus, which the rules for data directories need (`joint`).
+//! - A change of a member's record restarts the streams to it, and a snapshot that it is receiving.
+//! - openraft cancels no vote, heartbeat or request with entries, so each needs a deadline of its own (`peer/network.rs`).
 //! - The default policy of openraft would purge entries that are in no table yet. So only `retention`
 //!   triggers snapshots and purges. A snapshot writes nothing, it only pins the state. openraft delays a
 //!   purge while a stream to a follower still reads the entries.
@@ -32,6 +35,7 @@ mod directories;
 pub mod features;
 mod handover;
 pub mod health;
+mod joint;
 mod log_holds;
 mod membership;
 mod node;

@@ -53,8 +53,6 @@ use crate::tasks;
 
 const LOG: &str = "kvnode::raft::node";
 
-/// Maximum drift of clocks during a lease.
-const DRIFT: Duration = Duration::from_millis(100);
 /// Maximum time, in seconds, by which [`RaftNode::offer_sessions`] may be ahead of the applied log: half of the time
 /// by which a session may be ahead.
 const AHEAD_MAX: LogTime = 1_800;
@@ -183,7 +181,6 @@ impl RaftNode {
         let responder = Arc::new(Responder {
             core: core.clone(),
             contents: contents.clone(),
-            directories: directories.clone(),
             facts: facts.clone(),
             poll: poll.clone(),
             recorder: recorder.clone(),
@@ -221,7 +218,6 @@ impl RaftNode {
                 node.shutdown().await;
                 return Err(error);
             }
-            directories.resume_after_restart(timeout_max + DRIFT).await?;
         } else if !joins {
             // All members start with the same first entry, so any of them can become the first leader.
             let members = first_membership(&config.members)?;
@@ -258,7 +254,11 @@ impl RaftNode {
             tasks::spawn_vital("the watch on the members", on_fatal, poll.clone().run()),
             tasks::spawn_vital("the watchdog", on_fatal, watchdog),
             tasks::spawn_vital("the watch on the disk", on_fatal, handover.clone().run()),
-            tasks::spawn_vital("the watch on data directories", on_fatal, directories.clone().run()),
+            tasks::spawn_vital(
+                "the watch on data directories",
+                on_fatal,
+                directories.clone().run(timeout_max),
+            ),
             tasks::spawn_vital("the record of the members", on_fatal, recorder.run()),
             tasks::spawn_vital("the search for the members", on_fatal, joining.clone().run(search_addresses)),
             tasks::spawn_vital("the watch on features", on_fatal, facts.clone().run()),

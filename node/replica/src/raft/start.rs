@@ -67,8 +67,7 @@ pub struct NodeConfig {
     pub limits: crate::FixedLimits,
     /// Called when Raft has failed for good; the process must then end.
     pub on_fatal: OnFatal,
-    /// True if a restarted leader resumes its term. Unsafe: only a simulation sets it. See the rules in
-    /// `raft/mod.rs`.
+    /// Has no effect: a restarted leader never resumes its term.
     pub resume_term: bool,
     /// Admission of writes by free disk space.
     pub disk: DiskGuard,
@@ -133,7 +132,10 @@ pub(super) fn raft_config(config: &NodeConfig) -> Config {
         snapshot_policy: SnapshotPolicy::Never,
         // openraft must not purge the log after a snapshot: some entries may be in no table yet.
         max_in_snapshot_log_to_keep: u64::MAX,
-        enable_leader_restore: Some(config.resume_term),
+        // `Directories::run` decides when this node may be a candidate. With either of these options, a restarted node
+        // could start an election before that.
+        enable_elect: false,
+        enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
         // Accepts a follower whose log became shorter: its directory was emptied before the first write,
         // or is an older copy. `admission` decides which directories may take part.
@@ -196,7 +198,7 @@ pub(super) async fn watch_raft(
     elections: Arc<AtomicU64>,
     on_fatal: OnFatal,
 ) {
-    // `metrics` change several times with each write, `server_metrics` only with the leader or the members.
+    // `metrics` change several times with each write, `server_metrics` at most once with each request of a leader.
     let (metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
     drop(raft); // The core runs as long as a `Raft` exists.
     let mut last_leader = None;

@@ -174,9 +174,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
         let with_values = true;
         match self.read(start..end, REPLICATION_BYTES_MAX, with_values).await {
-            // openraft purges no entry that a current stream to a follower needs. But an old stream, which
-            // was replaced by a new one, may still be reading. An error would stop the node as if its disk
-            // had failed. After an empty answer, the old stream sends a heartbeat, and then ends.
+            // openraft purges no entry that a stream may read. But the install of a snapshot purges the log while a
+            // stream of this former leader may still be reading. An error would stop the node as if its disk had failed.
             Err(_) if self.purged().is_some_and(|purged| start <= purged.index) => Ok(Vec::new()),
             // A damaged entry that no other member has sent, and whose effect is known: `healing` purges it soon,
             // and the follower then receives a snapshot. An empty answer is sent as a heartbeat.
@@ -592,7 +591,7 @@ mod tests {
         store.close().unwrap();
     }
 
-    /// Catches: a node that stops because a replaced stream to a follower reads an entry that was purged.
+    /// Catches: a node that stops because a closed stream to a follower reads an entry that was purged.
     #[tokio::test]
     async fn reading_a_purged_entry_for_a_follower_is_no_error() {
         let store = new_store();

@@ -1,7 +1,7 @@
 //! Runs openraft's test suite for log storage and state machines on kv-vlog and kv-lsm.
 //!
-//! 26 of the 45 tests run on one store. The same 26 and 7 more run with a power loss, and a new open, after
-//! each call that changes something ([`reopened`]). The other 12 need operations that the engine refuses,
+//! 26 of the 47 tests run on one store. The same 26 and 7 more run with a power loss, and a new open, after
+//! each call that changes something ([`reopened`]). The other 14 need operations that the engine refuses,
 //! because its log may hold the only copy of a value:
 //!
 //! - a log that does not begin with entry 0, although nothing was purged: `last_membership_in_log`,
@@ -11,7 +11,8 @@
 //!   waits until the log has them: `get_initial_state_membership_from_empty_log_and_sm`,
 //!   `get_initial_state_membership_from_sm_inlog_is_smaller`,
 //!   `get_initial_state_membership_from_log_insm_is_smaller`, `get_initial_state_last_log_lt_sm`,
-//!   `last_id_in_log`;
+//!   `get_initial_state_last_log_lt_sm_past_snapshot`, `last_id_in_log`;
+//! - purging entries that are not applied: `get_initial_state_sm_lt_purged`;
 //! - purging beyond the last entry: `get_log_state`, `purge_logs_upto_20`;
 //! - applying an entry that does not follow the last one: `last_applied_state`.
 

@@ -9,8 +9,9 @@ use kv_api::members::{Member, MemberRole};
 use kv_lsm::EntryEffect;
 use kv_vlog::{Entry, LogTime, Op, Payload, Position};
 use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, StoredMembershipOf, VoteOf};
-use openraft::{ChangeMembers, EntryPayload, LogId, Membership, RaftTypeConfig, StoredMembership};
+use openraft::{ChangeMembers, EntryPayload, LogId, Membership, StoredMembership};
 
+use super::joint::JointChange;
 use super::runtime::VitalRuntime;
 use crate::identity::{BootstrapPhase, Directory, RaftMember, new_bootstrap};
 
@@ -23,6 +24,7 @@ openraft::declare_raft_types!(
         Node = RaftMember,
         Term = u64,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
+        MembershipEdit = JointChange,
         AsyncRuntime = VitalRuntime,
 );
 
@@ -87,7 +89,7 @@ pub(crate) fn from_vlog_entry(entry: Entry) -> io::Result<RaftEntry> {
     Ok(RaftEntry { log_id: log_id(entry.at), payload })
 }
 
-pub(crate) type RaftMembership = Membership<<TypeConfig as RaftTypeConfig>::NodeId, RaftMember>;
+pub(crate) type RaftMembership = Membership<u64, RaftMember>;
 
 /// Step of a membership change, in the form that openraft accepts.
 pub(super) type Step = ChangeMembers<u64, RaftMember>;
@@ -187,9 +189,13 @@ pub(super) fn decode_membership(blob: &[u8]) -> io::Result<RaftMembership> {
         (id, RaftMember { addr, directory, bootstrap: stored.founding, phase: stored.progress, learner })
     };
     let nodes: BTreeMap<u64, RaftMember> = stored.addresses.into_iter().map(member).collect();
-    Membership::new(stored.voters, nodes).map_err(|e| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("the membership in the log makes no sense: {e}"))
-    })
+    let senseless = |why: &dyn fmt::Display| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("the membership in the log makes no sense: {why}"))
+    };
+    if stored.voters.iter().any(BTreeSet::is_empty) {
+        return Err(senseless(&"a set of voters is empty"));
+    }
+    Membership::new(stored.voters, nodes).map_err(|error| senseless(&error))
 }
 
 #[cfg(test)]
@@ -209,6 +215,15 @@ mod tests {
         assert!(membership.nodes().all(|(_, node)| node.directory == Directory::Unrecorded));
         assert_eq!(membership.get_node(&2).unwrap().addr, "b:2");
         assert_eq!(encode_membership(&membership).unwrap(), blob);
+    }
+
+    /// Catches: a membership in which no node can ever lead. openraft does not check what it is given.
+    #[test]
+    fn a_membership_with_an_empty_set_of_voters_is_refused() {
+        // One set without voters, and one address.
+        let blob = [&[1, 0, 1, 1, 3][..], b"a:1"].concat();
+        let error = decode_membership(&blob).unwrap_err();
+        assert!(error.to_string().contains("a set of voters is empty"), "{error}");
     }
 
     #[test]

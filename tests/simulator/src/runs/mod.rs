@@ -30,9 +30,8 @@ use crate::{check, clocks, settings, trace};
 type Run = fn(u64) -> LocalBoxFuture<'static, ()>;
 
 /// Flags that choose another scenario than [`random_faults`].
-const RUNS: [(&str, Run); 22] = [
-    ("--kill-leader", |seed| compare_after_kill(seed, false).boxed_local()),
-    ("--kill-leader-and-resume", |seed| compare_after_kill(seed, true).boxed_local()),
+const RUNS: [(&str, Run); 21] = [
+    ("--kill-leader", |seed| compare_after_kill(seed).boxed_local()),
     ("--cut-off-leader", |seed| lease::cut_off_a_leader(seed).boxed_local()),
     ("--hold-lock", |seed| clocks::hold_a_lock(seed).boxed_local()),
     ("--stop-leaders", |seed| stops::stop_leaders(seed).boxed_local()),
@@ -99,7 +98,7 @@ fn parse(args: &[String]) -> Option<(u64, Run)> {
     Some((seed.parse().ok()?, run))
 }
 
-async fn compare_after_kill(seed: u64, resumes_term: bool) {
-    let disks = resume::kill_a_leader_before_its_write(seed, resumes_term).await;
+async fn compare_after_kill(seed: u64) {
+    let disks = resume::kill_a_leader_before_its_write(seed).await;
     println!("contents={}", if check::differ(&check::contents(disks)) { "different" } else { "same" });
 }

@@ -1,4 +1,4 @@
-//! Scenario: a leader that resumes its term after a restart breaks replication.
+//! Scenario: a leader is killed before its own disk has an entry. It must not resume its term after the restart.
 //!
 //! A leader sends an entry to the followers before its own disk has it. Suppose that the leader is killed in
 //! between, and then resumes its term. Then it gives the same term and index to another entry. A follower
@@ -26,10 +26,9 @@ const SLOW_MS: u64 = 400;
 
 /// Kills a leader after it has sent an entry and before it has written that entry. Then restarts it, waits
 /// until all nodes have applied the same entries, and returns the disks.
-pub async fn kill_a_leader_before_its_write(seed: u64, resume_term: bool) -> BTreeMap<Host, Arc<dyn Vfs>> {
+pub async fn kill_a_leader_before_its_write(seed: u64) -> BTreeMap<Host, Arc<dyn Vfs>> {
     let net = Net::new(Rng::new(seed, "net"));
     let mut cluster = Cluster::new(seed, net.clone());
-    cluster.resume_term = resume_term;
     cluster.start_all().await;
     let client = client(&net);
     put(&client, "before").await;

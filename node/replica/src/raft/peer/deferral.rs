@@ -20,9 +20,6 @@ use tokio::time::{Instant, sleep};
 const DELAY: Duration = Duration::from_millis(1);
 /// Time after a read on a follower during which no commit index is deferred: such a read waits for it.
 const AFTER_FOLLOWER_READ: Duration = Duration::from_secs(1);
-/// Maximum number of commit indexes in a row that are deferred. The answer to entries may be dropped for the answer to
-/// the commit index after them, so without this limit the leader might never learn what a slow follower has.
-const DEFERRED_MAX: u32 = 7;
 
 /// Observations of a leader that decide what is deferred. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -80,15 +77,13 @@ impl Deferral {
 
     /// Returns the state of a new stream of requests to one follower.
     pub(super) fn stream(&self) -> StreamDeferral {
-        StreamDeferral { shared: self.clone(), deferred: DEFERRED_MAX, waiting: None }
+        StreamDeferral { shared: self.clone(), waiting: None }
     }
 }
 
 /// Defers the commit indexes of one stream of requests.
 pub(super) struct StreamDeferral {
     shared: Deferral,
-    /// Number of commit indexes that were deferred since the last one that was not.
-    deferred: u32,
     /// Dropped when the deferred request is replaced.
     waiting: Option<oneshot::Sender<()>>,
 }
@@ -105,11 +100,9 @@ impl StreamDeferral {
         }
         let is_awaited =
             self.shared.0.lock().follower_read.is_some_and(|at| at.elapsed() < AFTER_FOLLOWER_READ);
-        if is_awaited || self.deferred == DEFERRED_MAX {
-            self.deferred = 0;
+        if is_awaited {
             return None;
         }
-        self.deferred += 1;
         let (waiting, replaced) = oneshot::channel();
         self.waiting = Some(waiting);
         Some(async move { tokio::time::timeout(DELAY, replaced).await.is_err() })
@@ -124,16 +117,9 @@ mod tests {
 
     const ONLY_COMMITS: bool = true;
 
-    /// Returns a stream whose first commit index, which is never deferred, is sent.
-    fn begun(deferral: &Deferral) -> StreamDeferral {
-        let mut stream = deferral.stream();
-        assert!(stream.next(ONLY_COMMITS).is_none());
-        stream
-    }
-
     #[tokio::test(start_paused = true)]
     async fn commit_index_is_sent_after_the_delay_unless_a_request_replaces_it() {
-        let (mut stream, began) = (begun(&Deferral::default()), Instant::now());
+        let (mut stream, began) = (Deferral::default().stream(), Instant::now());
         assert!(stream.next(ONLY_COMMITS).unwrap().await);
         assert_eq!(began.elapsed(), DELAY);
         let replaced = stream.next(ONLY_COMMITS).unwrap();
@@ -141,19 +127,10 @@ mod tests {
         assert_eq!(replaced.now_or_never(), Some(false));
     }
 
-    /// Catches: a leader that never learns what its slower follower has, while a client writes without a pause.
-    #[tokio::test(start_paused = true)]
-    async fn some_commit_indexes_are_not_deferred() {
-        let mut stream = begun(&Deferral::default());
-        let mut is_deferred = || stream.next(!ONLY_COMMITS).is_some() || stream.next(ONLY_COMMITS).is_some();
-        assert!((0..DEFERRED_MAX).all(|_| is_deferred()));
-        assert!(!is_deferred());
-    }
-
     #[tokio::test(start_paused = true)]
     async fn commit_index_is_not_deferred_while_followers_read() {
         let deferral = Deferral::default();
-        let mut stream = begun(&deferral);
+        let mut stream = deferral.stream();
         deferral.note_follower_read();
         assert!(stream.next(ONLY_COMMITS).is_none());
         sleep(AFTER_FOLLOWER_READ).await;

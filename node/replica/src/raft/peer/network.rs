@@ -3,25 +3,23 @@
 //! A pipeline to each follower sends requests without waiting for earlier answers, and passes the answers to openraft in
 //! order.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::pin::Pin;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, FuturesOrdered, Stream, StreamExt as _};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use kv_api::transport::Dialer;
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{StateExport, Store};
 use openraft::OptionalSend;
-use openraft::alias::{LogIdOf, SnapshotOf, VoteOf};
+use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
@@ -45,7 +43,7 @@ use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
 use crate::raft::transfer::progress::ProgressReport;
 use crate::raft::transfer::sender::RoundSender;
-use crate::raft::types::{RaftVote, TypeConfig, encode_stored_membership, log_id, position};
+use crate::raft::types::{RaftLogId, RaftVote, TypeConfig, encode_stored_membership, log_id, position};
 
 const LOG: &str = "kvnode::raft::peer::network";
 
@@ -153,6 +151,12 @@ fn local_error(why: impl std::fmt::Display) -> RPCError<TypeConfig> {
     NetworkError::from_string(why).into()
 }
 
+/// Ends a call, dialling included, at the deadline that openraft has set for it. openraft itself waits for each call. So
+/// votes would queue up behind the dialling of a silent member, and its heartbeats would stay on a dead connection.
+async fn in_time<T>(option: &RPCOption, call: impl Future<Output = T>) -> Result<T, RPCError<TypeConfig>> {
+    tokio::time::timeout(option.hard_ttl(), call).await.map_err(|_| unreachable("no answer in time"))
+}
+
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
 
@@ -161,7 +165,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> StreamAnswer {
         let connected = self.entries.connect().await.map_err(unreachable)?;
         append(&connected, &self.leader, rpc).await
     }
@@ -170,8 +174,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     /// requests.
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
-        _option: RPCOption,
+        requests: S,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, StreamAnswer>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -179,20 +183,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let (connection, leader) = (self.entries.clone(), self.leader.clone());
         let sends_heartbeats = self.sends_heartbeats;
         Box::pin(async move {
-            // Wait for the first request before dialling. After a failure, openraft delays this request.
-            // Without the wait, an unreachable peer would be dialled in a tight loop.
-            let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
-            let connected = connection.connect().await.map_err(unreachable)?;
-            let requests = stream::iter([first]).chain(input);
             if sends_heartbeats {
-                return Ok(requests
-                    .then(move |rpc| heartbeat(connected.clone(), leader.clone(), rpc))
-                    .boxed());
+                let send = move |rpc| heartbeat(connection.clone(), leader.clone(), rpc, option.clone());
+                return Ok(requests.then(send).boxed());
             }
+            let connected = connection.connect().await.map_err(unreachable)?;
             let mut deferral = leader.peers.deferral.stream();
             let sent = requests.then(move |rpc| {
-                let (bare, last) = (rpc.entries.is_empty(), last_of(&rpc));
-                let is_due = deferral.next(bare && rpc.leader_commit >= last);
+                let bare = rpc.entries.is_empty();
+                let is_due = deferral.next(bare && rpc.leader_commit >= last_of(&rpc));
                 let (connected, leader) = (connected.clone(), leader.clone());
                 // A replaced request has no answer. openraft takes the answer to the next one for both.
                 let call = async move {
@@ -207,9 +206,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                     let (answer, is_complete) = append_in_stream(connected, leader, rpc).await;
                     (Some(answer), is_complete)
                 };
-                queue_now(call).map(move |answer| Sent { last, bare, answer })
+                queue_now(call)
             });
-            Ok(answers(sent).filter_map(std::future::ready).boxed())
+            Ok(answers(sent.boxed()).filter_map(std::future::ready).boxed())
         })
     }
 
@@ -219,7 +218,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = vote_request(&rpc);
-        let answer = self.control.call(option.hard_ttl(), peer_call!(vote(request))).await;
+        let answer =
+            in_time(&option, self.control.call(option.hard_ttl(), peer_call!(vote(request)))).await?;
         voted(answer, &rpc.vote, self.leader.member)
     }
 
@@ -229,7 +229,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = vote_request(&rpc);
-        let answer = self.control.call(option.hard_ttl(), peer_call!(pre_vote(request))).await;
+        let answer =
+            in_time(&option, self.control.call(option.hard_ttl(), peer_call!(pre_vote(request)))).await?;
         // The request has the next term, in which this node has not voted yet.
         let own = RaftVote::new(rpc.vote.leader_id.term.saturating_sub(1), rpc.vote.leader_id.voted_for);
         voted(answer, &own, self.leader.member)
@@ -304,7 +305,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             to: *request.to_node_id(),
             last: request.last_log_id().map(|id| position(id).into()),
         };
-        self.control.call(option.hard_ttl(), peer_call!(transfer(transfer))).await.map_err(unreachable)?;
+        let call = self.control.call(option.hard_ttl(), peer_call!(transfer(transfer)));
+        in_time(&option, call).await?.map_err(unreachable)?;
         let accepted = Ok(());
         Ok(accepted)
     }
@@ -345,15 +347,16 @@ fn delays_purge(peers: &Peers, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         && peers.store.log().state().purged.map_or(0, |at| at.index + 1) < next_kept
 }
 
-type StreamAnswer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type StreamAnswer = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 async fn append(
     connected: &OpenConnection,
     leader: &Leader,
     rpc: AppendEntriesRequest<TypeConfig>,
-) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+) -> StreamAnswer {
     let Leader { peers: Peers { floor, admission, .. }, contact, member } = leader;
     let has_entries = !rpc.entries.is_empty();
+    let last = last_of(&rpc);
     let request = AppendEntries {
         vote: to_wire_vote(&rpc.vote),
         previous: rpc.prev_log_id.as_ref().map(|id| position(id).into()),
@@ -379,27 +382,34 @@ async fn append(
     }
     let answer = answer.map_err(unreachable)?;
     Ok(match answer {
-        AppendEntriesReply::Success => AppendEntriesResponse::Success,
-        AppendEntriesReply::Partial(at) => {
-            AppendEntriesResponse::PartialSuccess(at.map(|at| log_id(at.into())))
+        AppendEntriesReply::Success => Ok(last),
+        AppendEntriesReply::Partial(at) => Ok(at.map(|at| log_id(at.into()))),
+        AppendEntriesReply::Conflict => {
+            let log_id = rpc.prev_log_id.ok_or_else(|| unreachable("a conflict before the first entry"))?;
+            // The wire has no hint, so openraft finds the last common entry by binary search.
+            Err(AppendError::Conflict { log_id, hint: None })
         }
-        AppendEntriesReply::Conflict => AppendEntriesResponse::Conflict,
         AppendEntriesReply::HigherVote(vote) => {
-            AppendEntriesResponse::HigherVote(vote_of_member(vote, &rpc.vote, *member))
+            Err(AppendError::HigherVote(vote_of_member(vote, &rpc.vote, *member)))
         }
     })
 }
 
 /// Sends a heartbeat when it is due.
 async fn heartbeat(
-    connected: OpenConnection,
+    connection: PeerConnection,
     leader: Arc<Leader>,
     rpc: AppendEntriesRequest<TypeConfig>,
+    option: RPCOption,
 ) -> StreamAnswer {
     let Leader { member, peers: Peers { admission, deferral, .. }, .. } = &*leader;
-    let voters: Vec<u64> = admission.membership().membership().voter_ids().collect();
-    deferral.heartbeat_due(*member, admission.credentials().node, &voters).await;
-    deferral.time_heartbeat(*member, append_in_stream(connected, leader.clone(), rpc)).await.0
+    let sending = async {
+        let connected = connection.connect().await.map_err(unreachable)?;
+        let voters: Vec<u64> = admission.membership().membership().voter_ids().collect();
+        deferral.heartbeat_due(*member, admission.credentials().node, &voters).await;
+        deferral.time_heartbeat(*member, append_in_stream(connected, leader.clone(), rpc)).await.0
+    };
+    in_time(&option, sending).await?
 }
 
 /// Sends one request of a pipeline. The second result is true if the follower has stored all entries of the
@@ -419,18 +429,13 @@ async fn append_in_stream(
         return (Err(local_error(TOO_FAR_BEHIND)), false);
     }
     let last = last_of(&rpc);
-    match append(&connected, &leader, rpc).await {
-        Ok(answer) => {
-            let answer = answer.into_stream_result(previous, last);
-            let complete = answer.as_ref().is_ok_and(|stored| *stored == last);
-            (Ok(answer), complete)
-        }
-        Err(error) => (Err(error), false),
-    }
+    let answer = append(&connected, &leader, rpc).await;
+    let is_complete = matches!(&answer, Ok(Ok(stored)) if *stored == last);
+    (answer, is_complete)
 }
 
 /// Returns the last entry that the follower has after it has accepted the request.
-fn last_of(rpc: &AppendEntriesRequest<TypeConfig>) -> Option<LogIdOf<TypeConfig>> {
+fn last_of(rpc: &AppendEntriesRequest<TypeConfig>) -> Option<RaftLogId> {
     rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id)
 }
 
@@ -438,7 +443,7 @@ fn vote_request(rpc: &VoteRequest<TypeConfig>) -> RequestVote {
     RequestVote {
         vote: to_wire_vote(&rpc.vote),
         last: rpc.last_log_id.as_ref().map(|id| position(id).into()),
-        leadership_transfer: rpc.leadership_transfer,
+        leadership_transfer: rpc.leadership_transfer_from.is_some(),
     }
 }
 
@@ -467,80 +472,17 @@ fn vote_of_member(answered: WireVote, own: &RaftVote, member: u64) -> RaftVote {
 /// Maximum number of requests in flight to one follower.
 const WIDTH: usize = 8;
 
-/// A request that has been sent.
-pub(super) struct Sent<P, A> {
-    /// Last entry that the follower has after it has accepted the request.
-    pub last: P,
-    /// True if the request contains no entries, only the commit index.
-    pub bare: bool,
-    /// The answer, and true if the follower has stored all entries of the request.
-    pub answer: BoxFuture<'static, (A, bool)>,
-}
-
-/// Returns the answers in the order of the requests. Ends after the first failure or partial success, because
-/// all later requests are void then.
-///
-/// An answer to entries is dropped if the next request is bare and has the same `last`. The answer to the
-/// bare request then stands for both. This prevents stale reads:
-///
-/// openraft treats an acknowledgement up to `last` as the answer to all requests up to `last` that it has
-/// created (`InflightAppendQueue::drain_acked`). These include a bare request that was created later and may
-/// not have arrived yet. openraft concludes that this node was still the leader when it created the bare
-/// request. So an old answer could confirm reads of a leader that was replaced in the meantime.
-pub(super) fn answers<P, A>(requests: impl Stream<Item = Sent<P, A>> + Send) -> impl Stream<Item = A> + Send
-where
-    P: PartialEq + Send,
-    A: Send,
-{
-    let pipeline = Pipeline {
-        requests: Box::pin(requests.fuse()),
-        under_way: FuturesOrdered::new(),
-        lasts: VecDeque::with_capacity(WIDTH),
+/// Returns the answers to requests that have been sent, in their order. Each answer comes with true if the follower has
+/// stored all entries of the request. Ends after the first one without, because all later requests are void then.
+fn answers<A: Send + 'static>(
+    sent: BoxStream<'static, BoxFuture<'static, (A, bool)>>,
+) -> BoxStream<'static, A> {
+    let next = |answers: Option<BoxStream<'static, (A, bool)>>| async move {
+        let mut answers = answers?;
+        let (answer, is_complete) = answers.next().await?;
+        Some((answer, is_complete.then_some(answers)))
     };
-    stream::unfold(Some(pipeline), |pipeline| async move {
-        let mut pipeline = pipeline?;
-        let (answer, complete) = pipeline.next().await?;
-        Some((answer, complete.then_some(pipeline)))
-    })
-}
-
-struct Pipeline<S, P, A> {
-    requests: Pin<Box<stream::Fuse<S>>>,
-    under_way: FuturesOrdered<BoxFuture<'static, (A, bool)>>,
-    /// `last` and `bare` of each request in `under_way`.
-    lasts: VecDeque<(P, bool)>,
-}
-
-impl<S, P, A> Pipeline<S, P, A>
-where
-    S: Stream<Item = Sent<P, A>>,
-    P: PartialEq,
-{
-    /// Returns the next answer, and true if the follower has stored all entries of its request.
-    async fn next(&mut self) -> Option<(A, bool)> {
-        loop {
-            tokio::select! {
-                biased;
-                Some((answer, complete)) = self.under_way.next() => {
-                    let is_superseded = self.remove_oldest();
-                    if !(is_superseded && complete) {
-                        return Some((answer, complete));
-                    }
-                }
-                Some(sent) = self.requests.next(), if self.under_way.len() < WIDTH => {
-                    self.lasts.push_back((sent.last, sent.bare));
-                    self.under_way.push_back(sent.answer);
-                }
-                else => return None,
-            }
-        }
-    }
-
-    /// Removes the oldest request from `lasts`. Returns true if the next one is bare and has the same `last`.
-    fn remove_oldest(&mut self) -> bool {
-        let oldest = self.lasts.pop_front();
-        matches!((oldest, self.lasts.front()), (Some((last, _)), Some((next, true))) if last == *next)
-    }
+    stream::unfold(Some(sent.buffered(WIDTH).boxed()), next).boxed()
 }
 
 /// Polls `call` once, so that its request is queued before the next request is created. Otherwise, entries

@@ -5,9 +5,6 @@ use tokio::sync::oneshot;
 
 use super::*;
 
-/// Values of `bare`: the request contains entries, or only the commit index.
-const ENTRIES: bool = false;
-const BARE: bool = true;
 /// Second part of an answer: the follower has stored all entries of the request, or not.
 const COMPLETE: bool = true;
 const INCOMPLETE: bool = false;
@@ -15,60 +12,31 @@ const INCOMPLETE: bool = false;
 /// Sends the answer to a request, and true if the follower has stored all its entries.
 type AnswerSender = oneshot::Sender<(&'static str, bool)>;
 
-/// Returns a request, and the sender for its answer.
-fn request(last: u64, bare: bool) -> (Sent<u64, &'static str>, AnswerSender) {
-    let (sender, receiver) = oneshot::channel();
-    (Sent { last, bare, answer: receiver.map(Result::unwrap).boxed() }, sender)
-}
-
-/// Returns the answers to these requests, given as `(last, bare)`, and the senders for the answers. The
-/// stream of requests does not end after them.
-fn answers_to<const N: usize>(
-    requests: [(u64, bool); N],
-) -> (impl Stream<Item = &'static str> + Unpin, [AnswerSender; N]) {
-    let (sent, senders): (Vec<_>, Vec<_>) =
-        requests.into_iter().map(|(last, bare)| request(last, bare)).unzip();
-    let sent = stream::iter(sent).chain(stream::pending());
-    (Box::pin(answers(sent)), senders.try_into().unwrap())
+/// Returns the answers to `N` requests, and the senders for the answers. The stream of requests does not end after them.
+fn answers_to<const N: usize>() -> (BoxStream<'static, &'static str>, [AnswerSender; N]) {
+    let (senders, receivers): (Vec<AnswerSender>, Vec<_>) = (0..N).map(|_| oneshot::channel()).unzip();
+    let sent: Vec<_> = receivers.into_iter().map(|receiver| receiver.map(Result::unwrap).boxed()).collect();
+    (answers(stream::iter(sent).chain(stream::pending()).boxed()), senders.try_into().unwrap())
 }
 
 /// Returns the next answer if it is available now.
-fn next_now(answers: &mut (impl Stream<Item = &'static str> + Unpin)) -> Option<&'static str> {
+fn next_now(answers: &mut BoxStream<'static, &'static str>) -> Option<&'static str> {
     answers.next().now_or_never().flatten()
 }
 
-/// Catches: a proof of leadership by a request that the follower has not answered.
 #[tokio::test]
-async fn answer_waits_for_a_later_bare_request_with_the_same_end() {
-    let (mut answers, [entries, bare]) = answers_to([(5, ENTRIES), (5, BARE)]);
-    assert_eq!(next_now(&mut answers), None);
-    entries.send(("entries", COMPLETE)).unwrap();
-    assert_eq!(next_now(&mut answers), None);
-    bare.send(("bare", COMPLETE)).unwrap();
-    assert_eq!(next_now(&mut answers), Some("bare"));
-}
-
-#[tokio::test]
-async fn failure_of_the_bare_request_stands_for_both() {
-    let (mut answers, [entries, bare]) = answers_to([(5, ENTRIES), (5, BARE)]);
-    assert_eq!(next_now(&mut answers), None);
-    entries.send(("entries", COMPLETE)).unwrap();
-    bare.send(("failed", INCOMPLETE)).unwrap();
-    assert_eq!(next_now(&mut answers), Some("failed"));
-    assert_eq!(answers.next().await, None);
-}
-
-#[tokio::test]
-async fn answers_to_entries_do_not_wait_for_each_other() {
-    let (mut answers, [first, _second, _bare]) = answers_to([(5, ENTRIES), (6, ENTRIES), (6, BARE)]);
+async fn answer_waits_for_earlier_requests_and_not_for_later_ones() {
+    let (mut answers, [first, second, _third]) = answers_to();
+    second.send(("second", COMPLETE)).unwrap();
     assert_eq!(next_now(&mut answers), None);
     first.send(("first", COMPLETE)).unwrap();
     assert_eq!(next_now(&mut answers), Some("first"));
+    assert_eq!(next_now(&mut answers), Some("second"));
 }
 
 #[tokio::test]
 async fn answers_end_with_the_first_incomplete_one_without_waiting_for_the_next() {
-    let (mut answers, [first, second, _third]) = answers_to([(5, ENTRIES), (6, ENTRIES), (7, ENTRIES)]);
+    let (mut answers, [first, second, _third]) = answers_to();
     first.send(("all", COMPLETE)).unwrap();
     second.send(("a part", INCOMPLETE)).unwrap();
     assert_eq!(answers.next().await, Some("all"));
@@ -78,18 +46,14 @@ async fn answers_end_with_the_first_incomplete_one_without_waiting_for_the_next(
 
 #[tokio::test]
 async fn number_of_requests_in_flight_is_limited() {
-    let made = std::cell::Cell::new(0);
-    let requests = stream::iter(0..20).map(|number| {
-        made.set(made.get() + 1);
-        Sent { last: number, bare: ENTRIES, answer: std::future::pending::<((), bool)>().boxed() }
+    let made = Arc::new(Mutex::new(0));
+    let counted = made.clone();
+    let sent = stream::iter(0..20).map(move |_| {
+        *counted.lock() += 1;
+        std::future::pending::<((), bool)>().boxed()
     });
-    let mut pipeline = Pipeline {
-        requests: Box::pin(requests.fuse()),
-        under_way: FuturesOrdered::new(),
-        lasts: VecDeque::new(),
-    };
-    assert!(pipeline.next().now_or_never().is_none());
-    assert_eq!(made.get(), WIDTH);
+    assert!(answers(sent.boxed()).next().now_or_never().is_none());
+    assert_eq!(*made.lock(), WIDTH);
 }
 
 /// Catches: a short request that is admitted at once, and overtakes a long one that waits for the disk.

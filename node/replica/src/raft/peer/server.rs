@@ -12,9 +12,7 @@ use kv_lsm::compaction::KeyRange;
 use kv_vlog::{Entry, Position};
 use openraft::EntryPayload;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::storage::{Snapshot, SnapshotMeta};
 use tarpc::context::Context;
 
@@ -40,7 +38,7 @@ use crate::raft::transfer::receiver::TransferReceiver;
 use crate::raft::types::{
     Command, RaftEntry, RaftVote, TypeConfig, decode_stored_membership, from_vlog_entry, log_id, position,
 };
-use crate::raft::{Core, Directories, DirectoryRecorder};
+use crate::raft::{Core, DirectoryRecorder};
 
 const LOG: &str = "kvnode::raft::peer::server";
 
@@ -205,16 +203,14 @@ impl PeerService {
         let append = |request| async move { raft.append_entries(request).await };
         let answer = self.turns.submit(self.admit(request), append).await?;
         let answer = answer.map_err(|error| error.to_string())?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.parts.leader_first_entry.set(first_log);
         }
         Ok(match answer {
-            AppendEntriesResponse::Success => AppendEntriesReply::Success,
-            AppendEntriesResponse::PartialSuccess(at) => {
-                AppendEntriesReply::Partial(at.as_ref().map(|id| position(id).into()))
-            }
-            AppendEntriesResponse::Conflict => AppendEntriesReply::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => AppendEntriesReply::HigherVote(to_wire_vote(&vote)),
+            // openraft stores all entries of a request, or none.
+            Ok(_) => AppendEntriesReply::Success,
+            Err(AppendError::Conflict { .. }) => AppendEntriesReply::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendEntriesReply::HigherVote(to_wire_vote(&vote)),
         })
     }
 }
@@ -234,10 +230,8 @@ impl Peer for PeerService {
 
     async fn vote(self, _: Context, envelope: Envelope, request: RequestVote) -> Answer<RequestVoteReply> {
         let vote = request.vote;
-        let voting = async {
-            self.parts.directories.may_vote(request.leadership_transfer)?;
-            voted(self.parts.core.raft().vote(vote_request(request)).await)
-        };
+        let voting =
+            async { voted(self.parts.core.raft().vote(vote_request(request, self.parts.vote())).await) };
         self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
 
@@ -248,10 +242,8 @@ impl Peer for PeerService {
         request: RequestVote,
     ) -> Answer<RequestVoteReply> {
         let vote = request.vote;
-        let voting = async {
-            self.parts.directories.may_vote(request.leadership_transfer)?;
-            voted(self.parts.core.raft().pre_vote(vote_request(request)).await)
-        };
+        let voting =
+            async { voted(self.parts.core.raft().pre_vote(vote_request(request, self.parts.vote())).await) };
         self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
 
@@ -505,11 +497,16 @@ fn command(entry: &RaftEntry) -> Option<(u64, &Command)> {
     }
 }
 
-fn vote_request(request: RequestVote) -> VoteRequest<TypeConfig> {
+/// Converts a request for a node whose vote is `own`.
+///
+/// In a hand-over, openraft ignores the lease only if the request names the leader that this node follows. The wire has
+/// just a flag. But a successor stands in the term after that of its leader, and a term has only one leader.
+fn vote_request(request: RequestVote, own: RaftVote) -> VoteRequest<TypeConfig> {
+    let succeeds_own_leader = own.committed && request.vote.term.checked_sub(1) == Some(own.leader_id.term);
     VoteRequest {
         vote: from_wire_vote(request.vote),
         last_log_id: request.last.map(|at| log_id(at.into())),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer_from: (request.leadership_transfer && succeeds_own_leader).then_some(own),
     }
 }
 
@@ -528,7 +525,6 @@ fn voted<E: std::fmt::Display>(
 pub(crate) struct Responder {
     pub core: Arc<Core>,
     pub contents: Arc<Contents>,
-    pub directories: Arc<Directories>,
     pub facts: Arc<MemberFacts>,
     pub poll: Arc<MemberPoll>,
     pub recorder: Arc<DirectoryRecorder>,
@@ -546,9 +542,14 @@ impl std::fmt::Debug for Responder {
 }
 
 impl Responder {
+    /// Returns the durable vote of this node.
+    fn vote(&self) -> RaftVote {
+        self.core.raft().metrics().borrow_watched().vote
+    }
+
     /// Returns the vote of this node if it is higher than `other`.
     fn vote_above(&self, other: &RaftVote) -> Option<RaftVote> {
-        let ours = self.core.raft().metrics().borrow_watched().vote;
+        let ours = self.vote();
         (ours.partial_cmp(other) == Some(Ordering::Greater)).then_some(ours)
     }
 
@@ -591,6 +592,21 @@ mod tests {
     use super::*;
     use crate::identity::{BootstrapId, ClusterState, Credentials, Directory, RANGE_ID};
     use crate::raft::storage_tests::{new_store, single_node};
+
+    /// Catches: a delayed hand-over of an earlier leader that ends the lease of the current one.
+    #[test]
+    fn hand_over_ends_only_the_lease_of_the_term_before() {
+        let ended = |leadership_transfer, own| {
+            let vote = WireVote { term: 5, node: 2, committed: false };
+            vote_request(RequestVote { vote, last: None, leadership_transfer }, own).leadership_transfer_from
+        };
+        let leader = RaftVote::new_committed(4, 1);
+        assert_eq!(ended(true, leader), Some(leader));
+        assert_eq!(ended(false, leader), None);
+        for other in [RaftVote::new_committed(3, 1), RaftVote::new(4, 1), RaftVote::new_committed(5, 3)] {
+            assert_eq!(ended(true, other), None);
+        }
+    }
 
     /// Catches: a node that can act as another one with its own certificate.
     #[tokio::test(flavor = "multi_thread")]

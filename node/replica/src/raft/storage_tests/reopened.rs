@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use kv_lsm::{Environment, Options, Store};
 use kv_vfs::mem::Survival;
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
@@ -262,6 +262,9 @@ impl RaftStateMachine<TypeConfig> for ReopenedNode {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         let node = self.clone();
+        // Some tests apply an entry after its purge, which has applied it already.
+        let next = self.store().applied().map_or(0, |at| at.index + 1);
+        let entries = entries.try_filter(move |(entry, _)| std::future::ready(entry.log_id.index() >= next));
         let recorded = entries.map(move |item| {
             let (entry, responder) = item?;
             node.0.lock().applied.push(to_vlog_entry(entry.clone())?);
