@@ -3,12 +3,16 @@
 #
 #     tests/upgrade.sh OLD_PROGRAMS NEW_PROGRAMS
 #
-# Each argument is a directory with `kvnode` and `kvadmin`. Needs jq. UPGRADE_PORT is the first of three ports.
+# Each argument is a directory with `kvnode` and `kvadmin`. Needs jq and curl. UPGRADE_PORT is the first of three ports.
 #
 # Nodes 1 and 2 get the new programs, then the old ones again. Then all three nodes get the new programs. While a
 # node is replaced, clients of both versions write. No call may fail, and no acknowledged write may be missing.
 # After each replacement, every node leads once, and the cluster elects a leader after one was killed. While the versions
-# differ, a node of each loses its disk, and gets the data from a leader of the other. At the end, one more does.
+# differ, a leader of each hands over to the other. A node of each loses its disk, later misses purged entries, and both
+# times gets the data from a leader of the other. At the end, one more node loses its disk.
+#
+# If the old programs keep versions, the clients also overwrite an object in such a bucket, and change the metadata of a
+# long one. Its versions share their parts.
 set -euo pipefail
 
 old=$(realpath "$1")
@@ -61,13 +65,30 @@ transfer() {
     wait_for is_leader "$1"
 }
 
-# Replaces the programs of NODE, as docs/upgrade.md describes it.
-replace() {
-    if is_leader "$1"; then transfer $(($1 % 3 + 1)); fi
+# status NODE FIELD: prints a field of the status of NODE.
+status() { "$new/kvadmin" -o json cluster status | jq -e ".nodes[] | select(.id == $1) | .$2"; }
+is_at_least() { [ "$(status "$1" "$2")" -ge "$3" ]; }
+
+# hand_over LEADER SUCCESSOR: the first attempt must succeed, with its first election.
+hand_over() {
+    transfer "$1"
+    local term
+    term=$(status "$1" term)
+    "$new/kvadmin" cluster transfer-leader "$2" >/dev/null || fail "node $1 has not handed over to node $2"
+    [ "$(status "$2" term)" = $((term + 1)) ] || fail "node $2 needed several elections to take over from node $1"
+}
+
+stop() {
     kill "${process[$1]}"
     local code=0
     wait "${process[$1]}" || code=$?
     [ "$code" = 0 ] || fail "node $1 exited with $code after SIGTERM"
+}
+
+# Replaces the programs of NODE, as docs/upgrade.md describes it.
+replace() {
+    if is_leader "$1"; then transfer $(($1 % 3 + 1)); fi
+    stop "$1"
     start "$1" "$2"
     wait_for is_healthy
 }
@@ -82,6 +103,43 @@ put_numbers() {
         count=$((count + 1))
         echo "$count" >"$dir/$1"
     done
+}
+
+# s3 ADDRESS PATH CURL_ARGUMENT...: a node without tokens accepts the key `anonymous`.
+s3() {
+    curl --silent --show-error --fail --max-time 60 --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 --user anonymous:anonymous \
+        --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "${@:3}" "http://$1/$2"
+}
+
+# put_version NAME CURL_ARGUMENT...: makes a version of kept/NAME with the next number as its metadata. The file
+# `NAME.ids` gets a line with the id of each acknowledged version.
+put_version() {
+    local id
+    id=$(s3 "${KVADMIN_ENDPOINTS%%,*}" "kept/$1" --request PUT --header "x-amz-meta-number: $(wc -l <"$dir/$1.ids")" \
+        --output /dev/null --write-out '%header{x-amz-version-id}' "${@:2}") || return
+    [ -n "$id" ] || { echo "kept/$1 got no version id"; return 1; }
+    echo "$id" >>"$dir/$1.ids"
+}
+
+# Changes the metadata of the long object once, and overwrites the short one until the file `stop` exists.
+put_versions() {
+    put_version long --header 'x-amz-copy-source: /kept/long' --header 'x-amz-metadata-directive: REPLACE' || return
+    until [ -e "$dir/stop" ]; do
+        put_version short --data-binary "@$dir/short" || return
+        sleep 0.5
+    done
+}
+
+# check_versions NODE NAME: each acknowledged version of kept/NAME has its metadata and its content.
+check_versions() {
+    local id found number=0
+    while read -r id; do
+        found=$(s3 "$(address "$1")" "kept/$2?versionId=$id" --output "$dir/read" --write-out '%header{x-amz-meta-number}') ||
+            fail "node $1 lacks version $id of kept/$2"
+        [ "$found" = "$number" ] || fail "version $id of kept/$2 has the number $found on node $1, and not $number"
+        cmp "$dir/read" "$dir/$2" || fail "version $id of kept/$2 has another content on node $1"
+        number=$((number + 1))
+    done <"$dir/$2.ids"
 }
 
 # Overwrites random keys until the file `stop` exists.
@@ -108,6 +166,18 @@ lose_disk() {
     grep -q install "$dir/manifest" || fail "node $1 got the log, and no snapshot"
 }
 
+# stay_away NODE LEADER: stops NODE until LEADER has purged entries that it lacks, and lets it catch up.
+stay_away() {
+    transfer "$2"
+    stop "$1"
+    local lacking
+    lacking=$(($(status "$2" last_log) + 1))
+    wait_for is_at_least "$2" first_log $((lacking + 1))
+    start "$1" "${programs[$1]}"
+    wait_for is_at_least "$1" applied "$lacking"
+    wait_for is_healthy
+}
+
 # under_load COMMAND NODE ...: runs the command while clients of both versions write. The clients name this node last:
 # nodes of commit 9768bfed drop requests that arrive while they stop, and a client begins with the first address.
 under_load() {
@@ -119,12 +189,13 @@ under_load() {
     put_numbers old "$old" 2>>"$dir/load.log" >&2 & writers=($!)
     put_numbers new "$new" 2>>"$dir/load.log" >&2 & writers+=($!)
     bench "$old" 2>>"$dir/load.log" >&2 & writers+=($!)
+    if $has_versions; then put_versions 2>>"$dir/load.log" >&2 & writers+=($!); fi
     local count
     count=$(cat "$dir/new" 2>/dev/null || echo 0)
     wait_for have_written "$count"
     "$command" "$@"
     touch "$dir/stop"
-    for writer in "${writers[@]}"; do wait "$writer" || fail "a call failed while node $1 was replaced"; done
+    for writer in "${writers[@]}"; do wait "$writer" || fail "a call failed during: $command $*"; done
     writers=()
 }
 
@@ -151,14 +222,28 @@ check_members() {
 
 for node in 1 2 3; do start "$node" "$old"; done
 wait_for is_healthy
+has_versions=false
+if [[ $("$old/kvadmin" bucket set --help 2>&1) == *--keep-versions* ]]; then
+    has_versions=true
+    wait_for "$old/kvadmin" bucket create kept
+    wait_for "$old/kvadmin" bucket set kept --keep-versions 30d
+    head -c 2KiB /dev/urandom >"$dir/short"
+    head -c 5MiB /dev/urandom >"$dir/long"
+    touch "$dir/short.ids" "$dir/long.ids"
+    put_version long --data-binary "@$dir/long" || fail "kept/long was not stored"
+fi
 for step in "1 $new" "2 $new" "2 $old" "1 $old" "3 $new" "1 $new" "2 $new"; do
     read -r node to <<<"$step"
     under_load replace "$node" "$to"
     check_members "node $node with $to"
     if [ "$node" = 3 ]; then
+        under_load hand_over 1 3
+        under_load hand_over 3 2
         under_load lose_disk 3 1
         under_load lose_disk 2 3
-        check_members "disks replaced between the versions"
+        under_load stay_away 3 2
+        under_load stay_away 1 3
+        check_members "hand-overs and transfers between the versions"
     fi
 done
 under_load lose_disk 1 2
@@ -173,6 +258,10 @@ for node in 1 2 3; do
             [ "$(cat "$dir/exported/$number")" = "$number" ] || fail "node $node lacks $name/$number"
         done
     done
+    if $has_versions; then
+        check_versions "$node" short
+        check_versions "$node" long
+    fi
 done
 
 # All nodes have the same data.
@@ -187,4 +276,5 @@ for node in 1 2 3; do
     "$new/kvadmin" -o json check --data-dir "$dir/node$node" | jq -r .content_hash
 done | sort | uniq -c | tee "$dir/hashes"
 grep -q '^ *3 ' "$dir/hashes" || fail "the data of the nodes differ"
+if $has_versions; then echo "$(cat "$dir"/*.ids | wc -l) versions were acknowledged, and none is missing"; fi
 echo "$(($(cat "$dir/old") + $(cat "$dir/new"))) puts were acknowledged, and none is missing"
