@@ -115,7 +115,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("bootstrap not confirmed before the first write",
         &[Simulation(1..=1, &["--first-member-misses-bootstrap"], "an acknowledged write is lost")]),
     ("late member recorded before it has caught up",
-        &[Simulation(1..=1, &["--late-member-misses-bootstrap"], "two leaders in term")]),
+        &[Simulation(1..=4, &["--late-member-misses-bootstrap"], "two leaders in term")]),
     ("any data directory counts",
         &[Simulation(1..=1, &["--late-member-misses-bootstrap"], "a directory that is not recorded")]),
     ("leader without the bootstrap is followed",
@@ -132,7 +132,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
         &[Simulation(1..=1, &["--lose-answers"], "NewLeader: the write took effect twice")]),
     ("sessions not flushed",
         &[Simulation(1..=1, &["--lose-answers"], "FlushAndBlackout: the write took effect twice")]),
-    ("snapshot without sessions", &[Simulation(1..=1, &["--lose-answers"], "different sessions")]),
+    ("snapshot without sessions", &[Simulation(1..=4, &["--lose-answers"], "different sessions")]),
     ("expired session opened again",
         &[Simulation(1..=1, &["--lose-answers"], "TwoHours: the write took effect twice")]),
 
