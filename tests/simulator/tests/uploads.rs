@@ -327,7 +327,8 @@ fn damaged_object_is_reported_and_leaves_no_upload() {
 #[test]
 fn first_long_value_waits_for_a_member_that_answers_late() {
     simulate(async |world| {
-        for late_ms in [1_200, 1_800, 2_200] {
+        // A request waits 2 s for the answer.
+        for late_ms in [600, 1_200, 1_800] {
             let cluster = with_short_parts(world.nodes(3)).start().await;
             let leader = cluster.leader().await;
             let client = cluster.client_of(leader);

@@ -296,7 +296,13 @@ impl MemberFacts {
         match last {
             Some(Told::Nothing(asked)) if asked.elapsed() < OLD_VERSION_INTERVAL => Told::Nothing(*asked),
             _ if id == self.core.id() => Told::Facts(self.own()),
-            _ => Told::by(deadline, self.core.peers().control(id).call(deadline, peer_call!(facts()))).await,
+            _ => {
+                // A call that times out ends all calls on its connection, and those on the shared one wait less.
+                let peers = self.core.peers();
+                let connection =
+                    if deadline > ANSWER_DEADLINE { peers.separate(id) } else { peers.control(id) };
+                Told::by(deadline, connection.call(deadline, peer_call!(facts()))).await
+            }
         }
     }
 
