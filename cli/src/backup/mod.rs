@@ -30,6 +30,8 @@ use kv_manifest::names::{self, FileName};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::exit::{Exit, Failure};
+
 /// Folder of all catalogues.
 pub const BACKUPS: &str = "backups";
 /// Version of the format. Programs refuse catalogues of other versions.
@@ -173,8 +175,20 @@ impl Catalogue {
     /// Decodes the bytes of [`encode`](Self::encode).
     ///
     /// # Errors
-    /// The reason why the catalogue cannot be used.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    /// [`Exit::Corruption`] if the catalogue is damaged, and [`Exit::Error`] if it has a newer format.
+    pub fn decode(bytes: &[u8]) -> Result<Self, Failure> {
+        let damage = |why| Failure::new(Exit::Corruption, why);
+        let (format, document) = Self::checked_document(bytes).map_err(damage)?;
+        if format > FORMAT_WITH_GROUPS {
+            return Err(Failure::error(format!(
+                "the catalogue is intact, but has format {format}, and this program reads up to {FORMAT_WITH_GROUPS}: upgrade kvadmin"
+            )));
+        }
+        Self::parse(format, document).map_err(damage)
+    }
+
+    /// Returns the format and the JSON of a catalogue whose checksum matches.
+    fn checked_document(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
         let damaged = || "the catalogue is damaged: its checksum does not match".to_owned();
         let text = bytes.strip_suffix(b"\n").ok_or_else(damaged)?;
         let end = text.iter().rposition(|byte| *byte == b'\n').ok_or_else(damaged)?;
@@ -183,10 +197,12 @@ impl Catalogue {
             return Err(damaged());
         }
         let format = serde_json::from_slice::<Format>(document).map_err(|error| error.to_string())?.format;
-        if ![FORMAT, FORMAT_WITH_GROUPS].contains(&format) {
-            return Err(format!(
-                "the catalogue has format {format}, this program reads up to {FORMAT_WITH_GROUPS}: upgrade kvadmin"
-            ));
+        Ok((format, document))
+    }
+
+    fn parse(format: u32, document: &[u8]) -> Result<Self, String> {
+        if format < FORMAT {
+            return Err(format!("the catalogue has the invalid format {format}"));
         }
         let catalogue: Self = serde_json::from_slice(document).map_err(|error| error.to_string())?;
         if let Some(file) = catalogue.all_files().find(|file| !file.is_valid()) {

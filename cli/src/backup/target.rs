@@ -171,17 +171,16 @@ impl Target {
     /// two cases, the error names the newest intact backup of each cluster.
     pub async fn newest(&self) -> Result<Catalogue, Failure> {
         let backups = self.backups().await?;
-        let reads = backups.iter().rev().map(|backup| self.catalogue(backup));
+        let reads = backups.iter().rev().map(|backup| self.try_catalogue(backup));
         let mut reads = futures::stream::iter(reads).buffered(PARALLEL);
-        // Catalogue of the newest backup, or the error if it is damaged.
+        // Catalogue of the newest backup, or the reason why it cannot be used.
         let mut newest = None;
         let mut choices: Vec<Choice> = Vec::new();
         while let Some(read) = reads.next().await {
             let read = match read {
                 // A prune has just deleted this old backup.
                 Err(failure) if failure.exit == Exit::NotFound && newest.is_some() => continue,
-                Err(failure) if failure.exit != Exit::Corruption => return Err(failure),
-                read => read,
+                read => read?,
             };
             if let Ok(found) = &read
                 && !choices.iter().any(|choice| choice.replaces(found))
@@ -202,6 +201,9 @@ impl Target {
                     format!("has backups of several clusters: choose one with --at: {}", named(choices));
                 Err(Failure::new(Exit::Usage, why).of(&self.location))
             }
+            (Some(Err(newer)), _) if newer.exit != Exit::Corruption => {
+                Err(newer.and("; or choose an older backup with --at"))
+            }
             (Some(Err(damaged)), []) => {
                 Err(damaged.and("; there is no other backup with an intact catalogue"))
             }
@@ -215,17 +217,27 @@ impl Target {
     /// Reads the catalogue of a backup.
     ///
     /// # Errors
-    /// There is no such backup, or its catalogue is damaged.
+    /// There is no such backup, or its catalogue is damaged or too new.
+    pub async fn catalogue(&self, backup: &str) -> Result<Catalogue, Failure> {
+        self.try_catalogue(backup).await?
+    }
+
+    /// Returns the catalogue of a backup, or the error of [`Catalogue::decode`], which concerns no other backup.
+    ///
+    /// # Errors
+    /// There is no such backup, or the target cannot be read.
     #[inline(never)]
-    pub fn catalogue<'a>(&'a self, backup: &'a str) -> LocalBoxFuture<'a, Result<Catalogue, Failure>> {
+    pub fn try_catalogue<'a>(
+        &'a self,
+        backup: &'a str,
+    ) -> LocalBoxFuture<'a, Result<Result<Catalogue, Failure>, Failure>> {
         Box::pin(async move {
             let name = format!("{BACKUPS}/{backup}");
             let Some(bytes) = self.get(&name).await? else {
                 let why = format!("there is no backup {backup}; `kvadmin backup list` shows all");
                 return Err(Failure::new(Exit::NotFound, why).of(&self.location));
             };
-            let read = Catalogue::decode(&bytes);
-            read.map_err(|why| Failure::new(Exit::Corruption, why).of(format!("{}/{name}", self.location)))
+            Ok(Catalogue::decode(&bytes).map_err(|failure| failure.of(format!("{}/{name}", self.location))))
         })
     }
 }

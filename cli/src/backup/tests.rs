@@ -20,10 +20,10 @@ fn a_changed_catalogue_is_refused() {
         assert!(Catalogue::decode(&good[..at]).is_err(), "cut at {at}");
     }
     for name in ["../00000012.seg", "/etc/passwd", "LOCK", "12.seg"] {
-        assert!(Catalogue::decode(&encode(name)).unwrap_err().contains("invalid file"));
+        assert!(Catalogue::decode(&encode(name)).unwrap_err().to_string().contains("invalid file"));
     }
     let newer = Catalogue { format: FORMAT_WITH_GROUPS + 1, ..read }.encode().unwrap();
-    assert!(Catalogue::decode(&newer).unwrap_err().contains("upgrade"));
+    assert!(Catalogue::decode(&newer).unwrap_err().to_string().contains("upgrade"));
 }
 
 /// Catches: a backup that lacks a group, and counts as whole; a new field in the catalogue of one cluster.
@@ -38,7 +38,7 @@ fn catalogue_of_a_store_has_each_key_once() {
             catalogue: single.clone(),
         };
         let store = Catalogue::of_store((1..).zip(owned).map(group).collect());
-        Catalogue::decode(&store.encode().unwrap()) == Ok(store)
+        Catalogue::decode(&store.encode().unwrap()).ok() == Some(store)
     };
     let moved = SpanSet::from(KeySpan::prefix(b"\xfe"));
     let rest = moved.complement();

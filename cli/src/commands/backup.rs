@@ -63,15 +63,16 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
     let mut table = TextTable::new(&columns);
     let (mut exit, mut listed) = (Exit::Ok, Vec::new());
     for backup in target.backups().await? {
-        let found = match target.catalogue(&backup).await {
+        let found = match target.try_catalogue(&backup).await? {
             Ok(found) => found,
-            Err(failure) if failure.exit == Exit::Corruption => {
-                exit = failure.exit;
+            Err(failure) => {
+                if exit != Exit::Corruption {
+                    exit = failure.exit;
+                }
                 message(&failure.to_string());
-                documents.push(damaged_json(&backup, &failure));
+                documents.push(unread_json(&backup, &failure));
                 continue;
             }
-            Err(failure) => return Err(failure),
         };
         if context.out.is_json() {
             let json = json!({
@@ -143,7 +144,7 @@ fn with_groups(mut json: Value, found: &Catalogue) -> Value {
 }
 
 /// Returns the entry of a backup whose catalogue cannot be read. It has the same fields as the other entries.
-fn damaged_json(backup: &str, failure: &Failure) -> Value {
+fn unread_json(backup: &str, failure: &Failure) -> Value {
     json!({
         "backup": backup,
         "created": null,
@@ -154,7 +155,7 @@ fn damaged_json(backup: &str, failure: &Failure) -> Value {
         "log_time": null,
         "files": null,
         "bytes": null,
-        "damage": failure.to_string(),
+        "damage": (failure.exit == Exit::Corruption).then(|| failure.to_string()),
     })
 }
 
@@ -221,9 +222,10 @@ async fn plan(
         let found = target.catalogue(&backup).await;
         catalogues.push(found.map_err(|failure| match failure.exit {
             Exit::NotFound => failure.and("; another prune has just deleted it: run this one again"),
-            _ => {
+            Exit::Corruption => {
                 failure.and("; nothing was deleted: to prune the other backups, delete this catalogue first")
             }
+            _ => failure.and("; nothing was deleted"),
         })?);
     }
     let rules = retention::rules(&catalogues, retention);
@@ -509,8 +511,9 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     let downloads = PartDownloads::new(target.clone(), progress);
     let mut contents = ContentChecks::default();
     let mut copied_damages = Vec::new();
+    let mut unverified = 0;
     for backup in &backups {
-        match target.catalogue(backup).await {
+        match target.try_catalogue(backup).await? {
             Ok(found) => {
                 for file in found.all_files() {
                     parts.extend(file.parts().map(|part| (part.object.clone(), (file.name.clone(), part))));
@@ -524,7 +527,10 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
                 damages.push(failure.to_string());
                 damaged_catalogues += 1;
             }
-            Err(failure) => return Err(failure),
+            Err(newer) => {
+                message(&format!("not verified: {newer}"));
+                unverified += 1;
+            }
         }
     }
     let bytes: u64 = parts.values().map(|(_, part)| part.bytes).sum();
@@ -537,14 +543,14 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     let has_copied_damage = !copied_damages.is_empty();
     damages.append(&mut copied_damages);
     damages.sort_unstable();
-    let (number, objects) = (backups.len() as u64, parts.len() as u64);
+    let (number, objects) = (backups.len() as u64 - unverified, parts.len() as u64);
     let json = json!({ "backups": number, "objects": objects, "bytes": bytes, "damages": damages });
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
     let (backups, objects) = (count(number, "backup"), count(objects, "object"));
     lines.push(format!("{backups}, {objects}, {}: {} damaged", short_size(bytes), damages.len()));
     context.out.result(&json, &lines.join("\n"))?;
     if damages.is_empty() {
-        return Ok(Exit::Ok);
+        return Ok(if unverified == 0 { Exit::Ok } else { Exit::Error });
     }
     if damaged_catalogues > 0 {
         message(

@@ -424,3 +424,23 @@ fn restored_files_belong_to_the_owner_of_the_replaced_directory_or_of_the_one_ab
         }
     }
 }
+
+/// Catches: the advice to delete the intact backup of a newer program; such a backup that hides the others.
+#[test]
+fn a_catalogue_of_a_newer_format_is_no_damage() {
+    let backups = Backups::new(2);
+    let names = backups.names();
+    backups.rewrite_newest(&names[1], |catalogue| catalogue["format"] = json!(99));
+    for run in [backups.run("backup prune --keep 1"), backups.restore("data")] {
+        let why = run.failure(1);
+        assert!(why.contains("upgrade kvadmin") && !why.contains("delete this"), "{why}");
+    }
+    let listed = backups.run("backup list -o json").json(1);
+    assert_eq!(
+        json!([listed[0]["backup"], listed[1]["backup"], listed[1]["damage"]]),
+        json!([names[0], names[1], null])
+    );
+    let verified = backups.run("backup verify -o json").json(1);
+    assert_eq!(json!([verified["backups"], verified["damages"]]), json!([1, []]));
+    assert_eq!(backups.names(), names);
+}
