@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
-use quick_xml::events::Event;
+use quick_xml::events::{BytesStart, Event};
 
 use super::error::{S3Code, S3Error};
 use crate::reply::shortened;
@@ -73,6 +73,28 @@ pub(super) fn malformed(why: impl Display) -> S3Error {
     S3Code::MalformedXML.because(format!("the XML in the body is not valid: {why}"))
 }
 
+/// Refuses attributes other than those of namespaces and schemas: `<Filter Prefix="logs/"/>` would select everything.
+fn check_attributes(tag: &BytesStart<'_>, element: &str) -> Result<(), S3Error> {
+    // The check for duplicates would take quadratic time.
+    for attribute in tag.attributes().with_checks(false) {
+        let name = attribute.map_err(malformed)?.key;
+        let is_of_schema = name.prefix().is_some()
+            && matches!(
+                name.local_name().into_inner(),
+                b"type" | b"schemaLocation" | b"noNamespaceSchemaLocation"
+            );
+        if name.as_namespace_binding().is_none() && !is_of_schema {
+            let name = String::from_utf8_lossy(name.into_inner());
+            return Err(malformed(format!(
+                "{:?} cannot have the attribute {:?}: write it as an element",
+                shortened(element),
+                shortened(&name)
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Calls `each` for the elements below the root. Keeps all white space in texts, because keys may begin or end with it.
 pub(super) fn read_records(
     body: &[u8],
@@ -96,6 +118,7 @@ pub(super) fn read_records(
                 if open.len() > DEPTH_MAX || elements > ELEMENTS_MAX {
                     return Err(unknown_element(&name));
                 }
+                check_attributes(&tag, &name)?;
                 open.push(XmlRecord { name, ..XmlRecord::default() });
                 continue;
             }
