@@ -39,13 +39,16 @@ pub fn public(bucket: &BucketStatus) -> String {
 /// Formats how long old versions are kept.
 pub fn versions(BucketStatus { settings, .. }: &BucketStatus) -> String {
     let Some(versioning) = settings.versioning else { return "off".into() };
-    let limits = settings
-        .active_rules()
-        .filter_map(|rule| Some((rule.noncurrent_days?, rule.filter != ObjectFilter::default())));
+    let limits = settings.active_rules().filter_map(|rule| {
+        Some((rule.noncurrent_days?, rule.versions_max(), rule.filter != ObjectFilter::default()))
+    });
     let time = match limits.min() {
         _ if versioning.is_suspended => "suspended".into(),
         None => "forever".into(),
-        Some((days, is_partial)) => count(days, "day") + if is_partial { " or more" } else { "" },
+        Some((days, versions_max, is_partial)) => {
+            let limit = versions_max.map_or_else(|| count(days, "day"), |newest| format!("newest {newest}"));
+            limit + if is_partial { " or more" } else { "" }
+        }
     };
     if versioning.has_locks { time + ", object lock" } else { time }
 }

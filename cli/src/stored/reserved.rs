@@ -31,6 +31,7 @@ const KINDS: &[(&[u8], Describe)] = &[
     (b"\0kv/feature/", |name, _| Some(format!("switch of the feature {}", keys::format(name)))),
     (KEEP_RULES_KEY, keep_rules),
     (KEPT_PREFIX, |rest, _| Some(key_text(&[KEPT_PREFIX, rest].concat()))),
+    (b"\0kv/leap", leap),
     (OWNERSHIP_KEY, ownership),
     (PART_PREFIX, upload),
     (Fork::KEY_PREFIX, skipped),
@@ -74,6 +75,12 @@ fn keep_rules(_: &[u8], value: Option<&[u8]>) -> Option<String> {
     let Some(value) = value else { return Some("keep rules".into()) };
     let lines = rule_lines(&KeepRules::decode(0, value)?);
     Some(if lines.is_empty() { "keeps no versions".into() } else { lines.join("; ") })
+}
+
+fn leap(_: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let Some(value) = value else { return Some("last leap of log time".into()) };
+    let end = u32::from_be_bytes(value.try_into().ok()?);
+    Some(format!("log time has leapt to {}", crate::views::seconds(end.into())))
 }
 
 fn ownership(_: &[u8], value: Option<&[u8]>) -> Option<String> {

@@ -91,7 +91,8 @@ pub struct VersionFacts {
     pub is_marker: bool,
     /// Its protection.
     pub lock: ObjectLock,
-    /// Log time at which it was replaced, or at which the marker was made; `None` for a current value.
+    /// Log time at which it was replaced, or at which the marker was made; `None` for a current value. A list for a client
+    /// converts it to the wall clock, so that the client can compute an age.
     pub replaced_at: Option<u32>,
 }
 
@@ -118,6 +119,9 @@ pub enum VersionChoice {
     Id(u64),
     /// The newest one that was written in this second, or before it.
     At(u64),
+    /// None of them. Instead, the value in the reply is the versioning that the group of the key applies to it, encoded as
+    /// [`BucketSettings`](crate::buckets::BucketSettings). Older nodes do not know this choice.
+    Versioning,
 }
 
 /// Reply to [`Kv::open_version`](crate::kv::Kv::open_version). The pieces of its download have the id as their revision.
@@ -216,6 +220,9 @@ pub enum VersionEdit {
     Hold(bool),
     /// Replaces its [encoded tags](crate::buckets::ObjectLabels::encode_tags).
     Retag(Bytes),
+    /// Removes it permanently, unless it is locked, is the current value, or is the delete marker that hides all others.
+    /// None of these is an error. Older nodes do not know this edit.
+    Expire,
     /// Removes it in spite of its lock, if no member can read its value. Needs the role admin.
     Discard,
 }

@@ -8,7 +8,9 @@ use futures::{
     stream::{self, BoxStream},
 };
 use kv_api::{
-    kv::KvRequest,
+    buckets::{BucketSettings, Versioning},
+    downloads::OpenRequest,
+    kv::{Consistency, GetRequest, KvRequest},
     listing::{ListRequest, ListedKey},
     ranges::KeySpan,
     versions::{
@@ -144,6 +146,28 @@ impl<'a> VersionCalls<'a> {
             }
         });
         pages.try_flatten().boxed()
+    }
+
+    /// Returns the versioning that the group of a key applies to it. Other groups may not know it yet.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn versioning(self, key: &Bytes) -> Result<Option<Versioning>, Error> {
+        let get = GetRequest {
+            key: key.clone(),
+            consistency: Consistency::Linearizable,
+            range: None,
+            at_revision: None,
+        };
+        let request = OpenRequest { get, download: 0, whole_bytes_max: 0 };
+        let ask = |_: &Limits| {
+            Ok(KvRequest::OpenVersion { request: request.clone(), choice: VersionChoice::Versioning })
+        };
+        let Some(reply) = read_from_owner(self.client, key, &ask, reply_of!(OpenVersion)).await? else {
+            return Ok(None);
+        };
+        let settings = BucketSettings::decode(&reply.opened.found.value);
+        Ok(settings.map_err(|error| Error::Failed(error.to_string()))?.versioning)
     }
 
     /// Describes a version or a delete marker. Reads no value.

@@ -32,9 +32,9 @@ pub struct LifecycleRule {
     pub expiration: Option<Expiration>,
     /// Days after its beginning at which a multipart upload expires.
     pub upload_days: Option<u32>,
-    /// Days for which replaced versions are kept. Without versioning, there are none.
+    /// Days for which replaced versions are kept. Without versioning, there are none. With 0, only their number counts.
     pub noncurrent_days: Option<u32>,
-    /// Number of replaced versions that are kept beyond these days.
+    /// Number of replaced versions that are kept beyond these days. Without days, it has no effect.
     pub noncurrent_versions: Option<u32>,
     /// Time at which the leader has stored the rule. The age of an object without a write time counts from it.
     pub created_at: u64,
@@ -105,6 +105,12 @@ impl LifecycleRule {
             || self.expiration.is_some_and(|it| it != Expiration::DeleteMarkers(false))
     }
 
+    /// Returns the number of old versions that the rule keeps, if it removes all others whatever their age is.
+    #[must_use]
+    pub fn versions_max(&self) -> Option<u32> {
+        self.noncurrent_versions.filter(|count| *count > 0 && self.noncurrent_days == Some(0))
+    }
+
     /// Returns true if the rule can delete objects.
     #[must_use]
     pub fn deletes_objects(&self) -> bool {
@@ -135,7 +141,8 @@ impl LifecycleRule {
         let ObjectFilter { tags, bytes_above, bytes_below, .. } = &self.filter;
         check_tags(tags, OBJECT_TAGS_MAX)?;
         let expiry_days = if let Some(Expiration::Days(days)) = self.expiration { Some(days) } else { None };
-        let mut all_days = [expiry_days, self.upload_days, self.noncurrent_days].into_iter().flatten();
+        let noncurrent_days = self.noncurrent_days.filter(|_| self.versions_max().is_none());
+        let mut all_days = [expiry_days, self.upload_days, noncurrent_days].into_iter().flatten();
         let is_date = |date: u64| date.is_multiple_of(DAY_SECONDS) && date / DAY_SECONDS <= DAYS_MAX.into();
         if self.id.len() > ID_BYTES_MAX || self.id.contains(char::is_control) {
             Err(format!("the ID of a rule has at most {ID_BYTES_MAX} bytes, without control characters"))
@@ -171,7 +178,9 @@ impl fmt::Display for LifecycleRule {
             }
             Some(Expiration::DeleteMarkers(_)) | None => f.write_str(": objects stay")?,
         }
-        if let Some(days) = self.noncurrent_days {
+        if let Some(count) = self.versions_max() {
+            write!(f, ", old versions expire except the newest {count}")?;
+        } else if let Some(days) = self.noncurrent_days {
             write!(f, ", old versions expire {}", after(days))?;
             if let Some(count) = self.noncurrent_versions {
                 write!(f, " except the newest {count}")?;

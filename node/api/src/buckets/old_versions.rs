@@ -9,17 +9,23 @@ use crate::versions::ObjectVersion;
 #[derive(Clone, Debug)]
 pub struct AgedVersion {
     version: ObjectVersion,
-    /// Write time of the next newer version.
-    succeeded_at: Option<u64>,
+    /// The next newer version that still exists.
+    next: Option<NewerVersion>,
     /// Number of the newer old versions. Markers do not count: they must not displace content.
     newer_versions: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct NewerVersion {
+    id: u64,
+    written_at: Option<u64>,
 }
 
 /// Finds the [`AgedVersion`]s in a list of all versions.
 #[derive(Debug, Default)]
 pub struct VersionAges {
     key: Bytes,
-    last_written_at: Option<u64>,
+    last: Option<NewerVersion>,
     old_versions: u64,
     /// The latest version of the key, if it is a marker, and nothing has followed it.
     sole_marker: Option<ObjectVersion>,
@@ -33,7 +39,8 @@ impl VersionAges {
             of_last_key = self.end_key();
             self.key = version.stored.key.clone();
         }
-        let succeeded_at = std::mem::replace(&mut self.last_written_at, version.stored.written_at);
+        let next =
+            self.last.replace(NewerVersion { id: version.facts.id, written_at: version.stored.written_at });
         if version.is_latest {
             self.old_versions = 0;
             self.sole_marker = version.facts.is_marker.then_some(version);
@@ -42,16 +49,12 @@ impl VersionAges {
         let newer_versions = self.old_versions;
         self.sole_marker = None;
         self.old_versions += u64::from(!version.facts.is_marker);
-        Some(AgedVersion { version, succeeded_at, newer_versions })
+        Some(AgedVersion { version, next, newer_versions })
     }
 
     /// Notes that the last key has no further version.
     pub fn end_key(&mut self) -> Option<AgedVersion> {
-        std::mem::take(self).sole_marker.map(|version| AgedVersion {
-            version,
-            succeeded_at: None,
-            newer_versions: 0,
-        })
+        std::mem::take(self).sole_marker.map(|version| AgedVersion { version, next: None, newer_versions: 0 })
     }
 }
 
@@ -60,6 +63,26 @@ impl AgedVersion {
     #[must_use]
     pub fn version(&self) -> &ObjectVersion {
         &self.version
+    }
+
+    /// Returns the write time of the next newer version. This one was replaced then, or earlier, unless a restore did it.
+    #[must_use]
+    pub fn next_written_at(&self) -> Option<u64> {
+        self.next?.written_at
+    }
+
+    /// Returns the time from which its age counts. Write times after `horizon` are wrong, and must not keep the version.
+    ///
+    /// Log time may lag, and a restore keeps old write times. So the latest of all known times counts.
+    #[must_use]
+    pub fn old_since(&self, horizon: u64) -> Option<u64> {
+        let ObjectVersion { stored, facts, .. } = &self.version;
+        // A value gets the revision of the write that replaces it, so a version with a higher id came later. A marker
+        // records only its own creation.
+        let successor = self.next.filter(|next| facts.is_marker || next.id <= stored.revision);
+        let write_times = [stored.written_at, successor.and_then(|next| next.written_at)];
+        let latest_write = write_times.into_iter().flatten().filter(|time| *time <= horizon).max();
+        latest_write.max(facts.replaced_at.map(u64::from))
     }
 
     /// Returns a rule by which the version has expired. A locked one has not.
@@ -73,8 +96,7 @@ impl AgedVersion {
         if facts.lock.holds_at(present) {
             return None;
         }
-        // The later of both clocks counts, but a write time in the future must not keep the version.
-        let since = facts.replaced_at.map(u64::from).max(self.succeeded_at.filter(|time| *time <= now.wall));
+        let since = self.old_since(now.wall);
         let is_due = |rule: &&LifecycleRule| {
             if *is_latest {
                 return rule.expiration == Some(Expiration::DeleteMarkers(true))
@@ -82,7 +104,8 @@ impl AgedVersion {
             }
             let end = |days| midnight_after(since.unwrap_or(rule.created_at), days, now.day_seconds);
             self.newer_versions >= rule.noncurrent_versions.unwrap_or(0).into()
-                && rule.noncurrent_days.is_some_and(|days| end(days) <= present)
+                && (rule.versions_max().is_some()
+                    || rule.noncurrent_days.is_some_and(|days| end(days) <= present))
         };
         selecting(rules, stored).0.into_iter().find(is_due)
     }

@@ -7,7 +7,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_api::buckets::split_key;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{ObjectVersion, format_id};
 use kv_client::{Attributes, BrowseVersions, Client, Error, Ttl, VersionCalls};
@@ -98,14 +97,9 @@ pub(super) async fn restore(
 ) -> Result<Response, HttpError> {
     let expect = condition(headers)?;
     let download = FirstRead::Asked(None).open_by_id(client, key.clone(), id).await?;
-    let settings = s3
-        .settings_after_barrier()
-        .await
-        .map_err(|error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
-    if split_key(&key)
-        .and_then(|(bucket, _)| settings.get(bucket)?.versioning)
-        .is_some_and(|it| it.is_suspended)
-    {
+    let versioning = s3.versioning_of(client, &key).await;
+    let versioning = versioning.map_err(|error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
+    if versioning.is_some_and(|it| it.is_suspended) {
         return Err(HttpError::new(
             StatusCode::CONFLICT,
             "the versioning of the bucket is suspended, so a restore could destroy a value: download this version, or \

@@ -8,9 +8,13 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use axum::http::header::HOST;
 use axum::http::request::Parts;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use kv_api::KvError;
+use kv_api::buckets::{Versioning, split_key};
 use kv_api::host::{BucketLookup, GatewayHost, S3User};
 use kv_api::users::SecretKey;
-use kv_client::{Client, User};
+use kv_client::{Client, Error, User, VersionCalls};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -165,13 +169,28 @@ impl S3Api {
 
     /// Returns the settings of all buckets, after each change that was acknowledged before this call.
     pub(super) async fn newest_settings(&self) -> Result<Arc<dyn BucketLookup>, S3Error> {
-        self.settings_after_barrier().await.map_err(|error| {
-            S3Code::SlowDown.because(format!("cannot read the settings of buckets: {error}"))
-        })
+        self.host().newest_buckets(SETTINGS_WAIT_MAX).await.map_err(settings_unknown)
     }
 
-    pub(crate) async fn settings_after_barrier(&self) -> Result<Arc<dyn BucketLookup>, kv_api::KvError> {
-        self.host().newest_buckets(SETTINGS_WAIT_MAX).await
+    /// Returns the versioning that holds for a key. Its group decides: that of this node may lack the newest settings.
+    #[inline(never)]
+    pub(crate) fn versioning_of<'a>(
+        &'a self,
+        client: &'a Client,
+        key: &'a Bytes,
+    ) -> BoxFuture<'a, Result<Option<Versioning>, KvError>> {
+        Box::pin(async move {
+            // First the barrier, at which a node that lags also learns of other groups.
+            let own = self.host().newest_buckets(SETTINGS_WAIT_MAX).await?;
+            if self.host().has_other_groups() {
+                match VersionCalls::new(client).versioning(key).await {
+                    // An older node lacks the call. Without the right to the key, the request itself is denied.
+                    Err(Error::Protocol { .. } | Error::Denied(_)) => {}
+                    answer => return answer.map_err(|error| KvError::Unavailable(error.to_string())),
+                }
+            }
+            Ok(split_key(key).and_then(|(bucket, _)| own.get(bucket)?.versioning))
+        })
     }
 
     /// Looks for a setting. If there is none, looks again after a read barrier: it may be too new for this node.
@@ -189,6 +208,10 @@ impl S3Api {
     pub(crate) fn now(&self) -> u64 {
         self.host().unix_seconds()
     }
+}
+
+pub(super) fn settings_unknown(error: KvError) -> S3Error {
+    S3Code::SlowDown.because(format!("cannot read the settings of buckets: {error}"))
 }
 
 /// Returns the secret key for a result of [`S3Api::find_user`].

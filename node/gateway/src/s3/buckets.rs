@@ -21,7 +21,7 @@ use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
 use super::request::url_encoded;
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
-use super::{locks, public, settings};
+use super::{locks, public, settings, versioning};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::reply::set;
@@ -189,7 +189,8 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
         [only] if only.key == marker && only.value_bytes == 0 => Some(only.revision),
         _ => return Err(not_empty()),
     };
-    let has_versioning = settings.as_ref().is_some_and(|it| it.versioning.is_some());
+    let has_versioning = settings.as_ref().is_some_and(|it| it.versioning.is_some())
+        || versioning::is_set_below(call, &marker).await?;
     let versions = BrowseVersions::prefix(marker.clone()).after(marker.clone(), None).page_entries(1);
     if has_versioning && VersionCalls::new(&call.client).list(versions).try_next().await?.is_some() {
         return Err(S3Code::BucketNotEmpty
@@ -213,7 +214,7 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     match deleted {
         Ok(()) => {
             // After the marker, so that a bucket which has just got an object keeps them. If this fails, the bucket still exists.
-            if settings.is_some() {
+            if settings.is_some() || has_versioning {
                 // Older nodes know only the reset.
                 settings::change(
                     call,

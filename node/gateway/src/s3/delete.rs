@@ -52,7 +52,7 @@ pub(super) async fn delete_if(
     let bucket = &call.request.bucket;
     let conditions = WriteConditions { accepts_missing: true, ..conditions };
     if let Some(id) = version
-        && versioning::is_set(call, bucket).await?
+        && versioning::is_set(call, &key).await?
     {
         return Box::pin(remove_version(call, key, id, &conditions)).await;
     }

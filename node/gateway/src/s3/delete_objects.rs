@@ -140,11 +140,6 @@ async fn delete_in_groups(
     objects: Vec<ObjectToDelete>,
     body_bytes: usize,
 ) -> Result<Vec<ObjectToDelete>, S3Error> {
-    let has_versioning = if objects.iter().any(|object| object.version.is_some()) {
-        versioning::is_set(call, &call.request.bucket).await?
-    } else {
-        versioning::applied(call, &call.request.bucket).await.is_some()
-    };
     let (allowed, mut ended): (Vec<_>, Vec<_>) =
         objects.into_iter().partition(|object| object.conditions.is_ok());
     let mut shares = BTreeMap::<_, Vec<_>>::new();
@@ -154,8 +149,7 @@ async fn delete_in_groups(
     }
     let is_divided = shares.len() > 1;
     call.api.resources.groups.before_deletes(&call.client).await;
-    let deleting =
-        shares.into_values().map(|share| delete_share(call, share, body_bytes, is_divided, has_versioning));
+    let deleting = shares.into_values().map(|share| delete_share(call, share, body_bytes, is_divided));
     for share in join_all(deleting).await {
         ended.extend(share?);
     }
@@ -171,9 +165,20 @@ async fn delete_share(
     share: Vec<ObjectToDelete>,
     body_bytes: usize,
     is_divided: bool,
-    has_versioning: bool,
 ) -> Result<Vec<ObjectToDelete>, S3Error> {
     let any_key = share.first().map(|object| call.request.key_of(&object.name)).unwrap_or_default();
+    let has_versioning = if share.iter().any(|object| object.version.is_some()) {
+        versioning::is_set(call, &any_key).await
+    } else {
+        Ok(versioning::applied(call, &call.request.bucket).await.is_some())
+    };
+    let has_versioning = match has_versioning {
+        Err(error) if is_divided => {
+            let failed = |object| ObjectToDelete { conditions: Err(error.clone()), ..object };
+            return Ok(share.into_iter().map(failed).collect());
+        }
+        known => known?,
+    };
     let is_plain = |object: &ObjectToDelete| {
         !has_versioning
             && check_is_null(object.version).is_ok()

@@ -65,6 +65,10 @@ fn parse_rule(mut record: XmlRecord) -> Result<LifecycleRule, S3Error> {
     if let Some(mut noncurrent) = record.take_group("NoncurrentVersionExpiration")? {
         rule.noncurrent_days = noncurrent.take_number("NoncurrentDays")?;
         rule.noncurrent_versions = noncurrent.take_number("NewerNoncurrentVersions")?;
+        if rule.noncurrent_versions > Some(0) {
+            // Stored rules that have a number and no days remove nothing, and must go on to do so.
+            rule.noncurrent_days.get_or_insert(0);
+        }
         noncurrent.check_is_used()?;
     }
     record.check_is_used().map(|()| rule)
@@ -129,7 +133,7 @@ fn write_rule(xml: &mut XmlWriter, rule: &LifecycleRule) {
     }
     if rule.noncurrent_days.or(rule.noncurrent_versions).is_some() {
         xml.element("NoncurrentVersionExpiration", |xml| {
-            xml.optional("NoncurrentDays", rule.noncurrent_days);
+            xml.optional("NoncurrentDays", rule.noncurrent_days.filter(|days| *days > 0));
             xml.optional("NewerNoncurrentVersions", rule.noncurrent_versions);
         });
     }
@@ -176,6 +180,7 @@ mod tests {
     fn filter_that_is_not_understood_is_refused() {
         for filter in [
             "<Filter>logs/</Filter>",
+            "<Filter Prefix='logs/'/>",
             "<Filter><prefix>logs/</prefix></Filter>",
             "<Filters><Prefix>logs/</Prefix></Filters>",
             "<Filter><Prefix><Text>logs/</Text></Prefix></Filter>",

@@ -16,7 +16,7 @@ use super::call::S3Call;
 use super::error::{S3Code, S3Error};
 use super::request::S3Request;
 use super::versioning;
-use super::versions::{describe_object, with_id};
+use super::versions::{describe_version, with_id};
 use super::xml_reader::{malformed, read_records, unknown_element};
 use super::xml_writer::XmlWriter;
 use crate::body::RequestBody;
@@ -130,7 +130,7 @@ pub(super) async fn require_locks(call: &S3Call) -> Result<(), S3Error> {
     let bucket = &call.request.bucket;
     let has_locks = |versioning: Option<Versioning>| versioning.is_some_and(|it| it.has_locks);
     if has_locks(versioning::applied(call, bucket).await)
-        || has_locks(versioning::newest(call, bucket).await?)
+        || has_locks(versioning::of_key(call, &call.request.key()).await?)
     {
         return Ok(());
     }
@@ -140,7 +140,7 @@ pub(super) async fn require_locks(call: &S3Call) -> Result<(), S3Error> {
 
 async fn lockable_version(call: &S3Call) -> Result<VersionFacts, S3Error> {
     require_locks(call).await?;
-    describe_object(call).await?.facts.ok_or_else(without_locks)
+    describe_version(call).await?.facts.ok_or_else(without_locks)
 }
 
 async fn edit_lock(call: &S3Call, edit: VersionEdit) -> Result<Response, S3Error> {

@@ -1,5 +1,6 @@
 //! A bucket at a past moment: `shop--at-2027-01-05T0930Z` is `shop` at that time, for reads only.
 
+use bytes::Bytes;
 use kv_client::UserRole;
 
 use super::call::S3Call;
@@ -25,12 +26,19 @@ fn split(name: &str) -> Option<(&str, u64)> {
 /// Returns the bucket that a name stands for, and the view of it. A bucket that was created with this name goes first.
 pub(super) async fn resolve(call: &S3Call, name: &str) -> Result<(String, BucketView), S3Error> {
     if let Some((bucket, time)) = split(name)
-        && versioning::is_set(call, bucket).await?
+        && Box::pin(versioning::is_set_below(call, &readable_prefix(call, bucket))).await?
         && !is_created(call, name).await?
     {
         return Ok((bucket.into(), BucketView::Past { time, name: name.into() }));
     }
     Ok((name.into(), BucketView::Whole))
+}
+
+/// Returns the start of the keys that the user may read in a bucket.
+fn readable_prefix(call: &S3Call, bucket: &str) -> Bytes {
+    let marker = kv_api::buckets::prefix_of(bucket);
+    let own = call.user.iter().flat_map(|user| &user.prefixes).find(|own| own.starts_with(&marker));
+    own.cloned().unwrap_or(marker)
 }
 
 /// Keys alone do not count: one stray put over another API would hide the past moment.

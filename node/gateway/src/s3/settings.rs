@@ -149,7 +149,7 @@ pub(super) async fn put(
         }
         BucketSetting::Encryption => encryption::check_document(call, &document)?,
         BucketSetting::Versioning => {
-            let is_set = versioning::is_set(call, &call.request.bucket).await?;
+            let is_set = versioning::is_set(call, &call.request.key()).await?;
             if let Some(switch) = versioning::parse(&document, is_set)? {
                 change(call, switch).await?;
             }

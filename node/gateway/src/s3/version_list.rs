@@ -16,10 +16,10 @@ use crate::connection::answer_memory::LIST_BYTES;
 
 pub(super) async fn list_object_versions(call: &S3Call) -> Result<Response, S3Error> {
     let request = &call.request;
-    if request.view.time().is_some() || !versioning::is_set(call, &request.bucket).await? {
+    let list = ListParameters::of(request)?;
+    if request.view.time().is_some() || !versioning::is_set_below(call, &request.key_of(list.prefix)).await? {
         return list_objects(call, ListForm::Versions).await;
     }
-    let list = ListParameters::of(request)?;
     let limit = request.page_limit("max-keys", LISTED_MAX)?;
     let [key_marker, id_marker] =
         ["key-marker", "version-id-marker"].map(|name| request.parameter(name).unwrap_or_default());

@@ -1,7 +1,9 @@
 //! Versioning and object lock as settings of a bucket, and their XML.
 
-use kv_api::buckets::{BucketChange, DefaultRetention, RetentionPeriod, Versioning};
+use bytes::Bytes;
+use kv_api::buckets::{BucketChange, DefaultRetention, RetentionPeriod, Versioning, split_key};
 
+use super::api::settings_unknown;
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
 use super::locks::parse_mode;
@@ -18,14 +20,35 @@ pub(super) async fn applied(call: &S3Call, bucket: &str) -> Option<Versioning> {
     call.api.host().versioning(bucket).await
 }
 
-/// Returns the versioning of a bucket after each change that was acknowledged before this call.
+/// Returns the versioning of a bucket as the group of this node has it now. It may decide only what an answer shows.
 pub(super) async fn newest(call: &S3Call, bucket: &str) -> Result<Option<Versioning>, S3Error> {
     Ok(call.api.newest_settings().await?.get(bucket).and_then(|settings| settings.versioning))
 }
 
-/// Returns true if a bucket has versioning. That lasts as long as the bucket, so only the answer false costs a read barrier.
-pub(super) async fn is_set(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
-    Ok(applied(call, bucket).await.is_some() || Box::pin(newest(call, bucket)).await?.is_some())
+/// Returns the versioning that the group of a key applies to it.
+pub(super) async fn of_key(call: &S3Call, key: &Bytes) -> Result<Option<Versioning>, S3Error> {
+    call.api.versioning_of(&call.client, key).await.map_err(settings_unknown)
+}
+
+/// Returns true if a key has versioning. That lasts as long as the bucket, so only the answer false costs a read barrier.
+pub(super) async fn is_set(call: &S3Call, key: &Bytes) -> Result<bool, S3Error> {
+    let Some((bucket, _)) = split_key(key) else { return Ok(false) };
+    Ok(applied(call, bucket).await.is_some() || of_key(call, key).await?.is_some())
+}
+
+/// Returns true if any key with this prefix has versioning. The prefix begins with a bucket.
+pub(super) async fn is_set_below(call: &S3Call, prefix: &Bytes) -> Result<bool, S3Error> {
+    if is_set(call, prefix).await? {
+        return Ok(true);
+    }
+    for spans in call.api.host().shares_of(prefix) {
+        if let Some(first) = spans.first().filter(|first| first.from != prefix)
+            && is_set(call, &first.from).await?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn document(versioning: Option<Versioning>) -> XmlWriter {

@@ -46,7 +46,7 @@ impl<'a> NamedObject<'a> {
             (BucketView::Whole, None) => {
                 versioning::applied(call, self.bucket).await.map(|_| VersionChoice::Latest)
             }
-            (BucketView::Whole, Some(id)) if versioning::is_set(call, self.bucket).await? => {
+            (BucketView::Whole, Some(id)) if versioning::is_set(call, &self.key).await? => {
                 Some(VersionChoice::Id(id))
             }
             (view, version) => check_is_null(version).map(|()| view.time().map(VersionChoice::At))?,
@@ -104,6 +104,12 @@ impl<'a> NamedObject<'a> {
 /// Returns the request's object without its bytes.
 pub(super) async fn describe_object(call: &S3Call) -> Result<FoundObject, S3Error> {
     NamedObject::of(call).open(call, FirstRead::Nothing).await
+}
+
+/// [`describe_object`] in a bucket that has versioning, which this node may not know yet.
+pub(super) async fn describe_version(call: &S3Call) -> Result<FoundObject, S3Error> {
+    let choice = call.request.version.map_or(VersionChoice::Latest, VersionChoice::Id);
+    Box::pin(NamedObject::of(call).open_version(call, FirstRead::Nothing, choice)).await
 }
 
 /// Checks the id of a version in a bucket without versioning.

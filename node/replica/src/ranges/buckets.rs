@@ -302,7 +302,7 @@ impl BucketSharing {
         if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
     }
 
-    /// Tells a restored group the settings, before it serves keys or deletes by its old rules.
+    /// Tells a new or restored group the settings, before it answers for a bucket or deletes by its old rules.
     pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
         self.pass_on_versions(group).await?;
         let stored = self.stored().await?;

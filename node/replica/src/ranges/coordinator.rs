@@ -277,8 +277,10 @@ impl Coordinator {
         // The group first: it must refuse keys before a client can find it. If the rest fails, the command can be repeated.
         let mut map = self.group.map(&*self.group.leading().await?);
         map.merge(store.map());
+        let store_id = map.store;
         let place =
             self.links.call(&any, CALL_TIME, group_call!(enroll(id, map))).await.map_err(unreachable)?;
+        self.buckets.share_before_attach(store_id, &place).await.map_err(unreachable)?;
         self.record_group(id, place).await
     }
 

@@ -173,7 +173,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn trust_clock(self, _: Context) -> Result<(), KvError> {
-        self.0.into().raft.trust_clock().await
+        let call = self.0.into();
+        Box::pin(super::buckets::replacements::record_leap(&call)).await?;
+        call.raft.trust_clock().await
     }
 
     async fn replace_node(

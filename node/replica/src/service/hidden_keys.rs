@@ -24,6 +24,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("the list of the buckets that keep versions: see `kvadmin bucket`")
     } else if key == kv_vlog::OWNERSHIP_KEY {
         Some("the record of the ranges of this group: see `kvadmin range`")
+    } else if key == super::buckets::replacements::LEAP_KEY {
+        Some("the time of the last `kvadmin cluster trust-clock`, and cannot be read or changed")
     } else {
         None
     }

@@ -23,7 +23,7 @@ use kv_lsm::ScanOrder;
 use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
-use super::buckets::changes;
+use super::buckets::{changes, replacements};
 use super::call::ClientCall;
 use super::hidden_keys::check_keys;
 use super::lost_keys;
@@ -243,7 +243,9 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         let call = self.0.into();
         call.limits.check_list(&request.list)?;
         call.barrier(request.list.consistency).await?;
-        Box::pin(versions::page(&call, request)).await.inspect(|_| call.requests.count_reads(1))
+        Box::pin(replacements::page_by_wall_clock(&call, request))
+            .await
+            .inspect(|_| call.requests.count_reads(1))
     }
 
     async fn open_version(

@@ -39,7 +39,12 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
             KvRequest::KeptUsage { request: list(p, key), cursor: p.rarely(2, self::key).unwrap_or_default() }
         }
         4 | 5 => {
-            let choices = [VersionChoice::Latest, VersionChoice::Id(id(p, &key)), VersionChoice::At(time(p))];
+            let choices = [
+                VersionChoice::Latest,
+                VersionChoice::Id(id(p, &key)),
+                VersionChoice::At(time(p)),
+                VersionChoice::Versioning,
+            ];
             let request =
                 OpenRequest { get: GetRequest { key, ..get(p) }, download: 0, whole_bytes_max: p.small(3) };
             KvRequest::OpenVersion { request, choice: p.pick(&choices) }
@@ -101,7 +106,8 @@ fn changes(p: &mut ArgumentPools, key: Bytes) -> Vec<KeyChange> {
     };
     let stamp = |terms| KeyChange::Stamp { key: key.clone(), terms: Box::new(terms) };
     match p.below(15) {
-        0 | 1 => edit(VersionEdit::Remove { bypasses_governance: p.one_in(2) }),
+        0 => edit(VersionEdit::Expire),
+        1 => edit(VersionEdit::Remove { bypasses_governance: p.one_in(2) }),
         2 => edit(VersionEdit::Retain { retention, bypasses_governance: p.one_in(2) }),
         3 => edit(VersionEdit::Hold(lock.has_legal_hold)),
         4 => {

@@ -62,6 +62,7 @@ fn reads() -> Vec<Sample> {
         reply_of("open version", &KvResponse::OpenVersion(Ok(Some(opened)))),
         request_of("kept usage", &KvRequest::KeptUsage { request: list, cursor: "c".into() }),
         reply_of("kept usage", &KvResponse::KeptUsage(Ok(usage))),
+        request_of("open version, versioning", &open(VersionChoice::Versioning)),
     ]
 }
 
@@ -82,6 +83,10 @@ fn changes() -> Vec<Sample> {
         write: AtomicWrite { conditions: Vec::new(), changes },
         turn: None,
     };
+    let expiry = OnceRequest {
+        write: AtomicWrite { conditions: Vec::new(), changes: vec![edit(VersionEdit::Expire)] },
+        ..request.clone()
+    };
     let changes =
         vec![edit(VersionEdit::Discard), stamp(VersionTerms::Mended { id: 300 }), stamp(VersionTerms::Added)];
     let mending = OnceRequest { write: AtomicWrite { conditions: Vec::new(), changes }, ..request.clone() };
@@ -96,6 +101,7 @@ fn changes() -> Vec<Sample> {
     let change = |edit: BucketEdit| KvRequest::ChangeBucket { name: "b".into(), change: edit.encode() };
     vec![
         request_of("write once, versions", &KvRequest::WriteOnce { request }),
+        request_of("write once, expiry of a version", &KvRequest::WriteOnce { request: expiry }),
         request_of("write once, mending", &KvRequest::WriteOnce { request: mending }),
         request_of("change bucket, versioning and locks", &change(locking)),
         request_of("change bucket, delete", &change(BucketChange::Delete.into())),

@@ -14,6 +14,7 @@ mod lifecycle;
 mod old_versions;
 mod pages;
 mod quota;
+pub(super) mod replacements;
 mod table;
 
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::Problem;
-use kv_api::buckets::{DAY_SECONDS, Versioning};
+use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning};
 use kv_api::host::BucketLookup as _;
 use kv_lsm::keeping::KeepRules;
 use parking_lot::Mutex;
@@ -179,7 +180,7 @@ impl Buckets {
         );
     }
 
-    /// Returns what an operator should know: public buckets, paused rules, and quotas that are used up.
+    /// Returns what an operator should know: public buckets, paused or idle rules, and quotas that are used up.
     pub(super) async fn notices(&self, shared: &Arc<Shared>) -> Vec<Problem> {
         let table = self.current(shared).await.unwrap_or_else(|_| self.recent());
         let mut notices = Vec::new();
@@ -195,6 +196,18 @@ impl Buckets {
                 add(
                     "lifecycle-paused",
                     format!("the lifecycle of the bucket {name} is paused, so nothing expires"),
+                );
+            }
+            let is_idle = |rule: &&LifecycleRule| {
+                rule.is_enabled && rule.noncurrent_days.is_none() && rule.noncurrent_versions > Some(0)
+            };
+            if let Some(LifecycleRule { id, .. }) = settings.lifecycle.iter().find(is_idle) {
+                add(
+                    "lifecycle-idle",
+                    format!(
+                        "the rule {id:?} of the bucket {name} limits the number of old versions, but an older kvnode has \
+                         stored it, so it removes none: to enforce it, put the lifecycle again with an S3 client"
+                    ),
                 );
             }
             if self

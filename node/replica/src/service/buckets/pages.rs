@@ -11,8 +11,9 @@ use kv_api::uploads::UploadsRequest;
 use kv_api::versions::{ObjectVersion, VersionsRequest};
 use tokio::time::Instant;
 
+use super::replacements::page_by_log_time;
 use crate::service::call::ClientCall;
-use crate::service::{listing, uploads, versions};
+use crate::service::{listing, uploads};
 
 /// Maximum number of keys in a page.
 const PAGE_KEYS_MAX: u32 = 1_024;
@@ -85,7 +86,7 @@ impl VersionPages {
         };
         let begun = Instant::now();
         let page =
-            versions::page(call, VersionsRequest { list, below, ..VersionsRequest::default() }).await?;
+            page_by_log_time(call, VersionsRequest { list, below, ..VersionsRequest::default() }).await?;
         self.read_time += begun.elapsed();
         self.next = page.next;
         Ok(Some(page.entries))

@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::BucketSettings;
 use kv_api::cause::texts;
 use kv_api::downloads::OpenRequest;
+use kv_api::kv::GetReply;
 use kv_api::ranges::KeySpan;
-use kv_api::versions::{OpenedVersion, VersionChoice};
+use kv_api::versions::{OpenedVersion, VersionChoice, VersionFacts};
 use kv_lsm::keeping::{VersionScan, VersionStamp, VersionStep, find_version};
 use kv_lsm::{ScanItem, ScanRange, Snapshot, StoreError};
 
@@ -30,6 +32,9 @@ pub(in crate::service) async fn open(
     }
     call.barrier(request.get.consistency).await?;
     call.admit(|| vec![KeySpan::of_key(&key)]).await?;
+    if choice == VersionChoice::Versioning {
+        return Box::pin(versioning_of(call, &key)).await;
+    }
     let is_lost = is_among_lost(call, &key);
     // A scan may pass many versions, so only a look-up runs on this thread.
     let found =
@@ -50,6 +55,17 @@ pub(in crate::service) async fn open(
     }))
 }
 
+/// Returns the reply to [`VersionChoice::Versioning`].
+async fn versioning_of(call: &ClientCall, key: &[u8]) -> Result<Option<OpenedVersion>, KvError> {
+    let table = call.buckets.current(call).await?;
+    let Some(versioning) = table.of_key(key).and_then(|(_, settings)| settings.versioning) else {
+        return Ok(None);
+    };
+    let value = BucketSettings { versioning: Some(versioning), ..BucketSettings::default() }.encode();
+    let found = GetReply { value_bytes: value.len() as u64, value, revision: 0, expires_at: None };
+    Ok(Some(OpenedVersion { opened: found.into(), facts: VersionFacts::default(), is_current: false }))
+}
+
 /// Returns a state in which this group serves the key.
 fn snapshot_with(shared: &Shared, key: &[u8]) -> Result<Snapshot, StoreError> {
     let snapshot = shared.store.snapshot();
@@ -60,6 +76,7 @@ fn snapshot_with(shared: &Shared, key: &[u8]) -> Result<Snapshot, StoreError> {
 fn look_up(snapshot: &Snapshot, key: &Bytes, choice: VersionChoice) -> Result<Option<ScanItem>, StoreError> {
     match choice {
         VersionChoice::Id(id) => find_version(snapshot, key, id),
+        VersionChoice::Versioning => Ok(None),
         VersionChoice::Latest => snapshot.find(key),
         VersionChoice::At(time) => Ok(snapshot.find(key)?.filter(|item| !is_written_after(item, time))),
     }

@@ -62,6 +62,7 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
                 VersionEdit::Remove { bypasses_governance } => {
                     KeepOrder::Remove { bypasses_governance: bypasses_governance && may_bypass }
                 }
+                VersionEdit::Expire => KeepOrder::Expire,
                 VersionEdit::Retain { retention, bypasses_governance } => {
                     check_lock(versioning.has_locks, retention)?;
                     KeepOrder::SetRetention {

@@ -1,13 +1,15 @@
 //! Versions in several groups, during an upgrade, and during the deletion of their bucket.
 
+use kv_api::ranges::RangeCommand;
 use kv_api::versions::KeptUsage;
 use kv_client::{BucketCalls, Cause};
 use kv_simulator::{SlowPool, simulate};
-use kv_tests::wait;
+use kv_tests::{PassedBytes, wait};
 use kvnode::WorkStage;
 
 use super::*;
 use crate::buckets::groups::divided_shop;
+use crate::ranges::Groups;
 
 #[test]
 fn lists_and_sums_span_the_groups() {
@@ -91,5 +93,56 @@ fn versioning_waits_for_the_last_upgrade() {
         wait().until(async || create().await.status, |status| *status == 200).await;
         set_versioning(&s3, "Suspended").await.fails(409, "InvalidBucketState");
         cluster.stop().await;
+    });
+}
+
+/// Catches: a new group that answers before it has the settings of the buckets.
+#[test]
+fn new_group_has_the_settings_when_it_is_added() {
+    simulate(async |world| {
+        let store = Groups::start([world.nodes(1)]).await;
+        store.s3(1).ask("PUT /shop").await.ok();
+        set_versioning(&store.s3(1), "Enabled").await.ok();
+        let new = world.nodes(1).start().await;
+        store.change(RangeCommand::AddGroup(2, new.addresses().remove(0))).await;
+        assert_eq!(new.s3(new.ids()[0]).ask("GET /shop?versioning").await.ok().fields("Status"), ["Enabled"]);
+    });
+}
+
+/// Catches: a gateway that takes the current value for the version `null`, because its own group knows no versioning.
+#[test]
+fn group_of_a_key_decides_whether_it_has_versions() {
+    simulate(async |world| {
+        let store = divided_shop(&world, 1, "86400000").await;
+        let client = store.client();
+        let [near, far] = [1, 2].map(|group| store.s3(group));
+        for key in ["shop/a", "shop/b", "shop/plain"] {
+            client.put(key, "before").await.unwrap();
+        }
+        far.ask("DELETE /shop/plain?versionId=null").await.ok();
+        assert!(history(&client, "shop/plain").await.is_empty());
+
+        // The first versioning of a store needs all groups.
+        BucketCalls::new(&client).change("other", &BucketChange::Versioning(true).into()).await.unwrap();
+        // The second group can ask the first one, but is told nothing.
+        let [first, second] = [1, 2].map(|group| store.group(group).ids()[0]);
+        world.net().limit(first, second, PassedBytes::Nothing);
+        let locking = vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None)].into();
+        assert!(BucketCalls::new(&client).change("shop", &locking).await.unwrap_err().may_have_happened());
+        assert!(far.ask("GET /shop?versioning").await.ok().fields("Status").is_empty());
+        let id = put(&near, "a", "current").await;
+        put(&near, "b", "current").await;
+
+        assert_eq!(far.ask("GET /shop/a?versionId=null").await.ok().text(), "before");
+        assert_eq!(far.ask("GET /shop?versions&prefix=a").await.ok().fields("VersionId"), [&*id, "null"]);
+        far.send("PUT /shop/held", &[("x-amz-object-lock-legal-hold", "ON")], "").await.ok();
+        assert_eq!(far.ask("GET /shop/held?legal-hold").await.ok().fields("Status"), ["ON"]);
+        far.ask(&format!("HEAD /{}/a", moment_of(&near, "a").await)).await.ok();
+        far.ask("DELETE /shop/a?versionId=null").await.ok();
+        let null_of_b = "<Delete><Object><Key>b</Key><VersionId>null</VersionId></Object></Delete>";
+        far.send("POST /shop?delete", &[], null_of_b).await.ok();
+        for key in ["shop/a", "shop/b"] {
+            assert_eq!(history(&client, key).await, ["current"], "{key}");
+        }
     });
 }

@@ -130,3 +130,23 @@ fn http_lists_reads_and_restores_versions() {
         assert_eq!(history(&node.client(), "shop/a").await, ["1", "-", "1"]);
     });
 }
+
+/// Catches: an expiry that takes the current value, or uncovers an old one, because its list is outdated.
+#[test]
+fn expiry_never_changes_the_current_value() {
+    simulate(async |world| {
+        let (node, _) = versioned_shop(world.nodes(1)).await;
+        let client = node.client();
+        let expire = async |id| {
+            VersionCalls::new(&client).edit("shop/a".into(), id, VersionEdit::Expire).await.unwrap()
+        };
+        let value = client.put("shop/a", "1").await.unwrap();
+        expire(value).await;
+        let marker = client.delete("shop/a").await.unwrap();
+        expire(marker).await;
+        assert_eq!(history(&client, "shop/a").await, ["-", "1"]);
+        expire(value).await;
+        expire(marker).await;
+        assert!(history(&client, "shop/a").await.is_empty());
+    });
+}
