@@ -1,58 +1,57 @@
-//! Failures of single keys, past which a command goes on.
+//! Failures of single keys, in a command that goes on with the others.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use kv_client::Cause;
 
 use crate::exit::{Exit, Failure};
-use crate::progress::message;
 
-/// Number of keys in a row for which no node answers, after which a command ends. Each one has waited for its deadline.
+/// Number of keys in a row without an answer after which a command ends. Each further one would wait for its deadline.
 const UNANSWERED_MAX: u32 = 32;
 
-/// Names and counts the failures of one command.
-#[derive(Debug, Default)]
-pub struct KeyFailures(Mutex<FailureCounts>);
-
-#[derive(Debug, Default)]
-struct FailureCounts {
-    all: u64,
+/// Counts the keys that have failed, and decides whether the command goes on.
+#[derive(Default)]
+pub struct KeyFailures {
+    count: u64,
     unanswered_in_a_row: u32,
-    first_exit: Option<Exit>,
+    has_unanswered: bool,
+    has_damage: bool,
 }
 
 impl KeyFailures {
-    /// Prints a failure, which names its key.
-    ///
-    /// # Errors
-    /// This failure, if the cluster no longer answers.
-    pub fn note(&self, failure: Failure) -> Result<(), Failure> {
-        let mut counts = self.counts();
-        counts.unanswered_in_a_row =
-            if failure.exit == Exit::Unreachable { counts.unanswered_in_a_row + 1 } else { 0 };
-        if counts.unanswered_in_a_row >= UNANSWERED_MAX {
-            return Err(failure);
-        }
-        counts.all += 1;
-        counts.first_exit.get_or_insert(failure.exit);
-        message(&failure.to_string());
-        Ok(())
+    /// Notes a key that has not failed.
+    pub fn add_success(&mut self) {
+        self.unanswered_in_a_row = 0;
     }
 
-    /// Notes that the cluster has answered for a key.
-    pub fn note_success(&self) {
-        self.counts().unanswered_in_a_row = 0;
+    /// Notes the key or version with this name, which has failed. Returns the message for it.
+    ///
+    /// # Errors
+    /// All other keys would fail, too: the user lacks the right, or the nodes no longer answer.
+    pub fn add(&mut self, name: &str, failure: Failure) -> Result<String, Failure> {
+        let failure = failure.of(name);
+        let is_unanswered = failure.exit == Exit::Unreachable;
+        self.count += 1;
+        self.has_unanswered |= is_unanswered;
+        self.has_damage |= failure.exit == Exit::Corruption;
+        self.unanswered_in_a_row = if is_unanswered { self.unanswered_in_a_row + 1 } else { 0 };
+        let lacks_right = failure.exit == Exit::Refused && failure.cause != Some(Cause::VersionLocked);
+        if lacks_right || self.unanswered_in_a_row == UNANSWERED_MAX {
+            Err(failure)
+        } else {
+            Ok(failure.to_string())
+        }
     }
 
     /// Returns the number of failures.
     pub fn count(&self) -> u64 {
-        self.counts().all
+        self.count
     }
 
-    /// Returns the exit code of the first failure.
-    pub fn exit(&self) -> Option<Exit> {
-        self.counts().first_exit
-    }
-
-    fn counts(&self) -> MutexGuard<'_, FailureCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the exit code of a command that has left keys out.
+    pub fn exit(&self) -> Exit {
+        match self {
+            Self { has_unanswered: true, .. } => Exit::Unreachable,
+            Self { has_damage: true, .. } => Exit::Corruption,
+            _ => Exit::Error,
+        }
     }
 }

@@ -220,6 +220,9 @@ pub struct Scan {
     /// values.
     #[arg(long, conflicts_with_all = OF_SNAPSHOT)]
     pub folders: bool,
+    /// List the deleted keys of a bucket that keeps versions, with the times of their deletes.
+    #[arg(long, conflicts_with_all = OF_SNAPSHOT, conflicts_with_all = ["plain", "folders"])]
+    pub deleted: bool,
 }
 
 /// Options of `scan` that a list with attributes or folders lacks.

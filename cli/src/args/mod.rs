@@ -36,7 +36,7 @@ pub use keys::{
 pub use lenient::asks_for_json;
 pub use objects::{Origin, Share, Stat};
 pub use ranges::{GroupAction, MoveKeys, RangeAction};
-pub use versions::{KeepVersions, Undo};
+pub use versions::{KeepVersions, PastTime, Undo};
 
 /// Reads, writes and inspects a kvnode store. The S3 object NAME in BUCKET is the key BUCKET/NAME.
 ///
@@ -180,7 +180,7 @@ pub enum Command {
     /// Give the keys with a prefix the values that they had at a past time.
     ///
     /// Needs a bucket that keeps versions. Shows the changes, and asks. It only adds versions, so it can be undone, too.
-    /// Exit 1 if it skips keys that clients change meanwhile.
+    /// Exit 1 if a key fails, or is skipped because a client changes it meanwhile.
     Undo(Undo),
     /// Show the sizes of the keys by prefix, and the largest keys.
     Du(Du),

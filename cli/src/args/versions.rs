@@ -13,7 +13,7 @@ pub struct Undo {
     /// A bucket, or the start of keys in one: shop, shop/photos/
     #[arg(value_parser = key())]
     pub prefix: Key,
-    /// The time: '2h ago', or a date in UTC, such as 2027-01-05 or 2027-01-05T09:30:15Z.
+    /// The time: '2h ago', or a date such as 2027-01-05T09:30:15Z or '2027-01-05 10:30+01:00'. Without a zone, it is in UTC.
     #[arg(long, value_name = "TIME", value_parser = past_time)]
     pub to: PastTime,
     /// Do not ask.
@@ -29,6 +29,8 @@ pub struct Undo {
 pub enum PastTime {
     /// Seconds since 1970.
     At(u64),
+    /// The same for a date without a zone, which is read as UTC.
+    AtAssumedUtc(u64),
     /// Time before the present.
     Ago(Duration),
 }
@@ -37,7 +39,7 @@ impl PastTime {
     /// Returns the seconds since 1970.
     pub fn seconds(self, now: u64) -> u64 {
         match self {
-            Self::At(time) => time,
+            Self::At(time) | Self::AtAssumedUtc(time) => time,
             Self::Ago(time) => now.saturating_sub(time.as_secs()),
         }
     }
@@ -47,18 +49,47 @@ fn past_time(text: &str) -> Result<PastTime, String> {
     if let Some(time) = text.strip_suffix("ago") {
         return age(time.trim()).map(PastTime::Ago);
     }
-    date_seconds(text).map(PastTime::At).ok_or_else(|| {
-        "write a time such as '2h ago', or a date in UTC, such as 2027-01-05 or 2027-01-05T09:30:15Z".into()
+    date(text).ok_or_else(|| {
+        "write a time such as '2h ago', or a date such as 2027-01-05T09:30:15Z or '2027-01-05 10:30+01:00'".into()
     })
 }
 
-/// Also accepts the form in the name of a bucket at a past moment.
+fn date(text: &str) -> Option<PastTime> {
+    let in_utc = ["Z", "z", "UTC", "GMT"].into_iter().find_map(|zone| text.strip_suffix(zone));
+    let text = in_utc.unwrap_or(text).trim_end();
+    // The hyphens of the day come before the clock.
+    let sign =
+        text.rfind(['+', '-']).filter(|sign| text.find(['T', 't', ' ']).is_some_and(|clock| clock < *sign));
+    let Some((local, offset)) = sign.and_then(|sign| text.split_at_checked(sign)) else {
+        return date_seconds(text).map(if in_utc.is_some() { PastTime::At } else { PastTime::AtAssumedUtc });
+    };
+    let offset = offset_seconds(offset).filter(|offset| in_utc.is_none() || *offset == 0)?;
+    date_seconds(local.trim_end())?.checked_add_signed(-offset).map(PastTime::At)
+}
+
+/// Parses `+01:00`, `+0100` or `+01`.
+fn offset_seconds(text: &str) -> Option<i64> {
+    let number = |text: &str, end: i64| {
+        let is_two_digits = text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit());
+        text.parse::<i64>().ok().filter(|number| is_two_digits && *number < end)
+    };
+    let rest = text.get(3..)?;
+    let minutes = if rest.is_empty() { 0 } else { number(rest.strip_prefix(':').unwrap_or(rest), 60)? };
+    let seconds = number(text.get(1..3)?, 24)? * 3_600 + minutes * 60;
+    Some(if text.starts_with('-') { -seconds } else { seconds })
+}
+
+/// Also accepts the form in the name of a bucket at a past moment. Drops a fraction of a second, as write times do.
 fn date_seconds(text: &str) -> Option<u64> {
-    let text = text.strip_suffix(['Z', 'z']).unwrap_or(text);
+    let (text, fraction) =
+        text.split_once(['.', ',']).map_or((text, None), |(whole, rest)| (whole, Some(rest)));
     let (day, clock) = text.split_once(['T', 't', ' ']).unwrap_or((text, "0000"));
     let clock =
         Some(clock).filter(|clock| clock.is_ascii() && clock.split(':').all(|part| part.len() % 2 == 0))?;
     let clock = Some(clock.replace(':', "")).filter(|digits| matches!(digits.len(), 4 | 6))?;
+    if fraction.is_some_and(|digits| clock.len() < 6 || !digits.bytes().all(|byte| byte.is_ascii_digit())) {
+        return None;
+    }
     let whole =
         format!("{day}T{}:{}:{}Z", clock.get(..2)?, clock.get(2..4)?, clock.get(4..6).unwrap_or("00"));
     Some(humantime::parse_rfc3339(&whole).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
@@ -103,15 +134,33 @@ mod tests {
 
     /// Catches: an offset or a misspelt time that is taken for another time.
     #[test]
-    fn time_is_a_date_in_utc_or_an_age() {
+    fn time_is_a_date_or_an_age() {
         let seconds = |text| past_time(text).ok().map(|time| time.seconds(10_000));
-        for text in ["2027-01-05T09:30:00Z", "2027-01-05 09:30", "2027-01-05t0930z"] {
+        for text in [
+            "2027-01-05T09:30:00Z",
+            "2027-01-05 09:30",
+            "2027-01-05t0930z",
+            "2027-01-05T11:30+02:00",
+            "2027-01-05 04:00:00 -0530",
+            "2027-01-06T08:30+23",
+            "2027-01-05T09:30:00.999Z",
+            "2027-01-05 09:30:00 +0000 UTC",
+        ] {
             assert_eq!(seconds(text), Some(1_799_141_400), "{text}");
         }
         assert_eq!(["1970-01-02", "2h ago"].map(seconds), [Some(86_400), Some(2_800)]);
-        for text in
-            ["2027-01-05T09:30+02:00", "2027-01-05T1:2:30", "2027-02-30", "2 ago", "2h", "2027-01-05T0930é"]
-        {
+        for text in [
+            "2027-01-05T09:30+2",
+            "2027-01-05T09:30+02:00Z",
+            "2027-01-05 09:30 CET",
+            "2027-01-05T09:30.5",
+            "2027-01-05T09:30+24",
+            "2027-01-05T1:2:30",
+            "2027-02-30",
+            "2 ago",
+            "2h",
+            "2027-01-05T0930é",
+        ] {
             assert_eq!(seconds(text), None, "{text}");
         }
     }

@@ -8,6 +8,7 @@ mod certs;
 mod check;
 mod cluster;
 mod cold;
+mod deleted;
 mod export;
 mod find;
 mod get;
@@ -110,6 +111,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Delete(args) => boxed(put::delete(args, context)).await,
         Command::Add(args) => boxed(put::add(&args, context)).await,
         Command::Touch(args) => boxed(put::touch(&args, context)).await,
+        Command::Scan(args) if args.deleted => boxed(deleted::run(&args, context)).await,
         Command::Scan(args) if args.long || args.folders => boxed(browse::run(&args, context)).await,
         Command::Scan(args) => boxed(scan::run(args, context)).await,
         Command::History(args) => boxed(inventory::history(&args, context)).await,

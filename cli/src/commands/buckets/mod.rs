@@ -1,19 +1,24 @@
 //! `bucket create`, `list`, `show`, `set`, `prune`, `pause` and `resume`.
 
 mod edits;
-mod old_versions;
+mod prefixes;
+mod prune;
+mod removal;
 mod view;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
 use kv_api::buckets::{
-    BUCKET_NAME_RULE, BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, first_expiry,
-    is_bucket_name, prefix_of,
+    BUCKET_NAME_RULE, BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, LifecycleTime,
+    VersionAges, first_expiry, is_bucket_name, prefix_of,
 };
 use kv_api::overview::short_size;
-use kv_client::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
+use kv_client::{
+    Batch, Browse, BrowseVersions, BucketCalls, BucketStatus, Client, Error, Expect, VersionCalls,
+};
 
+use self::prune::VersionSum;
 use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
@@ -39,6 +44,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
         }
         args::Bucket::Set(args) => {
             let before = find(&client, &args.bucket.name).await?;
+            prefixes::warn_of_slips(&before.name, args.public.iter().chain(&args.expire));
             change(&client, &before, edits::changes(&args, &before.settings)?, args.yes).await?;
             before.name
         }
@@ -46,7 +52,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             return match find(&client, &args.bucket.name).await {
                 // The user of a folder may not read the settings, but may remove its versions.
                 Err(failure) if failure.exit != Exit::Refused => Err(failure),
-                _ => old_versions::prune(&args, context).await,
+                _ => prune::run(&args, context).await,
             };
         }
         args::Bucket::Pause(bucket) => {
@@ -149,7 +155,7 @@ async fn change(
     let stricter: Vec<_> = after.active_rules().filter(is_stricter).collect();
     if settings.versioning.is_some()
         && !stricter.is_empty()
-        && old_versions::show_due(client, name, &stricter, now).await? > 0
+        && show_due_versions(client, name, &stricter, now).await? > 0
         && !is_confirmed
     {
         return Err(Failure::new(
@@ -194,4 +200,27 @@ async fn show_due(client: &Client, bucket: &str, rules: &[&LifecycleRule], now: 
     }
     message(&format!("objects that expire: {selected}; due now: {due}, with {}", short_size(due_bytes)));
     Ok(due)
+}
+
+/// Prints how many old versions these rules remove now. Returns their number.
+async fn show_due_versions(
+    client: &Client,
+    bucket: &str,
+    rules: &[&LifecycleRule],
+    now: u64,
+) -> Result<u64, Failure> {
+    let now = LifecycleTime { wall: now, log: now, day_seconds: DAY_SECONDS };
+    let mut listed = VersionCalls::new(client).list(BrowseVersions::prefix(prefix_of(bucket)));
+    let mut ages = VersionAges::default();
+    let mut due = VersionSum::default();
+    while let Some(version) = listed.try_next().await? {
+        if let Some(aged) = ages.add(version)
+            && !aged.version().facts.is_marker
+            && aged.due_rule(rules.iter().copied(), now).is_some()
+        {
+            due.add(aged.version());
+        }
+    }
+    message(&format!("due now: {}", due.text()));
+    Ok(due.versions)
 }

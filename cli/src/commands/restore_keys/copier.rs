@@ -1,6 +1,6 @@
 //! Reads the keys of a backup, and writes their current values to the cluster.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -75,7 +75,7 @@ pub(super) struct Copier {
     pub dry_run: bool,
     pub budget: Budget,
     pub files: Arc<OnDemandCopy>,
-    pub failures: KeyFailures,
+    pub failures: Mutex<KeyFailures>,
     /// Time of the store in milliseconds since 1970, and when it was read.
     pub store_clock: OnceCell<(u64, Instant)>,
 }
@@ -251,8 +251,12 @@ impl Copier {
     pub(super) fn go_on_after(&self, name: &str, failure: Failure) -> Result<(), Failure> {
         match self.files.take_failure() {
             Some(download) if download.exit != Exit::Corruption => Err(download),
-            download => self.failures.note(download.unwrap_or(failure).of(name)),
+            download => self.failures().add(name, download.unwrap_or(failure)).map(|line| message(&line)),
         }
+    }
+
+    pub(super) fn failures(&self) -> MutexGuard<'_, KeyFailures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the time of the store, in seconds since 1970.

@@ -8,7 +8,7 @@ mod merge;
 mod summary;
 mod versions;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -31,7 +31,6 @@ use crate::backup::on_demand::OnDemandCopy;
 use crate::backup::target::Target;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::key_failures::KeyFailures;
 use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
@@ -154,7 +153,7 @@ async fn restore_cluster(
         dry_run: args.dry_run,
         budget: Budget::new(PARALLEL, BYTES_MAX),
         files: files.clone(),
-        failures: KeyFailures::default(),
+        failures: Mutex::default(),
         store_clock: OnceCell::new(),
     });
     if let Err(refusal) = check_buckets(&copier).await {
@@ -167,8 +166,9 @@ async fn restore_cluster(
     store.stop();
     drop(unfinished);
     *summary = copied.map_err(|failure| explain(failure).and("; run the command again to go on"))?;
-    summary.failed += copier.failures.count();
-    summary.failure = summary.failure.or(copier.failures.exit());
+    let failures = copier.failures();
+    summary.failed += failures.count();
+    summary.failure = summary.failure.or((failures.count() > 0).then(|| failures.exit()));
     Ok((wanted, ownership))
 }
 
@@ -212,7 +212,7 @@ async fn copy_all(
             progress.advance(bytes);
             Ok(Some((done, bytes)))
         };
-        let current = match copying.await.inspect(|_| copier.failures.note_success()) {
+        let current = match copying.await.inspect(|_| copier.failures().add_success()) {
             Ok(current) => current,
             Err(failure) => copier.go_on_after(&keys::format(&key), failure).map(|()| None)?,
         };

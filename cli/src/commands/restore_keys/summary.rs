@@ -33,7 +33,7 @@ pub(super) struct Summary {
     pub versions: VersionCounts,
     /// Keys and versions that have failed for another reason.
     pub failed: u64,
-    /// Exit code of the first one.
+    /// Exit code for these.
     pub failure: Option<Exit>,
 }
 
@@ -189,8 +189,6 @@ pub(super) fn print(
         return Ok(Exit::Corruption);
     }
     Ok(match failure {
-        // That code says that nothing was done.
-        Some(Exit::Refused) if written + replaced + versions.written > 0 => Exit::Error,
         Some(exit) => exit,
         None if different + versions.left_out == 0 || has_ended_loss => Exit::Ok,
         None => Exit::Error,

@@ -1,13 +1,15 @@
 //! `undo`: gives keys the values that they had at a past time, as new versions.
 //!
-//! One pass over the versions shows the changes, and a second one makes them. So memory does not grow with the keys. Each
+//! One pass over the versions shows the changes, and a second one makes them. So memory has a bound. Each
 //! write has a condition, and a copy has the identity of its original, so a second run finds nothing to do.
 
 mod plan;
+mod shown;
 
 use std::pin::pin;
 
 use bytes::Bytes;
+use chrono::{Local, TimeZone as _};
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketSettings, split_key};
@@ -17,9 +19,11 @@ use kv_client::{Batch, BrowseVersions, BucketCalls, Client, Error, Expect, PutOp
 use serde::Serialize;
 
 use self::plan::{UndoPlanner, UndoStep, gaps};
-use crate::args::Undo;
+use self::shown::ShownSteps;
+use crate::args::{PastTime, Undo};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::key_failures::KeyFailures;
 use crate::output::Output;
 use crate::progress::{ProgressLine, Unit, message};
 use crate::question::confirm;
@@ -29,7 +33,7 @@ use crate::{keys, store_clock, views};
 
 /// Maximum number of keys that are changed at the same time.
 const PARALLEL: usize = 32;
-/// Maximum number of keys that are named before the question.
+/// Maximum number of deletes that are named before the question, and that of other changes.
 const NAMED_MAX: u64 = 20;
 
 /// Numbers of keys by their change.
@@ -41,7 +45,7 @@ struct Tally {
     reverted: u64,
     /// They did not exist at that time.
     deleted: u64,
-    /// Clients have changed them since the command began.
+    /// Their versions have changed since the command began.
     skipped: u64,
     failed: u64,
     /// Length of the copied values.
@@ -49,20 +53,17 @@ struct Tally {
 }
 
 impl Tally {
-    /// Counts a step, and returns its name.
-    fn add(&mut self, step: &UndoStep) -> &'static str {
+    fn add(&mut self, step: &UndoStep) {
         if step.is_overtaken {
             self.skipped += 1;
-            return "skip";
+            return;
         }
         self.bytes += step.wanted.as_ref().map_or(0, |wanted| wanted.stored.value_bytes);
-        let (counter, name) = match (&step.wanted, step.expect) {
-            (None, _) => (&mut self.deleted, "delete"),
-            (Some(_), Expect::Absent) => (&mut self.restored, "restore"),
-            (Some(_), _) => (&mut self.reverted, "revert"),
-        };
-        *counter += 1;
-        name
+        match (&step.wanted, step.expect) {
+            (None, _) => self.deleted += 1,
+            (Some(_), Expect::Absent) => self.restored += 1,
+            (Some(_), _) => self.reverted += 1,
+        }
     }
 
     fn changes(&self) -> u64 {
@@ -73,7 +74,7 @@ impl Tally {
         let Self { restored, reverted, deleted, bytes, .. } = self;
         let keys = views::count(self.changes(), "key");
         format!(
-            "{keys}: {restored} restored, {reverted} reverted, {deleted} deleted; copies of {}",
+            "{keys}: {deleted} deleted, {restored} restored, {reverted} reverted; copies of {}",
             short_size(*bytes)
         )
     }
@@ -106,11 +107,9 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.patient_client()?;
     let begun = store_clock::finish_second(&client).await?;
     let to = args.to.seconds(begun);
+    warn_of_zone(args.to);
     if to > begun {
-        let why = format!(
-            "this time is in the future: dates are in UTC, where it is {} now",
-            views::seconds(begun)
-        );
+        let why = format!("this time is in the future: it is {} now", views::seconds(begun));
         return Err(Failure::new(Exit::Usage, why));
     }
     for gap in gaps(&settings, start, to, begun) {
@@ -120,7 +119,8 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     }
     let undoer =
         Undoer { client, prefix: prefix.into(), to, begun, budget: Budget::new(PARALLEL, BYTES_MAX) };
-    let mut tally = undoer.preview(if args.dry_run { u64::MAX } else { NAMED_MAX }, &mut context.out).await?;
+    let (mut tally, shown) = undoer.preview(args.dry_run, &mut context.out).await?;
+    let mut failures = KeyFailures::default();
     let mut text = format!("going back to {} changes {}", views::seconds(to), tally.text());
     if tally.changes() == 0 {
         text = format!("nothing to undo since {}{}", views::seconds(to), keys::wildcard_hint(&undoer.prefix));
@@ -133,7 +133,7 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
         message(&format!("to undo this: {}", undoer.command(begun)));
         let progress =
             ProgressLine::start(context.progress(), "undo", Unit::Operations, Some(tally.changes()));
-        let applied = undoer.apply(&progress).await;
+        let applied = undoer.apply(shown, &mut failures, &progress).await;
         tally = applied.map_err(|failure| failure.and("; to go on: ").and(&undoer.command(to)))?;
         text = format!("changed {}", tally.text());
     }
@@ -152,7 +152,46 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
         "{left} not undone; to try again, and replace what clients have written: {}",
         undoer.command(to)
     ));
-    Ok(Exit::Error)
+    Ok(failures.exit())
+}
+
+/// Warns if a date without a zone means another time on this machine.
+fn warn_of_zone(to: PastTime) {
+    if let PastTime::AtAssumedUtc(seconds) = to
+        && let Some(local) =
+            i64::try_from(seconds).ok().and_then(|time| Local.timestamp_opt(time, 0).single())
+        && local.offset().local_minus_utc() != 0
+    {
+        let date = views::seconds(seconds);
+        message(&format!(
+            "warning: a date without a zone is in UTC, but this machine has another zone. For its local time, write --to {}",
+            date.replace('Z', &local.offset().to_string())
+        ));
+    }
+}
+
+/// Keys that need a warning.
+#[derive(Default)]
+struct NotableKeys {
+    count: u64,
+    first: Option<Bytes>,
+}
+
+impl NotableKeys {
+    fn add_if(&mut self, is_notable: bool, step: &UndoStep) {
+        if is_notable && !step.is_overtaken {
+            self.count += 1;
+            self.first.get_or_insert_with(|| step.key.clone());
+        }
+    }
+
+    fn text(&self) -> Option<String> {
+        Some(format!("{}, such as {}", views::count(self.count, "key"), keys::format(self.first.as_ref()?)))
+    }
+}
+
+fn line_of(step: &UndoStep) -> String {
+    format!("{:<9}{}", step.name(), keys::format(&step.key))
 }
 
 async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketSettings, Failure> {
@@ -212,60 +251,121 @@ impl Undoer {
             .try_flatten()
     }
 
-    async fn preview(&self, named_max: u64, out: &mut Output) -> Result<Tally, Failure> {
+    /// Prints the changes, the deletes first.
+    async fn preview(&self, names_all: bool, out: &mut Output) -> Result<(Tally, ShownSteps), Failure> {
         let mut tally = Tally::default();
+        let mut shown = ShownSteps::default();
+        let mut others = Vec::new();
+        let mut beside_folder = NotableKeys::default();
+        let mut outdated = NotableKeys::default();
         let mut steps = pin!(self.steps());
         while let Some(step) = steps.try_next().await? {
-            let name = tally.add(&step);
-            if out.is_json() {
-                continue;
-            }
-            match (tally.changes() + tally.skipped).saturating_sub(named_max) {
-                0 => out.line(&format!("{name:<9}{}", keys::format(&step.key)))?,
-                1 => out.line("...      --dry-run lists all")?,
-                _ => {}
+            tally.add(&step);
+            shown.add(&step);
+            let after_prefix = step.key.get(self.prefix.len());
+            beside_folder.add_if(
+                !self.prefix.ends_with(b"/") && after_prefix.is_some_and(|next| *next != b'/'),
+                &step,
+            );
+            outdated.add_if(step.is_outdated, &step);
+            if !step.deletes() {
+                others.extend((others.len() < NAMED_MAX as usize).then(|| line_of(&step)));
+            } else if !out.is_json() && (names_all || tally.deleted <= NAMED_MAX) {
+                out.line(&line_of(&step))?;
             }
         }
         if !out.is_json() {
-            out.finish()?;
+            self.print_rest(&tally, &others, names_all, out).await?;
         }
-        Ok(tally)
+        if let Some(keys) = beside_folder.text() {
+            let folder = keys::format(&self.prefix) + "/";
+            message(&format!(
+                "warning: the prefix has no slash at its end, so this also changes {keys}. For the folder alone, write {folder}"
+            ));
+        }
+        if let Some(keys) = outdated.text() {
+            message(&format!(
+                "warning: the version or delete marker of that time is missing for {keys}. Such a key gets an older value"
+            ));
+        }
+        Ok((tally, shown))
     }
 
-    async fn apply(&self, progress: &ProgressLine) -> Result<Tally, Failure> {
-        let writes = self.steps().map_ok(|step| async move { Ok((self.write(&step).await, step)) });
-        let mut writes = pin!(writes.try_buffer_unordered(PARALLEL));
-        let mut tally = Tally::default();
-        while let Some((written, step)) = writes.try_next().await? {
-            let key = keys::format(&step.key);
-            match written {
-                Ok(true) => _ = tally.add(&step),
-                Ok(false) => {
-                    progress.note(&format!("{key}: skipped, because a client has changed it meanwhile"));
-                    tally.skipped += 1;
-                }
-                // A full disk, a quota or a missing right would stop the other keys, too.
-                Err(failure)
-                    if failure.cause.is_some()
-                        || matches!(failure.exit, Exit::Refused | Exit::Unreachable) =>
-                {
-                    return Err(failure.of(key));
-                }
-                Err(failure) => {
-                    progress.note(&format!("{key}: {failure}"));
-                    tally.failed += 1;
+    /// Prints what follows the named deletes. `others`: the lines of the first other changes.
+    async fn print_rest(
+        &self,
+        tally: &Tally,
+        others: &[String],
+        names_all: bool,
+        out: &mut Output,
+    ) -> Result<(), Failure> {
+        let more =
+            |count: u64, noun| format!("...      and {}; --dry-run lists all", views::count(count, noun));
+        if !names_all && tally.deleted > NAMED_MAX {
+            out.line(&more(tally.deleted - NAMED_MAX, "more delete"))?;
+        }
+        let unnamed = tally.restored + tally.reverted + tally.skipped - others.len() as u64;
+        if names_all && unnamed > 0 {
+            let mut steps = pin!(self.steps());
+            while let Some(step) = steps.try_next().await? {
+                if !step.deletes() {
+                    out.line(&line_of(&step))?;
                 }
             }
-            progress.advance(1);
+        } else {
+            others.iter().try_for_each(|line| out.line(line))?;
+            if unnamed > 0 {
+                out.line(&more(unnamed, "more key"))?;
+            }
         }
-        Ok(tally)
+        out.finish()
+    }
+
+    async fn apply(
+        &self,
+        mut shown: ShownSteps,
+        failures: &mut KeyFailures,
+        progress: &ProgressLine,
+    ) -> Result<Tally, Failure> {
+        let mut tally = Tally::default();
+        {
+            let writes = self.steps().map_ok(|mut step| {
+                step.is_overtaken |= !shown.take(&step);
+                async move { Ok((self.write(&step).await, step)) }
+            });
+            let mut writes = pin!(writes.try_buffer_unordered(PARALLEL));
+            while let Some((written, step)) = writes.try_next().await? {
+                match written {
+                    Ok(true) => {
+                        failures.add_success();
+                        tally.add(&step);
+                    }
+                    Ok(false) => {
+                        let key = keys::format(&step.key);
+                        progress
+                            .note(&format!("{key}: skipped, because its versions have changed meanwhile"));
+                        tally.skipped += 1;
+                    }
+                    Err(failure) => progress.note(&failures.add(&keys::format(&step.key), failure)?),
+                }
+                progress.advance(1);
+            }
+        }
+        let missed = shown.missed_copies();
+        if missed > 0 {
+            progress.note(&format!(
+                "{}: skipped, because versions were removed meanwhile",
+                views::count(missed, "key")
+            ));
+        }
+        Ok(Tally { skipped: tally.skipped + missed, failed: failures.count(), ..tally })
     }
 
     /// Returns false if a client has changed the key.
     #[inline(never)]
     fn write<'a>(&'a self, step: &'a UndoStep) -> LocalBoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
-            let UndoStep { key, expect, wanted, is_overtaken } = step;
+            let UndoStep { key, expect, wanted, is_overtaken, .. } = step;
             let written = match wanted {
                 _ if *is_overtaken => return Ok(false),
                 None => {

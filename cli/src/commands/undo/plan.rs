@@ -1,7 +1,7 @@
 //! Decides what `undo` does with each key, from the list of all versions.
 
 use bytes::Bytes;
-use kv_api::buckets::{BucketSettings, DAY_SECONDS, ObjectLabels, split_key};
+use kv_api::buckets::{BucketSettings, DAY_SECONDS, LifecycleRule, ObjectLabels, split_key};
 use kv_api::versions::ObjectVersion;
 use kv_client::Expect;
 use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
@@ -19,6 +19,25 @@ pub(super) struct UndoStep {
     pub wanted: Option<ObjectVersion>,
     /// True if a client has changed the key since the command began. It then stays as it is.
     pub is_overtaken: bool,
+    /// True if `wanted` was replaced before the time, by a version or a marker that no longer exists.
+    pub is_outdated: bool,
+}
+
+impl UndoStep {
+    /// Returns the name of the change.
+    pub(super) fn name(&self) -> &'static str {
+        match (&self.wanted, self.expect) {
+            _ if self.is_overtaken => "skip",
+            (None, _) => "delete",
+            (Some(_), Expect::Absent) => "restore",
+            (Some(_), _) => "revert",
+        }
+    }
+
+    /// Returns true if the step deletes its key.
+    pub(super) fn deletes(&self) -> bool {
+        self.wanted.is_none() && !self.is_overtaken
+    }
 }
 
 /// Reads versions in the order of their list. Remembers one.
@@ -27,11 +46,13 @@ pub(super) struct UndoPlanner {
     begun: u64,
     /// The latest version of the key that is not decided yet.
     latest: Option<ObjectVersion>,
+    /// Id of the last version in the list.
+    last_id: u64,
 }
 
 impl UndoPlanner {
     pub(super) fn new(to: u64, begun: u64) -> Self {
-        Self { to, begun, latest: None }
+        Self { to, begun, latest: None, last_id: 0 }
     }
 
     /// Takes the next version, or the end of the list. Returns the steps for the key before it, and for its own.
@@ -47,9 +68,11 @@ impl UndoPlanner {
                 self.latest = Some(version.clone());
             }
         }
+        let id = version.facts.id;
         if !is_newer {
             steps.extend(self.decide(Some(version)));
         }
+        self.last_id = id;
         steps
     }
 
@@ -57,6 +80,11 @@ impl UndoPlanner {
         let latest = self.latest.take()?;
         let wanted = then.filter(|version| !version.facts.is_marker);
         let is_done = wanted.as_ref().map_or(!latest.facts.is_current(), |wanted| is_copy(&latest, wanted));
+        // An old value has the revision of the write that has replaced it.
+        let is_outdated = wanted.as_ref().is_some_and(|it| {
+            (it.is_latest || it.stored.revision != self.last_id)
+                && it.facts.replaced_at.is_some_and(|time| u64::from(time) <= self.to)
+        });
         (!is_done).then_some(UndoStep {
             key: latest.stored.key,
             expect: if latest.facts.is_current() {
@@ -66,6 +94,7 @@ impl UndoPlanner {
             },
             wanted,
             is_overtaken: latest.stored.written_at > Some(self.begun),
+            is_outdated,
         })
     }
 }
@@ -90,19 +119,22 @@ pub(super) fn gaps(settings: &BucketSettings, prefix: &[u8], to: u64, now: u64) 
     // A paused rule may have run before.
     let rules =
         settings.lifecycle.iter().filter(|rule| rule.is_enabled && overlaps(rule.filter.prefix.as_bytes()));
+    let newest = rules.clone().filter_map(LifecycleRule::versions_max).min();
+    let newest = newest
+        .map(|newest| format!("the lifecycle keeps only {} of a key", views::count(newest, "old version")));
     let days = rules
-        .filter_map(|rule| rule.noncurrent_days)
+        .filter_map(|rule| rule.noncurrent_days.filter(|days| *days > 0))
         .min()
         .filter(|days| to + u64::from(*days) * DAY_SECONDS < now);
     let since = since.map(|since| format!("the bucket keeps versions only since {}", views::seconds(since)));
     let days =
         days.map(|days| format!("the lifecycle keeps old versions only for {}", views::count(days, "day")));
-    since.into_iter().chain(days).collect()
+    since.into_iter().chain(days).chain(newest).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use kv_api::buckets::{LifecycleRule, Versioning};
+    use kv_api::buckets::Versioning;
     use kv_api::listing::ListedKey;
     use kv_api::versions::VersionFacts;
 

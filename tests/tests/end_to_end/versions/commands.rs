@@ -77,7 +77,7 @@ async fn old_versions_are_shown_counted_once_and_pruned() {
     assert_eq!(shop.json("bucket prune shop --older-than 1h --yes")["versions"], 0);
     assert_eq!(
         shop.json("bucket prune shop --yes"),
-        json!({ "versions": 4, "bytes": LONG_BYTES + 7, "locked": 1 })
+        json!({ "versions": 4, "bytes": LONG_BYTES + 7, "markers": 2, "locked": 1, "failed": 0 })
     );
     shop.shows("get shop/a", &["third"]);
     has_parts([0, 100_000, LONG_BYTES as u64]);

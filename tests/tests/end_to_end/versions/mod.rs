@@ -1,6 +1,7 @@
 //! Versions and locks as an operator sees them.
 
 mod commands;
+mod prune;
 mod restore;
 mod undo;
 

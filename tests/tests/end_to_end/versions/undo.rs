@@ -1,7 +1,8 @@
 //! `kvadmin undo`.
 
+use kv_client::Batch;
 use kv_tests::s3::S3Client;
-use kv_tests::{kvadmin_command, noise};
+use kv_tests::{ProcessResult, kvadmin_command, noise};
 use serde_json::{Value, json};
 
 use super::{LONG_BYTES, Shop, all_versions, finished_second};
@@ -75,4 +76,82 @@ fn undo_asks_and_keeps_what_clients_write_meanwhile() {
     }
     shop.json("bucket set shop --keep-versions off");
     shop.run("undo shop --to 2020-01-01").fails_with_code(1, &["suspended"]);
+}
+
+/// Catches: a delete beside the folder that other changes hide; a local time that is silently read as UTC; an older value
+/// that returns without a warning.
+#[tokio::test(flavor = "multi_thread")]
+async fn preview_shows_what_the_user_may_not_mean() {
+    let shop = Shop::without_versions();
+    shop.json("bucket set shop --keep-versions forever");
+    let client = shop.node.client();
+    let keys = || (0..21).map(|number| format!("shop/img/{number:02}"));
+    client.commit(keys().fold(Batch::new(), |batch, key| batch.put(key, "1"))).await.unwrap();
+    let removed = client.put("shop/img/00", "2").await.unwrap();
+    let before = finished_second();
+    client.commit(keys().fold(Batch::new(), Batch::delete).put("shop/img2027/a", "new")).await.unwrap();
+    S3Client::new(&shop.node.listen).ask(&format!("DELETE /shop/img/00?versionId={removed:016x}")).await.ok();
+
+    let deleted = shop.json("ls shop/ --deleted");
+    assert!(deleted.as_array().unwrap().len() == 21 && deleted[0]["deleted_at"].is_u64(), "{deleted}");
+    let asked = shop.run(&format!("undo shop/img --to {before}"));
+    for warning in ["also changes 1 key, such as shop/img2027/a", "missing for 1 key, such as shop/img/00"] {
+        assert!(asked.stderr.contains(warning), "{}", asked.stderr);
+    }
+    assert!(asked.expect_code(5).starts_with("delete   shop/img2027/a\nrestore  shop/img/00\n"));
+    let all = shop.run(&format!("undo shop/img --to {before} --dry-run")).expect_code(0);
+    assert!(all.starts_with("delete ") && all.matches("restore  ").count() == 21, "{all}");
+
+    for (time, is_warned) in [("2020-01-01 14:30", true), ("2020-01-01T09:30:00.000-05:00", false)] {
+        let mut command = kvadmin_command(&shop.node.listen);
+        let ended = command.env("TZ", "EST5").args(["undo", "shop/", "--dry-run", "--to", time]).output();
+        let ended = ProcessResult::from(ended.unwrap());
+        assert_eq!(ended.stderr.contains("--to 2020-01-01T14:30:00-05:00"), is_warned, "{}", ended.stderr);
+        assert!(ended.expect_code(0).contains("back to 2020-01-01T14:30:00Z"));
+    }
+}
+
+/// Catches: a key over the quota that stops the keys after it.
+#[tokio::test(flavor = "multi_thread")]
+async fn key_that_fails_stops_no_other() {
+    let shop = Shop::without_versions();
+    shop.json("bucket set shop --keep-versions forever");
+    let client = shop.node.client();
+    client.put("shop/a", noise(1, 10_000)).await.unwrap();
+    let before = finished_second();
+    let new_keys = (0..100).fold(Batch::new(), |batch, number| batch.put(format!("shop/new/{number}"), ""));
+    client.commit(new_keys.delete("shop/a")).await.unwrap();
+    shop.json("bucket set shop --quota 5000");
+    let ended = shop.run(&format!("undo shop/ --to {before} --yes --json"));
+    assert!(ended.stderr.contains("shop/a: "), "{}", ended.stderr);
+    let done = ended.json_with_code(1);
+    assert_eq!(json!([done["deleted"], done["failed"]]), json!([100, 1]));
+}
+
+/// Catches: a delete in place of the announced revert; success although an announced key has not returned.
+#[test]
+fn undo_makes_only_the_changes_that_it_has_shown() {
+    let shop = Shop::without_versions();
+    for line in ["bucket set shop --keep-versions forever", "put shop/a 1", "put shop/b 1"] {
+        shop.json(line);
+    }
+    let before = finished_second();
+    shop.json("put shop/a 2");
+    shop.json("delete shop/b");
+    let (screen, terminal) = open_terminal();
+    let end = || terminal.try_clone().unwrap();
+    let mut command = kvadmin_command(&shop.node.listen);
+    let mut undo = command
+        .args(["undo", "shop", "--to", &before])
+        .stdin(end())
+        .stdout(end())
+        .stderr(end())
+        .spawn()
+        .unwrap();
+    read_until(&screen, "[y/N]");
+    shop.json("bucket prune shop --yes");
+    rustix::io::write(&screen, b"y\n").unwrap();
+    assert_eq!(undo.wait().unwrap().code(), Some(1));
+    assert!(read_until(&screen, "not undone").contains("2 keys not undone"));
+    shop.shows("get shop/a", &["2"]);
 }
