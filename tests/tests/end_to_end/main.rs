@@ -42,6 +42,7 @@ mod monitoring;
 mod mounts;
 mod name_servers;
 mod operator;
+mod product;
 mod proxy;
 mod ranges;
 mod recipes;

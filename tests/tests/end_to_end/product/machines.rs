@@ -1,0 +1,174 @@
+//! The processes and data directories of one store.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use kv_tests::{Launch, Node};
+use tempfile::TempDir;
+
+pub const SEGMENT_BYTES: u64 = 64 << 10;
+
+const SETTINGS: [(&str, &str); 10] = [
+    ("s3.lifecycle_day_ms", "1000"),
+    // The log is purged soon, so that a new node needs a transfer, and a repair cannot replay lost tables.
+    ("raft.retained_log_bytes", "64KiB"),
+    // A busy machine must not cause elections all the time.
+    ("raft.election_timeout_ms_min", "1000"),
+    ("raft.election_timeout_ms_max", "2000"),
+    // A step can find bytes in the files, they stay where they are, and each read sees their damage.
+    ("engine.compression", "false"),
+    ("engine.gc", "false"),
+    ("engine.value_cache_bytes", "0"),
+    ("engine.tail_cache_bytes", "0"),
+    // No time goes into files without data.
+    ("engine.recycled_bytes_max", "0"),
+    ("engine.full_disk_reserve_bytes", "0"),
+];
+
+/// Groups and nodes with which a store begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    /// One node.
+    Single,
+    /// One group of three nodes.
+    Replicated,
+    /// Two groups of one node each.
+    Sharded,
+}
+
+impl Shape {
+    pub fn of_seed(seed: u64) -> Self {
+        [Self::Single, Self::Replicated, Self::Sharded][(seed % 3) as usize]
+    }
+}
+
+/// A member of a group, running or not.
+pub struct Machine {
+    pub id: u64,
+    pub address: String,
+    pub dir: PathBuf,
+    /// The flag by which it finds its group.
+    flag: Option<String>,
+    node: Option<Node>,
+}
+
+impl Machine {
+    /// Returns the only member of a new cluster. Does not start it.
+    pub fn alone(id: u64, dir: PathBuf) -> Self {
+        Self { id, address: new_address(), dir, flag: None, node: None }
+    }
+
+    /// Returns a new member for a running group. Does not start it.
+    pub fn joining(group: &[Self], dir: PathBuf) -> Self {
+        let id = group.iter().map(|member| member.id).max().unwrap() + 1;
+        Self { flag: Some(format!("--join={}", addresses(group).join(","))), ..Self::alone(id, dir) }
+    }
+
+    fn start(&mut self) {
+        let mut launch = Launch::new(&self.dir)
+            .listen(&self.address)
+            .arg(format!("--node-id={}", self.id))
+            .setting("engine.segment_bytes_min", SEGMENT_BYTES)
+            .setting("engine.segment_bytes_max", SEGMENT_BYTES);
+        for (name, value) in SETTINGS {
+            launch = launch.setting(name, value);
+        }
+        if let Some(flag) = &self.flag {
+            launch = launch.arg(flag);
+        }
+        self.node = Some(launch.start());
+    }
+
+    /// Kills the node if it runs.
+    pub fn kill(&mut self) {
+        if let Some(node) = self.node.take() {
+            let log = node.kill().stderr;
+            assert!(!log.contains("panicked"), "node {} has panicked: {log}", self.id);
+        }
+    }
+
+    /// Stops the node cleanly.
+    pub fn stop(&mut self) {
+        self.node.take().unwrap().terminate().expect_code(0);
+    }
+}
+
+pub struct Machines {
+    /// The members of the groups 1, 2, and so on.
+    pub groups: Vec<Vec<Machine>>,
+    dir: TempDir,
+    paths: u32,
+}
+
+impl Machines {
+    pub fn new() -> Self {
+        Self { groups: Vec::new(), dir: tempfile::tempdir().unwrap(), paths: 0 }
+    }
+
+    /// Adds the members of an empty cluster. Does not start them.
+    pub fn add_group(&mut self, nodes: u64) {
+        let mut group = Vec::from_iter((1..=nodes).map(|id| Machine::alone(id, self.new_path("node"))));
+        let list = Vec::from_iter(group.iter().map(|member| format!("{}={}", member.id, member.address)));
+        for member in group.iter_mut().filter(|_| nodes > 1) {
+            member.flag = Some(format!("--initial-cluster={}", list.join(",")));
+        }
+        self.groups.push(group);
+    }
+
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Returns a path that nothing has yet.
+    pub fn new_path(&mut self, name: &str) -> PathBuf {
+        self.paths += 1;
+        self.dir().join(format!("{name}{}", self.paths))
+    }
+
+    pub fn is_sharded(&self) -> bool {
+        self.groups.len() > 1
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Machine> {
+        self.groups.iter().flatten()
+    }
+
+    /// Starts the nodes that do not run, at the same time.
+    pub fn start_all(&mut self) {
+        std::thread::scope(|scope| {
+            for machine in self.groups.iter_mut().flatten().filter(|machine| machine.node.is_none()) {
+                scope.spawn(|| machine.start());
+            }
+        });
+    }
+
+    pub fn kill_all(&mut self) {
+        self.groups.iter_mut().flatten().for_each(Machine::kill);
+    }
+
+    /// Returns the last warnings and errors of each running node.
+    pub fn last_warnings(&self) -> String {
+        let mut text = String::new();
+        for machine in self.all() {
+            let log = machine.node.as_ref().map(|node| node.process.stderr()).unwrap_or_default();
+            let lines =
+                Vec::from_iter(log.lines().filter(|line| line.contains("WARN") || line.contains("ERROR")));
+            for line in &lines[lines.len().saturating_sub(5)..] {
+                text += &format!("node {} at {}: {line:.400}\n", machine.id, machine.address);
+            }
+        }
+        text
+    }
+}
+
+pub fn addresses<'a>(machines: impl IntoIterator<Item = &'a Machine>) -> Vec<String> {
+    machines.into_iter().map(|machine| machine.address.clone()).collect()
+}
+
+/// Returns an address that stays free while its node restarts: the host is that of this process, and the kernel assigns only
+/// higher ports.
+fn new_address() -> String {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    let [_, _, high, low] = std::process::id().to_be_bytes();
+    format!("127.75.{high}.{low}:{}", 10_000 + TAKEN.fetch_add(1, Ordering::Relaxed) % 20_000)
+}

@@ -1,0 +1,147 @@
+//! Makes the script of a seed. Does no I/O.
+//!
+//! Steps at random would rarely give a restore something to restore. So a script has a few *stories*, whose steps prepare each
+//! other, and mostly concern one key. The stories overlap, and writes of clients come between their steps.
+
+use kv_fixture::dice::Dice;
+
+use super::machines::Shape::{self, Replicated, Sharded, Single};
+use super::state::{BUCKETS, PLAIN, SHOP, VAULT};
+use super::steps::{KINDS, StepKind};
+
+/// Name of the client that writes meanwhile, among the kinds of steps.
+pub const WRITER: &str = "writer";
+const STORIES_PER_SCRIPT: usize = 3;
+/// Names of the objects in each bucket. The writer has one more.
+const NAMES: [&str; 3] = ["a/1", "a/2", "b/1"];
+/// What clients do between the steps of the stories.
+const EVERYDAY: &str = "put|put|put|put|delete|delete|relabel|put-if|copy-version|remove-version|lock";
+
+const ALL: &[Shape] = &[Single, Replicated, Sharded];
+const ONE_GROUP: &[Shape] = &[Single, Replicated];
+const VERSIONED: &[&str] = &[SHOP, VAULT];
+
+/// The shapes and buckets that suit a story, and its steps. `a|b` is one of both, and `-` is none.
+struct Story(&'static [Shape], &'static [&'static str], &'static str);
+
+#[rustfmt::skip]
+const STORIES: &[Story] = &[
+    // Restores of some keys.
+    Story(ALL, &BUCKETS, "put put|delete backup put|delete|delete-folder purge|prune|- restore-dry-run|- \
+        restore|restore-overwrite|restore-current-only|restore-killed"),
+    Story(ALL, &[SHOP], "put delete-folder backup purge|purge|prune restore-stalled|restore-stalled|restore-killed"),
+    Story(ALL, &[PLAIN, SHOP], "suspend|- put backup put enable delete|put suspend restore|restore-overwrite"),
+    Story(ALL, &BUCKETS, "put backup restore-elsewhere put|delete backup restore-elsewhere prune-backups|-"),
+    Story(ALL, VERSIONED, "put put backup remove-version|remove-latest|remove-latest restore-and-undo"),
+    Story(ALL, &[VAULT], "put-locked lock backup lock lock purge restore"),
+    // Old versions.
+    Story(ALL, VERSIONED, "put moment put|delete delete-folder|put prune|restore|- undo"),
+    Story(ALL, &BUCKETS, "enable|suspend put put delete prune|prune|prune-recent"),
+    Story(ALL, &BUCKETS, "put put put expire|expire-old|keep-newest quota|-"),
+    // Shared parts.
+    Story(ONE_GROUP, VERSIONED, "put-long relabel touch delete|- join|rebuild|repair|recover"),
+    Story(&[Sharded], VERSIONED, "put-long relabel touch backup|- move repair|move|restore-overwrite"),
+    // Damage.
+    Story(ALL, &BUCKETS, "put-separated backup delete-folder|- put-separated|- mend"),
+    Story(ALL, VERSIONED, "put-locked put-separated accept-loss join|move|-"),
+    Story(ALL, &BUCKETS, "put put-separated backup repair-value restore|undo|prune"),
+    Story(ONE_GROUP, &[VAULT], "put-locked put-locked delete|- backup repair-table|repair-settings restore"),
+    Story(&[Replicated], &BUCKETS, "put-separated heal kill|rebuild recover join"),
+    // Lost machines.
+    Story(ALL, &BUCKETS, "put-long|put compact|- backup put kill|restore-whole|restore-whole put-if"),
+    Story(&[Sharded], &BUCKETS, "put move backup move|put restore-group|restore-group|restore-whole"),
+    Story(&[Sharded], VERSIONED, "put move put backup remove-latest|purge kill|move restore put-if"),
+];
+
+pub struct Step {
+    pub kind: &'static StepKind,
+    pub bucket: &'static str,
+    /// The key that the step prefers. It is in the bucket.
+    pub key: String,
+    /// True if a client writes meanwhile. Only some kinds of steps allow that.
+    pub has_writer: bool,
+    /// Decides all else. A step that is left out does not change the dice of the others.
+    pub dice: Dice,
+}
+
+impl Step {
+    pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        pick(&mut self.dice, choices)
+    }
+
+    /// Picks a choice for the step's key if there is one, or else for any key.
+    pub fn pick_near<'a, T: Clone>(
+        &mut self,
+        choices: impl Iterator<Item = (&'a str, &'a T)>,
+    ) -> Option<(String, T)>
+    where
+        T: 'a,
+    {
+        let (near, far): (Vec<_>, Vec<_>) = choices.partition(|(key, _)| *key == self.key);
+        let (key, choice) = self.pick(&[near, far].into_iter().find(|choices| !choices.is_empty())?);
+        Some((key.to_owned(), choice.clone()))
+    }
+
+    /// Returns the prefix of all keys of the bucket.
+    pub fn whole_bucket(&self) -> String {
+        format!("{}/", self.bucket)
+    }
+
+    /// Returns the prefix of the key's folder.
+    pub fn folder(&self) -> String {
+        self.key[..=self.key.rfind('/').unwrap()].to_owned()
+    }
+
+    /// Picks the folder or the bucket.
+    pub fn prefix(&mut self) -> String {
+        if self.dice.once_in(2) { self.folder() } else { self.whole_bucket() }
+    }
+
+    /// Returns the key for the writer, which is in the folder.
+    pub fn busy_key(&self) -> String {
+        self.folder() + "busy"
+    }
+}
+
+/// Returns the steps of a seed, without the kinds that are left out.
+pub fn script(seed: u64, shape: Shape, left_out: &[&str]) -> Vec<Step> {
+    let dice = &mut Dice::new(seed);
+    let mut steps = Vec::new();
+    for bucket in BUCKETS {
+        steps.extend(NAMES.map(|name| step(dice, "put|put|put-locked", bucket, name)).into_iter().flatten());
+    }
+    let suitable = Vec::from_iter(STORIES.iter().filter(|story| story.0.contains(&shape)));
+    let mut stories = Vec::from_iter((0..STORIES_PER_SCRIPT).map(|_| {
+        let Story(_, buckets, slots) = pick(dice, &suitable);
+        (pick(dice, buckets), pick(dice, &NAMES), slots.split_whitespace())
+    }));
+    while !stories.is_empty() {
+        let turn = if dice.once_in(4) { dice.below(stories.len() as u64) as usize } else { 0 };
+        let (bucket, name, slots) = &mut stories[turn];
+        let Some(slot) = slots.next() else {
+            _ = stories.remove(turn);
+            continue;
+        };
+        steps.extend(step(dice, slot, bucket, name));
+        while dice.once_in(2) {
+            let bucket = if dice.once_in(2) { *bucket } else { pick(dice, &BUCKETS) };
+            let name = pick(dice, &NAMES);
+            steps.extend(step(dice, EVERYDAY, bucket, name));
+        }
+    }
+    steps.retain(|step| !left_out.contains(&step.kind.name));
+    steps.iter_mut().for_each(|step| step.has_writer &= !left_out.contains(&WRITER));
+    steps
+}
+
+fn step(dice: &mut Dice, slot: &str, bucket: &'static str, name: &str) -> Option<Step> {
+    let chosen = pick(dice, &Vec::from_iter(slot.split('|')));
+    let kind = KINDS.iter().find(|kind| kind.name == chosen);
+    assert!(kind.is_some() || chosen == "-", "no kind of step is called {chosen}");
+    let key = format!("{bucket}/{name}");
+    Some(Step { kind: kind?, bucket, key, has_writer: dice.once_in(2), dice: Dice::new(dice.roll()) })
+}
+
+fn pick<T: Clone>(dice: &mut Dice, choices: &[T]) -> T {
+    choices[dice.below(choices.len() as u64) as usize].clone()
+}

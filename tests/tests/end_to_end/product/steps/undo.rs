@@ -1,0 +1,83 @@
+//! `kvadmin undo`.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kv_tests::wait;
+
+use crate::product::rules::{KeyChange, Rule, ensure, ensure_success};
+use crate::product::script::Step;
+use crate::product::site::Site;
+use crate::product::state::{Contents, History, Versioning};
+use crate::product::world::World;
+use crate::product::writer::meanwhile;
+
+/// A second, and the contents at its end.
+pub struct Moment {
+    second: u64,
+    contents: Contents,
+}
+
+impl Moment {
+    /// Returns the present second, once it has ended.
+    pub fn now(site: &Site) -> Self {
+        let present = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        let second = present();
+        wait().block_until(present, |now| *now > second);
+        Self { second, contents: site.model.contents.clone() }
+    }
+
+    /// Returns the command that goes back to this moment.
+    pub fn command(&self, prefix: &str) -> String {
+        let date = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(self.second));
+        format!("undo {prefix} --to {date} --yes")
+    }
+
+    fn check(&self, change: KeyChange<'_>) {
+        let then = self.contents.of(change.key);
+        let mut past = change.before.clone();
+        past.0.retain(|version| version.written_at <= Some(self.second));
+        let latest_id = |history: &History| history.lasting().first().map(|latest| latest.id);
+        let found = change.after.current_content();
+        if latest_id(&past) == latest_id(then) {
+            ensure!(Rule::ExitCode, found == then.current_content(), "not the value of {then}: {change}");
+        } else {
+            // The version of that time was removed, or a restore has added others with earlier write times.
+            let is_past = found.is_none() || past.values().any(|version| version.content.as_ref() == found);
+            ensure!(Rule::Current, is_past, "not a value from before the time of {then}: {change}");
+        }
+    }
+}
+
+pub fn moment(world: &mut World, _: &mut Step) -> Option<()> {
+    world.moments.push(Moment::now(&world.site));
+    Some(())
+}
+
+pub fn undo(world: &mut World, step: &mut Step) -> Option<()> {
+    let moment = world.moments.last()?;
+    let site = &mut world.site;
+    let prefix = step.prefix();
+    if site.model.versioning[step.bucket] != Versioning::On {
+        let ended = site.kvadmin(&moment.command(&prefix));
+        ensure!(Rule::ExitCode, !ended.is_success(), "an undo without versioning has succeeded");
+        site.check_prediction();
+        return Some(());
+    }
+    let ended = meanwhile(site, step, &step.busy_key(), |site| site.kvadmin(&moment.command(&prefix)));
+    let busy_key = site.busy_key.clone();
+    // The command skips a key that changes after its start.
+    if busy_key.is_none() || ended.code != Some(1) {
+        ensure_success(&ended);
+    }
+    let doubted = site.model.doubted.clone();
+    site.check_changes(|change| {
+        if !change.key.starts_with(&prefix) {
+            return change.ensure_none();
+        }
+        change.ensure_kept(|_| false);
+        if busy_key.as_deref() != Some(change.key) && !doubted.contains(change.key) {
+            moment.check(change);
+        }
+    });
+    Some(())
+}
