@@ -92,6 +92,11 @@ impl Version {
         self.content.is_some() && !self.is_current && !self.is_locked()
     }
 
+    /// Returns the length of the value, which names it whatever its label is.
+    pub fn bytes(&self) -> Option<u64> {
+        self.content.as_ref().map(|content| content.bytes)
+    }
+
     pub fn is_long(&self) -> bool {
         self.content.as_ref().is_some_and(Content::is_long)
     }
@@ -202,7 +207,9 @@ pub struct Model {
     pub versioning: BTreeMap<&'static str, Versioning>,
     /// Keys that a repair has reported as doubtful. Their versions may lack ids, times and metadata.
     pub doubted: BTreeSet<String>,
-    /// For the key and id of a version that shares its parts, the id of the version that has uploaded them.
+    /// Number of the restores that have changed each key.
+    pub restores: BTreeMap<String, u64>,
+    /// For the key and id of a version that shares its parts, a number that all versions with these parts have.
     uploads: BTreeMap<(String, u64), u64>,
 }
 
@@ -212,6 +219,7 @@ impl Default for Model {
             contents: Contents::default(),
             versioning: [(PLAIN, Versioning::Off), (SHOP, Versioning::On), (VAULT, Versioning::On)].into(),
             doubted: BTreeSet::new(),
+            restores: BTreeMap::new(),
             uploads: BTreeMap::new(),
         }
     }
@@ -237,17 +245,15 @@ impl Model {
 
     /// Records that the version `id` has the parts of the version `original`.
     pub fn share_parts(&mut self, key: &str, original: u64, id: u64) {
-        self.uploads.insert((key.to_owned(), id), self.upload_of(key, original));
-    }
-
-    fn upload_of(&self, key: &str, id: u64) -> u64 {
-        self.uploads.get(&(key.to_owned(), id)).copied().unwrap_or(id)
+        let upload = *self.uploads.entry((key.to_owned(), original)).or_insert(id);
+        self.uploads.insert((key.to_owned(), id), upload);
     }
 
     /// Returns the length of the long values with a prefix. Shared parts count once.
     pub fn long_bytes(&self, prefix: &str) -> u64 {
         let long = self.contents.versions(prefix).filter(|(_, version)| version.is_long());
-        let uploads = long.map(|(key, version)| ((key, self.upload_of(key, version.id)), &version.content));
+        let upload_of = |key: &str, id: u64| self.uploads.get(&(key.to_owned(), id)).ok_or(id);
+        let uploads = long.map(|(key, version)| ((key, upload_of(key, version.id)), &version.content));
         BTreeMap::from_iter(uploads).into_values().flatten().map(|content| content.bytes).sum()
     }
 

@@ -14,6 +14,8 @@ use super::site::Site;
 use super::state::Version;
 
 const PAUSE: Duration = Duration::from_millis(25);
+/// Number of writes before the job, which gives the key old versions.
+const WRITES_BEFORE: u64 = 5;
 /// Bounds the versions of the key, also if the job is slow.
 const WRITES_MAX: u64 = 80;
 /// The same for a long value, whose writes are slower.
@@ -48,19 +50,19 @@ pub fn meanwhile<T>(site: &mut Site, step: &Step, key: &str, job: impl FnOnce(&m
     };
     let (count, pause) = if long.is_some() { (TOUCHES_MAX, 4 * PAUSE) } else { (WRITES_MAX, PAUSE) };
 
-    let first = write(0);
+    let first = Vec::from_iter((0..WRITES_BEFORE).map(write));
     let (result, later) = thread::scope(|scope| {
         let (running, ended) = channel::<()>();
         let writing = scope.spawn(move || {
-            let numbers =
-                (1..count).take_while(|_| ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout));
+            let numbers = (WRITES_BEFORE..count)
+                .take_while(|_| ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout));
             Vec::from_iter(numbers.map(write))
         });
         let result = job(site);
         drop(running);
         (result, writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
-    for version in [first].into_iter().chain(later) {
+    for version in first.into_iter().chain(later) {
         if let Some(long) = &long {
             site.model.share_parts(key, long.id, version.id);
         }

@@ -139,7 +139,7 @@ impl Site {
         let versions = Vec::from_iter(contents.versions(&prefix).map(|(key, version)| ListedVersion {
             key: key.into(),
             id: version.shown_id(),
-            bytes: version.content.as_ref().map(|content| content.bytes),
+            bytes: version.bytes(),
             is_latest: contents.of(key).0[0].id == version.id,
         }));
         let lists = [

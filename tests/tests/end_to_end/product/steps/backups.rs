@@ -80,7 +80,9 @@ pub fn restore_group(world: &mut World, _: &mut Step) -> Option<()> {
     ensure_success(&ended);
 
     // The result is that of a restore of these keys after their removal.
-    site.model.contents.0.retain(|key, _| !is_affected(key));
+    let mut others = site.model.contents.clone();
+    others.0.retain(|key, _| !is_affected(key));
+    site.model.adopt(others);
     site.model.doubted.extend(backup.model.doubted.iter().cloned());
     site.allow_earlier_revisions(is_affected);
     KeyRestore::new(backup, owned).check(site, &ended);

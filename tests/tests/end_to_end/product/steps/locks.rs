@@ -9,7 +9,7 @@ use crate::product::doors::{Answer, Door, end_of};
 use crate::product::rules::{Rule, ensure};
 use crate::product::script::Step;
 use crate::product::site::Site;
-use crate::product::state::{RETENTIONS, VAULT, Version, Versioning, is_as_strong};
+use crate::product::state::{RETENTIONS, VAULT, Version, Versioning};
 use crate::product::world::World;
 
 /// The doors that know locks.
@@ -35,7 +35,8 @@ pub fn lock(world: &mut World, step: &mut Step) -> Option<()> {
         (VersionEdit::Hold(lock.has_legal_hold), true)
     } else {
         lock.retention = step.pick(&[None, Some(RETENTIONS[0]), Some(RETENTIONS[1])]);
-        let is_allowed = is_as_strong(lock, version.lock) || yields(&version, bypasses_governance);
+        // Each of the retentions has a mode of its own, and a change of the mode counts as a removal.
+        let is_allowed = lock == version.lock || yields(&version, bypasses_governance);
         (VersionEdit::Retain { retention: lock.retention, bypasses_governance }, is_allowed)
     };
     try_edit(site, step.pick(&DOORS), &key, &version, edit, is_allowed);

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kv_api::versions::ObjectLock;
+use kv_client::Batch;
 use kv_lsm::keeping::history_of;
-use kv_tests::{ProcessResult, files};
+use kv_tests::{ProcessResult, files, noise};
 use kv_vlog::BUCKET_PREFIX;
 use serde_json::Value;
 
@@ -25,6 +26,8 @@ use crate::product::world::World;
 
 /// Exit code of a repair that has lost something.
 const DATA_LOST: i32 = 6;
+/// Number of the longest inline values that fill a table block.
+const BLOCK_VALUES: u64 = 5;
 
 /// Repairs a directory without damage.
 pub fn intact(world: &mut World, step: &mut Step) -> Option<()> {
@@ -81,6 +84,7 @@ pub fn settings(world: &mut World, step: &mut Step) -> Option<()> {
 fn repair_tables(world: &mut World, step: &Step, damage: impl Fn(&[PathBuf])) -> Option<()> {
     // Tables also have the ranges of a group. Their loss needs the steps for a lost group.
     (!world.site.machines.is_sharded()).then_some(())?;
+    separate_blocks(&world.site);
     let group = purge_log(world, step);
     let site = &mut world.site;
     collect_garbage(site, group);
@@ -91,13 +95,30 @@ fn repair_tables(world: &mut World, step: &Step, damage: impl Fn(&[PathBuf])) ->
     let report = Report::of(repair(site, group));
     site.journal.note(format!("lost {}", report.0["lost_ranges"]));
 
-    let named = Vec::from_iter(site.model.contents.0.keys().filter(|key| report.affects(key)).cloned());
-    site.model.doubted.extend(named);
     site.allow_earlier_revisions(|key| report.affects(key));
-    site.check_changes(|change| report.check(change));
+    let mut named = Vec::new();
+    site.check_changes(|change| {
+        if !report.affects(change.key) {
+            return change.ensure_none();
+        }
+        report.check_affected(change);
+        named.push(change.key.to_owned());
+    });
+    site.model.doubted.extend(named);
     check_keep_rules(world, step);
     world.site.check_everything();
     Some(())
+}
+
+/// Writes keys in front of each bucket, so that the loss of one table block leaves the other buckets intact.
+fn separate_blocks(site: &Site) {
+    let mut batch = Batch::new();
+    for bucket in BUCKETS {
+        for number in 0..BLOCK_VALUES {
+            batch.push_put(format!("{bucket}-{number}"), noise(number, 1000));
+        }
+    }
+    site.doors().call(site.doors().client.commit(batch)).unwrap();
 }
 
 /// Checks that versioning and locks hold although their settings may be lost. Then sets them again, as an operator would.
@@ -208,12 +229,10 @@ impl Report {
             || self.has_lost(&old_versions.from, &old_versions.to.unwrap())
     }
 
-    fn check(&self, change: KeyChange<'_>) {
-        if !self.affects(change.key) {
-            return change.ensure_none();
-        }
-        let length = |version: &Version| version.content.as_ref().map(|content| content.bytes);
-        let is_as_before = change.after.current().map(length) == change.before.current().map(length);
+    /// Checks that only a doubtful key has another current value than before.
+    fn check_affected(&self, change: KeyChange<'_>) {
+        let is_as_before =
+            change.after.current().map(Version::bytes) == change.before.current().map(Version::bytes);
         let is_doubtful = self.names("doubtful_keys", change.key);
         let holds = is_as_before || change.after.current().is_none() || is_doubtful;
         ensure!(Rule::Current, holds, "the report {} does not doubt {change}", self.0);

@@ -7,14 +7,14 @@ use kv_tests::wait;
 use crate::product::rules::{KeyChange, Rule, ensure, ensure_success};
 use crate::product::script::Step;
 use crate::product::site::Site;
-use crate::product::state::{Contents, History, Versioning};
+use crate::product::state::{Model, Versioning};
 use crate::product::world::World;
 use crate::product::writer::meanwhile;
 
-/// A second, and the contents at its end.
+/// A second, and the model at its end.
 pub struct Moment {
     second: u64,
-    contents: Contents,
+    model: Model,
 }
 
 impl Moment {
@@ -23,7 +23,7 @@ impl Moment {
         let present = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let second = present();
         wait().block_until(present, |now| *now > second);
-        Self { second, contents: site.model.contents.clone() }
+        Self { second, model: site.model.clone() }
     }
 
     /// Returns the command that goes back to this moment.
@@ -32,13 +32,16 @@ impl Moment {
         format!("undo {prefix} --to {date} --yes")
     }
 
-    fn check(&self, change: KeyChange<'_>) {
-        let then = self.contents.of(change.key);
+    fn check(&self, present: &Model, change: KeyChange<'_>) {
+        let then = self.model.contents.of(change.key);
         let mut past = change.before.clone();
         past.0.retain(|version| version.written_at <= Some(self.second));
-        let latest_id = |history: &History| history.lasting().first().map(|latest| latest.id);
+        let is_intact = match (then.lasting().first(), past.lasting().first()) {
+            (Some(then), Some(past)) => then.is(past),
+            (then, past) => then.is_none() && past.is_none(),
+        };
         let found = change.after.current_content();
-        if latest_id(&past) == latest_id(then) {
+        if is_intact && self.model.restores.get(change.key) == present.restores.get(change.key) {
             ensure!(Rule::ExitCode, found == then.current_content(), "not the value of {then}: {change}");
         } else {
             // The version of that time was removed, or a restore has added others with earlier write times.
@@ -69,14 +72,14 @@ pub fn undo(world: &mut World, step: &mut Step) -> Option<()> {
     if busy_key.is_none() || ended.code != Some(1) {
         ensure_success(&ended);
     }
-    let doubted = site.model.doubted.clone();
+    let present = site.model.clone();
     site.check_changes(|change| {
         if !change.key.starts_with(&prefix) {
             return change.ensure_none();
         }
         change.ensure_kept(|_| false);
-        if busy_key.as_deref() != Some(change.key) && !doubted.contains(change.key) {
-            moment.check(change);
+        if busy_key.as_deref() != Some(change.key) && !present.doubted.contains(change.key) {
+            moment.check(&present, change);
         }
     });
     Some(())

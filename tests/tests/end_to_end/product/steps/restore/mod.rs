@@ -5,6 +5,7 @@ mod outcome;
 use std::time::Duration;
 
 use kv_api::ranges::{KeySpan, SpanSet};
+use kv_client::Scan;
 use kv_tests::{Process, Signal};
 
 use super::{Backup, Moment};
@@ -77,7 +78,8 @@ impl<'a> KeyRestore<'a> {
         self.check(site, &ended);
         if site.busy_key.is_none() && step.dice.once_in(3) {
             site.kvadmin(&self.command());
-            site.check_prediction();
+            // It may bring back a marker that the lifecycle took from the first run.
+            site.check_changes(|change| change.ensure_only_removals(|_| false));
         }
     }
 
@@ -139,6 +141,11 @@ pub fn killed(world: &mut World, step: &mut Step) -> Option<()> {
     site.journal.note("killed");
     let ended = site.kvadmin(&restore.command());
     restore.check(site, &ended);
+    // The parts of an unfinished upload would count in the next transfer.
+    let doors = site.doors();
+    for upload in doors.call(doors.client.uploads(Scan::all())).unwrap() {
+        doors.call(doors.client.end_upload(upload.name)).unwrap();
+    }
     Some(())
 }
 

@@ -58,9 +58,11 @@ impl KeyRestore<'_> {
         };
         ensure!(Rule::ExitCode, is_right, "the restore has failed without a reason: {ended:?}");
         site.model.doubted.extend(saved.doubted.iter().cloned());
-        site.adopt(found);
-        let changed = before.contents.changes(&site.model.contents).filter(|it| !it.before.matches(it.after));
-        changed.for_each(|change| site.check_versions(change.key));
+        site.adopt(found.clone());
+        for change in before.contents.changes(&found).filter(|change| !change.before.matches(change.after)) {
+            *site.model.restores.entry(change.key.to_owned()).or_default() += 1;
+            site.check_versions(change.key);
+        }
     }
 
     pub(super) fn had_versions(&self, bucket: &str) -> bool {
@@ -121,11 +123,11 @@ impl RestoredKey<'_> {
         }
         for version in saved.values().filter(|version| is_success || !self.may_leave_out(version)) {
             let is_same = |found: &&Version| self.has_same_ids && version.is(found);
-            // A repair may have kept a value without its label.
-            let length = |version: &Version| version.content.as_ref().map(|content| content.bytes);
             let mut copies = Vec::from_iter(change.after.values().filter(is_same));
             if copies.is_empty() {
-                copies.extend(change.after.values().filter(|found| length(found) == length(version)));
+                // A repair may have kept a value without its label.
+
+                copies.extend(change.after.values().filter(|found| found.bytes() == version.bytes()));
             }
             ensure!(Rule::ExitCode, !copies.is_empty(), "{version} of the backup is missing: {change}");
             let has_lock = copies.iter().any(|copy| is_as_strong(copy.lock, version.lock));
