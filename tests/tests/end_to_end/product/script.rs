@@ -70,13 +70,10 @@ impl Step {
     }
 
     /// Picks a choice for the step's key if there is one, or else for any key.
-    pub fn pick_near<'a, T: Clone>(
+    pub fn pick_near<'a, T: Clone + 'a>(
         &mut self,
         choices: impl Iterator<Item = (&'a str, &'a T)>,
-    ) -> Option<(String, T)>
-    where
-        T: 'a,
-    {
+    ) -> Option<(String, T)> {
         let (near, far): (Vec<_>, Vec<_>) = choices.partition(|(key, _)| *key == self.key);
         let (key, choice) = self.pick(&[near, far].into_iter().find(|choices| !choices.is_empty())?);
         Some((key.to_owned(), choice.clone()))

@@ -48,10 +48,17 @@ impl Site {
         self.adopt(found);
     }
 
+    /// Takes contents into the model, after the checks that hold for each step.
     pub fn adopt(&mut self, found: Contents) {
         let before = std::mem::take(&mut self.model.contents);
         self.model.adopt(found);
         for change in before.changes(&self.model.contents) {
+            let is_ordered = change.after.0.is_sorted_by(|newer, older| newer.id > older.id);
+            ensure!(
+                Rule::Current,
+                is_ordered,
+                "an old version stands in front, or has its id twice: {change}"
+            );
             self.revisions.add(change);
             // A predicted version always differs from the one in the store, which has a revision.
             if change.before.lasting() != change.after.lasting() {

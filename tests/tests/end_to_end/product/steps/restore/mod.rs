@@ -2,13 +2,14 @@
 
 mod outcome;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv_api::ranges::{KeySpan, SpanSet};
 use kv_client::Scan;
 use kv_tests::{Process, Signal};
 
 use super::{Backup, Moment};
+use crate::product::doors::PATIENCE;
 use crate::product::machines::Shape;
 use crate::product::rules::{Rule, ensure};
 use crate::product::script::Step;
@@ -87,7 +88,8 @@ impl<'a> KeyRestore<'a> {
     fn run_to_first_change(&self, site: &Site) -> Result<Process, Process> {
         let before = site.doors().contents();
         let mut command = site.spawn(&self.command());
-        while site.doors().contents() == before && command.is_running() {
+        let begun = Instant::now();
+        while site.doors().contents() == before && command.is_running() && begun.elapsed() < PATIENCE {
             std::thread::sleep(Duration::from_millis(2));
         }
         if command.is_running() { Ok(command) } else { Err(command) }
