@@ -14,7 +14,7 @@ pub const WRITER: &str = "writer";
 const STORIES_PER_SCRIPT: usize = 3;
 /// Names of the objects in each bucket. The writer has one more.
 const NAMES: [&str; 3] = ["a/1", "a/2", "b/1"];
-/// What clients do between the steps of the stories.
+/// Writes of clients between the steps of the stories.
 const EVERYDAY: &str = "put|put|put|put|delete|delete|relabel|put-if|copy-version|remove-version|lock";
 
 const ALL: &[Shape] = &[Single, Replicated, Sharded];

@@ -49,7 +49,8 @@ fn remove_old(site: &mut Site, step: &Step, condition: &str, kept: usize) -> Opt
     due.retain(|(key, version)| is_due(&before, key, version));
     let is_done =
         |found: &Contents| due.iter().all(|(key, version)| found.of(key).find(version.id).is_none());
-    let action = format!("<NoncurrentVersionExpiration>{condition}</NoncurrentVersionExpiration>");
+    let markers = "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>";
+    let action = format!("{markers}<NoncurrentVersionExpiration>{condition}</NoncurrentVersionExpiration>");
     meanwhile(site, step, &step.busy_key(), |site| enforce(site, step, &action, is_done));
     withdraw(site, step.bucket);
 
