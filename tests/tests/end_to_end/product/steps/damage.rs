@@ -53,6 +53,7 @@ pub fn mend(world: &mut World, step: &mut Step) -> Option<()> {
     let group = lose_value(world, step, &key, &version);
     let mut restore = KeyRestore::of_prefix(world.backups.last()?, &step.whole_bucket());
     restore.overwrites = !has_versions || step.dice.once_in(3);
+    restore.mends = !restore.overwrites;
     restore.run(&mut world.site, step);
     world.site.check_versions(&key);
     scrub(&world.site, group);
@@ -82,7 +83,9 @@ pub fn accept_loss(world: &mut World, step: &mut Step) -> Option<()> {
             "{version} is still there: {change}"
         );
         change.ensure_kept(|lost| lost.id == version.id);
-        if !version.is_current {
+        if version.is_current {
+            ensure!(Rule::Current, change.after.current().is_none(), "an older value is current: {change}");
+        } else {
             change.ensure_same_current();
         }
     });

@@ -28,6 +28,7 @@ pub struct KeyRestore<'a> {
     /// The options that select `keys`.
     selection: String,
     pub overwrites: bool,
+    pub mends: bool,
     is_current_only: bool,
     /// True if the backup is of another store, where ids have another meaning.
     is_foreign: bool,
@@ -41,6 +42,7 @@ impl<'a> KeyRestore<'a> {
             keys,
             selection: String::new(),
             overwrites: false,
+            mends: false,
             is_current_only: false,
             is_foreign: false,
         }
@@ -70,7 +72,8 @@ impl<'a> KeyRestore<'a> {
     fn command(&self) -> String {
         let overwrite = if self.overwrites { "--overwrite" } else { "" };
         let current_only = if self.is_current_only { "--current-only" } else { "" };
-        format!("restore {} {} {overwrite} {current_only}", self.backup.source, self.selection)
+        let mend = if self.mends { "--mend" } else { "" };
+        format!("restore {} {} {overwrite} {mend} {current_only}", self.backup.source, self.selection)
     }
 
     /// Runs the restore and checks it. Sometimes runs it again, which must change nothing.

@@ -126,7 +126,6 @@ impl RestoredKey<'_> {
             let mut copies = Vec::from_iter(change.after.values().filter(is_same));
             if copies.is_empty() {
                 // A repair may have kept a value without its label.
-
                 copies.extend(change.after.values().filter(|found| found.bytes() == version.bytes()));
             }
             ensure!(Rule::ExitCode, !copies.is_empty(), "{version} of the backup is missing: {change}");
