@@ -1,8 +1,9 @@
 //! `repair`: copies all intact data of a damaged directory to a new one.
 
+use kv_lsm::ScanRange;
 use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair};
 use kv_vfs::RealVfs;
-use kv_vlog::KEPT_PREFIX;
+use kv_vlog::{BUCKET_PREFIX, KEPT_PREFIX};
 use serde_json::{Value, json};
 
 use crate::args::Repair;
@@ -89,7 +90,9 @@ pub fn report_json(report: &RepairReport) -> Value {
 fn keys_json(keys: &RepairedKeys) -> Value {
     let key = |RepairedKey { key, revision, why }: &RepairedKey| {
         let fields = [("key", json!(Base64(key))), ("revision", json!(revision)), ("why", json!(why))];
-        Value::from_iter(fields.into_iter().chain(hidden_key_json(key).map(|version| ("version", version))))
+        let version = hidden_key_json(key).map(|version| ("version", version));
+        let bucket = bucket_of_settings(key).map(|name| ("bucket", json!(name)));
+        Value::from_iter(fields.into_iter().chain(version).chain(bucket))
     };
     json!({ "count": keys.count, "listed": keys.listed.iter().map(key).collect::<Vec<_>>() })
 }
@@ -127,6 +130,12 @@ pub fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<Str
         ));
     }
     lines.extend(report.lost_ranges.iter().map(range_text));
+    if report.lost_ranges.iter().any(may_have_settings) {
+        lines.push(
+            "note: settings of buckets may be among these keys: check `kvadmin bucket list`, and set what is missing"
+                .into(),
+        );
+    }
     lines.extend(report.lost_entries.iter().map(|(from, to)| match to {
         &u64::MAX => {
             format!("lost: entries from {from} on, if there were any: the end of the log is unknown")
@@ -166,9 +175,22 @@ fn range_text(range: &LostRange) -> String {
     format!("lost: {}, keys {} to {}{versions}", range.file, key(&range.from), key(&range.to))
 }
 
+/// Returns true if the range overlaps the keys with the settings of buckets.
+fn may_have_settings(LostRange { from, to, .. }: &LostRange) -> bool {
+    let end = ScanRange::prefix(BUCKET_PREFIX).to;
+    *from < end && to.as_ref().is_none_or(|last| **last >= *BUCKET_PREFIX)
+}
+
+/// Returns the name of the bucket whose settings this key has.
+fn bucket_of_settings(key: &[u8]) -> Option<String> {
+    key.strip_prefix(BUCKET_PREFIX).filter(|name| !name.is_empty()).map(crate::keys::format)
+}
+
 fn keys_text(what: &str, keys: &RepairedKeys) -> Vec<String> {
     let line = |RepairedKey { key, revision, why }: &RepairedKey| {
-        if key.starts_with(KEPT_PREFIX) {
+        if let Some(bucket) = bucket_of_settings(key) {
+            format!("{what}: the settings of the bucket {bucket}: {why}")
+        } else if key.starts_with(KEPT_PREFIX) {
             format!("{what}: key {}: {why}", key_text(key))
         } else {
             format!("{what}: key {}, version {revision}: {why}", key_text(key))

@@ -11,6 +11,7 @@
 //!
 //! Invariants
 //! 1. The value under an object's own key is its newest version. Without one, the newest version is a delete marker.
+//!    If that version is lost, a marker stands in for it (`stand_in.rs`).
 //! 2. A value record has the key of its object, and the sequence number of its put: see `record_name`.
 //! 3. A row that takes over a pointer is in the same memtable as the row that hides the previous owner. So a table keeps
 //!    the value from GC until one change-set adds both rows.
@@ -25,6 +26,7 @@ mod remote;
 mod rules;
 mod scan;
 mod stamp;
+mod stand_in;
 
 pub use keys::{
     KEPT_KEY_BYTES_MAX, NULL_VERSION, history_of, kept_key, kept_range, object_of, record_name, version_in,
@@ -35,5 +37,6 @@ pub use remote::EntryResult;
 pub use rules::{KeepRule, KeepRules};
 pub use scan::{ScannedVersion, VersionScan, VersionStep, can_read, find_version};
 pub use stamp::{RetainUntil, RetentionMode, VersionLock, VersionStamp};
+pub(crate) use stand_in::stand_in_marker;
 
 pub use crate::store::visit_changes_with_kept;

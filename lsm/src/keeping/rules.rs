@@ -68,8 +68,20 @@ impl KeepRules {
         (key.starts_with(prefix) && !key.starts_with(RESERVED_PREFIX)).then_some(rule)
     }
 
-    pub(crate) fn seq(&self) -> Option<Seq> {
+    /// Returns the sequence number of the put of these rules; `None` if the store never had any.
+    #[must_use]
+    pub fn seq(&self) -> Option<Seq> {
         self.seq
+    }
+
+    /// Adds a rule in place of a lost one. Returns false if the prefix is the start of another one.
+    pub(crate) fn add_lost(&mut self, prefix: &[u8]) -> bool {
+        let is_free = !self.by_prefix.keys().any(|other| other.starts_with(prefix));
+        if is_free {
+            self.by_prefix.insert(Bytes::copy_from_slice(prefix), KeepRule::default());
+            self.seq.get_or_insert(0);
+        }
+        is_free
     }
 
     /// Returns true if an entry with these operations needs a [plan](super::plan).

@@ -7,6 +7,7 @@ use super::keys::{NULL_VERSION, history_of, kept_bound, kept_key, kept_range, ob
 use super::plan::possible_keys;
 use super::rules::KeepRules;
 use super::stamp::VersionStamp;
+use super::stand_in::stand_in_marker;
 use crate::error::StoreError;
 use crate::key::{RESERVED_PREFIX, Seq};
 use crate::read::scan::Scan;
@@ -93,6 +94,7 @@ pub struct VersionScan {
     current: ScanAhead,
     hidden: ScanAhead,
     open: Option<OpenObject>,
+    has_stand_ins: bool,
 }
 
 /// The object whose versions are being returned.
@@ -171,14 +173,41 @@ impl ScanAhead {
 }
 
 impl VersionScan {
-    /// Begins a scan. With `below`, it leaves out the versions of the object `range.from` from this id upwards.
+    /// Begins a scan of the stored versions. With `below`, it leaves out the versions of the object `range.from` from this id upwards.
     ///
     /// # Errors
     /// Damage or a failed read.
     pub fn new(snapshot: &Snapshot, range: ScanRange, below: Option<u64>) -> Result<Self, StoreError> {
+        Self::begin(snapshot, range, below, false)
+    }
+
+    /// Begins a scan of the versions that clients see. If the newest stored version of an object is a hidden value, a delete
+    /// marker comes before it that is not stored. An older repair leaves such objects, and so does a current value that expires.
+    ///
+    /// # Errors
+    /// Damage or a failed read.
+    pub fn for_clients(
+        snapshot: &Snapshot,
+        range: ScanRange,
+        below: Option<u64>,
+    ) -> Result<Self, StoreError> {
+        Self::begin(snapshot, range, below, true)
+    }
+
+    fn begin(
+        snapshot: &Snapshot,
+        range: ScanRange,
+        below: Option<u64>,
+        has_stand_ins: bool,
+    ) -> Result<Self, StoreError> {
         let hidden = ScanAhead::new(snapshot.scan(kept_range(&range))?, true)?;
         let first = range.from.clone();
-        let mut scan = Self { current: ScanAhead::new(snapshot.scan(range)?, false)?, hidden, open: None };
+        let mut scan = Self {
+            current: ScanAhead::new(snapshot.scan(range)?, false)?,
+            hidden,
+            open: None,
+            has_stand_ins,
+        };
         if let Some(below) = below {
             let mut open = scan.open_object(first)?;
             let is_left_out = |item: &mut ScanItem| VersionStamp::of(item).id >= below;
@@ -227,7 +256,15 @@ impl VersionScan {
     fn open_object(&mut self, key: Bytes) -> Result<OpenObject, StoreError> {
         let waiting = Vec::from_iter(self.current.take_of(&key)?);
         let mut open = OpenObject { key, waiting, has_returned: false };
+        let has_value = !open.waiting.is_empty();
         open.fill(&mut self.hidden)?;
+        if self.has_stand_ins
+            && !has_value
+            && let Some(newest) = open.waiting.iter().max_by_key(|item| VersionStamp::of(item).id)
+            && let Some((key, marker)) = stand_in_marker(&open.key, newest.revision, newest.metadata(), None)
+        {
+            open.waiting.push(ScanItem::unpinned(key, marker));
+        }
         Ok(open)
     }
 }

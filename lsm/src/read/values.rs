@@ -118,6 +118,11 @@ impl ScanItem {
         Self { key, revision, slot: value, _pin: pin, extras, key_space: None }
     }
 
+    /// Makes an item from a version that has no pointer.
+    pub(crate) fn unpinned(key: Bytes, StoredVersion { seq, value, extras }: StoredVersion) -> Self {
+        Self { key, revision: seq, slot: value, _pin: None, extras, key_space: None }
+    }
+
     /// Returns the parts of the value, if it is joined. `slot` then points to their list.
     #[doc(hidden)]
     #[must_use]

@@ -7,6 +7,7 @@ use kv_manifest::ManifestState;
 use kv_vlog::{KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Position};
 
 use super::found::Inventory;
+use super::stamps::LostStamps;
 use crate::keeping::KeepRules;
 use crate::key::{InternalValue, Seq};
 use crate::store::Ownership;
@@ -26,14 +27,16 @@ pub(super) struct ReplayBase {
     pub sessions: Sessions,
     pub ownership: Option<Arc<Ownership>>,
     pub rules: KeepRules,
+    pub stamps: LostStamps,
 }
 
 impl ReplayBase {
-    /// Returns all intact tables. Other tables may be lost.
-    pub(super) fn of_found(inventory: &Inventory) -> Self {
+    /// Returns all intact tables. Other tables may be lost. `salvaged`: their readable versions, which may have the
+    /// ownership and the keep rules.
+    pub(super) fn of_found(inventory: &Inventory, salvaged: &[Arc<TableReader>]) -> Self {
         let replay_from = inventory.state.as_ref().and_then(|state| state.replay_from).unwrap_or_default();
-        let recorded = Self::recorded(&inventory.partial_state, inventory.tables.clone());
-        Self { flushed: flushed(inventory), replay_from, ..recorded }
+        let recorded = Self::recorded(&inventory.partial_state, [&inventory.tables, salvaged].concat());
+        Self { tables: inventory.tables.clone(), flushed: flushed(inventory), replay_from, ..recorded }
     }
 
     /// Returns earlier states of which nothing is lost, newest first. With an unbroken log, each gives the exact contents.
@@ -70,6 +73,7 @@ impl ReplayBase {
             replay_from: state.replay_from.unwrap_or_default(),
             time: state.times.last().map_or(0, |step| step.time),
             sessions,
+            stamps: LostStamps::default(),
         }
     }
 }

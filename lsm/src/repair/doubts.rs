@@ -60,7 +60,7 @@ impl DoubtfulChange {
     /// Returns the reason for the report.
     pub(super) fn why(self, key: &[u8]) -> &'static str {
         if key.starts_with(KEPT_PREFIX) {
-            "a write has kept or removed versions that depend on lost data: some may be missing, or outdated"
+            "a write has kept or removed versions that depend on lost data: some may be missing, or have an outdated id or lock"
         } else if self.certainty == Certainty::Unknown {
             "this write depends on lost data, and is left out: the key may be outdated, or missing"
         } else {

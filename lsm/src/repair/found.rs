@@ -12,7 +12,7 @@ use kv_manifest::{
     salvage_manifest,
 };
 use kv_vfs::{Vfs, planted_bug};
-use kv_vlog::{Position, SalvageFile};
+use kv_vlog::{Position, SalvageFile, Salvaged};
 
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
@@ -144,6 +144,23 @@ impl Inventory {
         inventory.add_tables(dir, tables, origin, report)?;
         inventory.add_segments(segments, origin, report);
         Ok(inventory)
+    }
+
+    /// Returns the node of the last vote in the log; `None` for an embedded store.
+    pub(super) fn last_voted_node(&self) -> Option<u64> {
+        let in_segment = |FoundSegment { file, .. }: &FoundSegment| {
+            let mut last = file.header().ok().and_then(|header| header.log_state.vote?.node);
+            let (durable, separate_bytes_min) = (false, 0);
+            let Ok(()) = file.salvage(file.bytes(), durable, separate_bytes_min, &mut |salvaged| {
+                if let Salvaged::Vote(vote) = salvaged {
+                    last = vote.node.or(last);
+                }
+                Ok::<(), std::convert::Infallible>(())
+            });
+            // A header repeats the last vote, so no older segment has one that this lacks.
+            (last.is_some() || file.header().is_ok()).then_some(last)
+        };
+        self.segments.iter().rev().filter(|found| found.is_log).find_map(in_segment)?.filter(|node| *node > 0)
     }
 
     /// Begins an inventory with the manifest, if that has the same origin as the files. `named` is the file number in

@@ -14,6 +14,7 @@ use super::doubts::{Certainty, Doubts, StateBefore};
 use super::found::{FoundSegment, Inventory, RepairReport};
 use super::log_end;
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
+use super::stamps::LostStamps;
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::keeping::plan::{AdmittedEntry, plan};
@@ -57,6 +58,7 @@ pub(super) struct RestoredLog {
     pub rules: KeepRules,
     /// Keys of the entries whose outcome is not certain.
     pub doubts: Doubts,
+    pub stamps: LostStamps,
 }
 
 /// Reads the log into the scratch tables.
@@ -96,6 +98,7 @@ pub(super) struct LogReading<'a> {
     term: u64,
     time: LogTime,
     doubts: Doubts,
+    stamps: LostStamps,
 }
 
 impl<'a> LogReading<'a> {
@@ -106,7 +109,7 @@ impl<'a> LogReading<'a> {
         report: &'a mut RepairReport,
         settings: LogSettings,
     ) -> Self {
-        let ReplayBase { tables, flushed, replay_from, time, sessions, ownership, rules } = base;
+        let ReplayBase { tables, flushed, replay_from, time, sessions, ownership, rules, stamps } = base;
         Self {
             tables,
             replay_from,
@@ -130,6 +133,7 @@ impl<'a> LogReading<'a> {
             term: flushed.map_or(0, |at| at.term),
             time,
             doubts: Doubts::default(),
+            stamps,
         }
     }
 
@@ -186,9 +190,9 @@ impl<'a> LogReading<'a> {
 
     fn into_result(self) -> Result<RestoredLog, StoreError> {
         self.scratch.spill()?;
-        let Self { last, complete_from, term, time, sessions, ownership, rules, doubts, .. } = self;
+        let Self { last, complete_from, term, time, sessions, ownership, rules, doubts, stamps, .. } = self;
         let had_sessions = !sessions.encode(time).is_empty();
-        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, rules, doubts })
+        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, rules, doubts, stamps })
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {
@@ -367,6 +371,7 @@ impl<'a> LogReading<'a> {
         if !is_new && self.lost.is_empty() {
             return Ok(());
         }
+        self.stamps.note_locks_of(entry);
         if !is_new {
             return self.restore_flushed(entry);
         }
@@ -404,6 +409,7 @@ impl<'a> LogReading<'a> {
         let seq_max = first_seq_of(entry.at.index).saturating_sub(1);
         let keys = FoundKeys { scratch: self.scratch, tables: &self.tables, seq_max };
         let shift = Ownership::shift_of(self.ownership.as_deref(), entry.at.index);
+        self.stamps.note_replaced(&keys, entry, &self.rules, self.lost)?;
         // A repair finds parts by their names.
         let admitted = AdmittedEntry { entry, sums, parts: &[], shift, time: self.time };
         let Ok(rows) = plan(&keys, &self.rules, admitted)? else { return Ok(false) };

@@ -12,6 +12,7 @@
 //! - Log entries count if they are known to be committed, or if [`RepairOptions::whole_log`] is set.
 //! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful.
 //! - A write whose outcome depends on lost data is left out, and its keys are reported as doubtful (`doubts.rs`).
+//! - Under a keep rule, no old version becomes current (`histories.rs`), and no lock ends unreported (`stamps.rs`).
 //!
 //! A report is complete only with a proof, which has two halves:
 //! 1. A state of which nothing is lost, and all log entries after it (`sources.rs`). The state is one that the manifest
@@ -21,49 +22,48 @@
 //! `docs/runbook.md` describes the result for each kind of damage.
 
 mod base;
+mod buckets;
+mod build;
 mod doubts;
 mod found;
+mod histories;
 mod key_spaces;
 mod log;
 mod log_end;
 mod lost;
+mod newest;
 mod restore;
 mod sources;
+mod stamps;
+mod values;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{Manifest, ManifestError};
 use kv_vfs::Vfs;
-use kv_vlog::{LogTime, PartList, Position, SalvageError, SalvageReader, UploadId, Vote};
+use kv_vlog::{LogTime, Position, Vote};
 
 use crate::cold::files::ColdFiles;
-use crate::cursor::{Cursor, MergeCursor};
 use crate::db::new_identity;
 use crate::error::StoreError;
-use crate::extras::VersionMetadata;
 use crate::fork::Fork;
-use crate::keeping::record_name;
-use crate::key::{InternalValue, Seq, pointer};
-use crate::key_space::is_of_user;
 use crate::log_clock::ClockOffsets;
-use crate::offline::{CheckProgress, ContentHash};
+use crate::offline::CheckProgress;
 use crate::options::{Options, options_for_replacement};
 use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
-use crate::store::{
-    Environment, ExportRecord, ExportValue, StateImport, Store, StoreIdentity, visible_after,
-};
-use doubts::DoubtfulChange;
+use crate::store::{Environment, Store, StoreIdentity, visible_after};
+use build::Build;
 use found::Inventory;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
 use key_spaces::FoundKeySpaces;
 use log::LogSettings;
+use newest::FoundState;
 pub use restore::{RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy};
 use sources::VersionSources;
+use values::ValueCopier;
 
 /// Maximum lag of a modification time behind the write. The kernel takes it from a coarse clock, and some file systems
 /// round it down to 2 seconds.
@@ -72,8 +72,8 @@ const FILE_TIME_LAG_MS: i64 = 2_000;
 /// Settings of a repair.
 #[derive(Clone, Debug, Default)]
 pub struct RepairOptions {
-    /// Number of the node for the new directory. `None`: the number in the old directory, or 0 if it is
-    /// unknown.
+    /// Number of the node for the new directory. `None`: the number in the old manifest. Without one, it is the
+    /// node for which the log has last voted, or 0 if there is no vote, as in an embedded store.
     pub node_id: Option<u64>,
     /// True to apply entries at the end of the log that are not known to be committed. On a single node they
     /// were committed; in a cluster a new leader may have truncated them. `None`: true for an embedded store.
@@ -128,7 +128,14 @@ fn copy_intact(
     }
     let store_options = options_for_replacement(&inventory.partial_state.identity.options, options.store)?;
     let old_node = (inventory.partial_state.number > 0).then_some(inventory.partial_state.identity.node_id);
-    let node_id = options.node_id.or(old_node).unwrap_or_default();
+    let node_id = options.node_id.or(old_node).unwrap_or_else(|| {
+        // With 0, no node would start on the result. A single node votes for itself, and a new cluster accepts any number.
+        let Some(node) = inventory.last_voted_node() else { return 0 };
+        report.notes.push(format!(
+            "the number of the node is lost with the manifest: start the new directory with --node-id {node}"
+        ));
+        node
+    });
     let was_embedded = old_node == Some(0);
     let settings = LogSettings {
         separate_bytes_min: store_options.separate_bytes_min,
@@ -204,34 +211,24 @@ fn fill(
     let mut key_spaces = FoundKeySpaces::begin(&inventory, store)?;
     let Some(at) = at else { return Ok(()) };
     let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
-    let values = open_values(inventory, report);
+    let values = ValueCopier::open(vfs, work, inventory, report);
     let mut import = store.begin_import()?;
-    import.ownership = sources.log.ownership.take();
-    import.rules = std::mem::take(&mut sources.log.rules);
+    import.ownership = sources.log.ownership.clone();
+    import.rules = sources.log.rules.clone();
     if sources.log.had_sessions {
         // Writes may be lost, so no answer is valid any more.
         import.sessions = Sessions::forgotten_until(time);
     }
-    let build =
-        Build { values: &values, sources: &sources, undecided, report, at, time, progress, total_bytes };
-    build.run(&mut key_spaces, &mut import)?;
+    let VersionSources { tables, scratch, salvaged, lost, .. } = &sources;
+    let state =
+        FoundState { tables, scratch, salvaged: *salvaged, lost, seq_max: visible_after(at.index), time };
+    Build { state, sources: &sources, values, undecided, into: &mut import, report, progress, total_bytes }
+        .run(&mut key_spaces)?;
     key_spaces.finish(store, report)?;
     // The new store begins without the membership of the old cluster.
     let membership = None;
     store.install(import, at, time, membership)?;
     save_vote(store, term.max(at.term))
-}
-
-/// Opens the segments of the inventory for reading values.
-fn open_values(inventory: Inventory, report: &mut RepairReport) -> SalvageReader {
-    let mut values = SalvageReader::default();
-    for found in inventory.segments {
-        let (name, at) = (found.file.name(), found.remap_at);
-        if let Some(why) = values.add(found.file, at) {
-            report.add_problem(name, at, format!("the remap cannot be read: {why}"));
-        }
-    }
-    values
 }
 
 /// Records a vote, which keeps the new node from using a term that existed before.
@@ -277,230 +274,5 @@ impl Inventory {
             && self.segments.is_empty()
             && self.tables.is_empty()
             && self.damaged.is_empty()
-    }
-}
-
-/// Readable value of a version.
-enum Content {
-    Whole(Bytes),
-    Parts(PartList),
-}
-
-/// Newest version of a key.
-#[derive(Default)]
-struct NewestVersion {
-    seq: Seq,
-    /// The version from each source that has it: a value, a pointer, or a tombstone.
-    copies: Vec<InternalValue>,
-    /// Metadata from any source that has it. A value record has none.
-    metadata: VersionMetadata,
-    /// Newest version of the key that a table of the old directory has.
-    in_tables: Option<Seq>,
-}
-
-/// Merges all versions that were found, and imports the newest one of each key into the new store.
-struct Build<'a> {
-    values: &'a SalvageReader,
-    sources: &'a VersionSources,
-    /// Keys of writes whose outcome is not certain, as far as they are not reported yet.
-    undecided: BTreeMap<Bytes, DoubtfulChange>,
-    report: &'a mut RepairReport,
-    /// Last entry that the new store includes.
-    at: Position,
-    /// Log time at that entry.
-    time: LogTime,
-    progress: &'a dyn Fn(CheckProgress),
-    /// Approximate length of all values, for `progress`.
-    total_bytes: u64,
-}
-
-impl Build<'_> {
-    fn run(mut self, key_spaces: &mut FoundKeySpaces, into: &mut StateImport) -> Result<(), StoreError> {
-        let tables = self.sources.tables.iter().chain(&self.sources.scratch.tables);
-        let mut merge = MergeCursor::new(tables.map(|table| Box::new(table.cursor()) as Box<_>).collect());
-        merge.seek_first()?;
-        let mut hash = ContentHash::default();
-        while merge.valid() {
-            let (key, found) = self.newest(&mut merge)?;
-            let is_undecided = self.report_undecided(Some(&key));
-            let Some(found) = found else { continue };
-            let (seq, copies) = (found.seq, &found.copies);
-            if copies.iter().any(|copy| copy.is_deleted_or_expired(self.time))
-                || self.is_garbage(&key, &found)
-                || !key_spaces.admit(&key)
-            {
-                continue;
-            }
-            let (record_key, record_seq) = record_name(&key, seq, &found.metadata);
-            match self.read(&record_key, record_seq, copies) {
-                Ok((value, stored)) => {
-                    if let Some(why) = self.doubt(&key, &found, key_spaces).filter(|_| !is_undecided) {
-                        self.report.doubtful_keys.add(&key, seq, why);
-                    }
-                    let value_bytes = copies.first().map_or(0, InternalValue::value_bytes);
-                    hash.add_key(&key, seq, value_bytes, &found.metadata);
-                    if is_of_user(&key) {
-                        self.report.keys += 1;
-                        self.report.value_bytes += value_bytes;
-                    }
-                    into.add(ExportRecord {
-                        key: key.clone(),
-                        seq,
-                        value: stored.with_metadata(found.metadata),
-                    })?;
-                    match value {
-                        Content::Whole(value) => hash.add_piece(&value),
-                        Content::Parts(list) => self.copy_parts(&key, seq, &list, &mut hash, into)?,
-                    }
-                    let done_bytes = self.report.value_bytes;
-                    let total_bytes = self.total_bytes.max(done_bytes);
-                    (self.progress)(CheckProgress { done_bytes, total_bytes });
-                }
-                Err(error) => {
-                    let why = match found
-                        .metadata
-                        .stamp()
-                        .filter(|stamp| stamp.replaced_at.is_none() && !stamp.is_null)
-                    {
-                        Some(stamp) => {
-                            format!("{error}; it is the current value, with the id {:016x}", stamp.id)
-                        }
-                        None => error.to_string(),
-                    };
-                    self.report.lost_keys.add(&key, seq, why);
-                    if let Some((file, offset)) = error.place {
-                        self.report.add_problem(file, Some(offset), error.why);
-                    }
-                }
-            }
-        }
-        self.report_undecided(None);
-        self.report.content_hash = hash.finish();
-        Ok(())
-    }
-
-    /// Returns true for a version from a segment whose key was probably deleted. Segments keep values after compactions
-    /// have dropped them and their tombstones.
-    fn is_garbage(&self, key: &[u8], found: &NewestVersion) -> bool {
-        let VersionSources { tables, lost, .. } = self.sources;
-        if found.in_tables.is_some() || !lost.may_be_garbage(key, found.seq) {
-            return false;
-        }
-        // If the key still existed, a table with these ranges would most likely have the version.
-        let is_covered = tables.iter().map(|table| table.properties()).any(|table| {
-            (table.seq_min..=table.seq_max).contains(&found.seq)
-                && *table.smallest <= *key
-                && *key <= *table.largest
-        });
-        // A joined value finds its parts without their keys.
-        UploadId::of_key(key).is_some() || lost.is_unbounded() && is_covered
-    }
-
-    /// Returns the reason why a version may not be the newest one of its key.
-    fn doubt(&self, key: &[u8], found: &NewestVersion, key_spaces: &FoundKeySpaces) -> Option<String> {
-        if self.sources.log.doubts.may_be_joined(key, found.seq) {
-            return Some("a write whose list of parts is lost may have used this part".into());
-        }
-        let lost = &self.sources.lost;
-        if found.in_tables != Some(found.seq) && lost.may_be_garbage(key, found.seq) {
-            return Some(
-                "only a segment has this version: the key may have been overwritten or deleted".into(),
-            );
-        }
-        match lost.may_have_overwritten(key, found.seq) {
-            Some(table) => Some(format!("{table} may have held a newer version, or its deletion")),
-            None => key_spaces
-                .may_be_dropped(key)
-                .then(|| "its key space may have been cleared or dropped".into()),
-        }
-    }
-
-    /// Copies the parts of a value. They are found by their names, because their pointers may be lost with a table.
-    fn copy_parts(
-        &self,
-        key: &Bytes,
-        seq: Seq,
-        list: &PartList,
-        hash: &mut ContentHash,
-        into: &mut StateImport,
-    ) -> Result<(), StoreError> {
-        for (number, (part_key, name)) in (0..).zip(list.keys()) {
-            let part =
-                self.values.part(&part_key, name).map_err(|error| StoreError::Damaged(error.to_string()))?;
-            hash.add_piece(&part.decode().map_err(StoreError::Damaged)?);
-            into.add(ExportRecord { key: key.clone(), seq, value: ExportValue::Part(number, part) })?;
-        }
-        Ok(())
-    }
-
-    /// Reports the undecided keys up to `last`, or all. Returns true if `last` is one of them.
-    fn report_undecided(&mut self, last: Option<&Bytes>) -> bool {
-        let mut has_last = false;
-        while let Some(next) = self.undecided.first_entry()
-            && last.is_none_or(|last| next.key() <= last)
-        {
-            let (key, change) = next.remove_entry();
-            self.report.doubtful_keys.add(&key, change.seq, change.why(&key));
-            has_last = last == Some(&key);
-        }
-        has_last
-    }
-
-    /// Returns the next key and its newest version up to entry `at`.
-    fn newest(&self, merge: &mut MergeCursor) -> Result<(Bytes, Option<NewestVersion>), StoreError> {
-        let key = Bytes::copy_from_slice(merge.key());
-        let mut found: Option<NewestVersion> = None;
-        // Highest sequence number that entry `at` can contain.
-        let last_included = visible_after(self.at.index);
-        let old_tables = self.sources.tables.len() + self.sources.salvaged;
-        while merge.valid() && merge.key() == key {
-            let seq = merge.seq();
-            if seq <= last_included {
-                let newest = found.get_or_insert(NewestVersion { seq, ..NewestVersion::default() });
-                if newest.seq == seq {
-                    newest.copies.push(merge.slot());
-                    if newest.metadata.is_empty() {
-                        newest.metadata = merge.extras().metadata.clone();
-                    }
-                }
-                if merge.source_rank() < old_tables {
-                    newest.in_tables.get_or_insert(seq);
-                }
-            }
-            merge.next()?;
-        }
-        Ok((key, found))
-    }
-
-    /// Returns the value of a version, decoded and as stored, from the first copy that can be read.
-    fn read(
-        &self,
-        key: &[u8],
-        seq: Seq,
-        copies: &[InternalValue],
-    ) -> Result<(Content, ExportValue), SalvageError> {
-        let mut error = SalvageError { place: None, why: String::new() };
-        for copy in copies {
-            match copy {
-                InternalValue::Inline(value, expires) => {
-                    return Ok((Content::Whole(value.clone()), ExportValue::Inline(value.clone(), *expires)));
-                }
-                InternalValue::Pointer(at, _) => match self.values.value(pointer(at), key, seq) {
-                    Ok(stored) if let Some(list) = stored.part_list() => {
-                        // If one part is lost, the key is lost. That must be known before the first part is copied.
-                        list.keys().try_for_each(|(key, name)| self.values.part(&key, name).map(drop))?;
-                        return Ok((Content::Parts(list), ExportValue::Stored(stored)));
-                    }
-                    Ok(stored) => match stored.decode() {
-                        Ok(value) => return Ok((Content::Whole(value), ExportValue::Stored(stored))),
-                        Err(why) => error.why = why,
-                    },
-                    Err(other) => error = other,
-                },
-                // Does not occur: `run` leaves out deleted keys.
-                InternalValue::Tombstone => {}
-            }
-        }
-        Err(error)
     }
 }

@@ -7,10 +7,13 @@ use kv_manifest::names;
 use kv_vfs::Vfs;
 
 use super::base::ReplayBase;
+use super::buckets::survey_stamps;
 use super::found::{Inventory, RepairReport};
 use super::log::{LogReading, LogSettings, RestoredLog};
 use super::lost::{Lost, Scratch};
+use super::newest::FoundState;
 use crate::error::StoreError;
+use crate::key::Seq;
 use crate::table::TableReader;
 
 /// All versions that count, and the description of those that may be missing.
@@ -55,7 +58,18 @@ impl VersionSources {
         }
         let mut scratch = Scratch::new(vfs, work);
         let mut lost = Lost::salvage(vfs, inventory, &mut scratch)?;
-        let (base, salvaged) = (ReplayBase::of_found(inventory), scratch.tables.len());
+        let mut base = ReplayBase::of_found(inventory, &scratch.tables);
+        let salvaged = scratch.tables.len();
+        let tables = &inventory.tables;
+        let in_tables = FoundState {
+            tables,
+            scratch: &scratch,
+            salvaged,
+            lost: &lost,
+            seq_max: Seq::MAX,
+            time: base.time,
+        };
+        survey_stamps(in_tables, &mut base, report)?;
         let log = LogReading::new(base, &lost, &mut scratch, report, settings).run(inventory)?;
         lost.remove_restored(log.complete_from, report);
         Ok(Self { tables: inventory.tables.clone(), scratch, salvaged, lost, log })

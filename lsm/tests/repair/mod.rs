@@ -18,4 +18,5 @@ mod restore;
 mod script;
 mod sweep;
 mod undecided;
+mod versions;
 mod whole;

@@ -42,7 +42,7 @@ fn fill(
     let own = own_start(shared, &snapshot, span)?;
     let below = request.below.filter(|_| own.from == request.list.from);
     let mut scan =
-        VersionScan::new(&snapshot, ScanRange { from: own.from.clone(), to: own.to.clone() }, below)?;
+        VersionScan::for_clients(&snapshot, ScanRange { from: own.from.clone(), to: own.to.clone() }, below)?;
     let mut space = PageSpace::new(shared, &request.list);
     let mut entries = Vec::new();
     let mut versions_left = PAGE_VERSIONS_MAX;

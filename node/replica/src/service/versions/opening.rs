@@ -91,7 +91,7 @@ fn find(shared: &Shared, key: &Bytes, choice: VersionChoice) -> Result<Option<Sc
         (found, _) => return Ok(found),
     };
     let KeySpan { from, to } = KeySpan::of_key(key);
-    let mut scan = VersionScan::new(&snapshot, ScanRange { from, to }, None)?;
+    let mut scan = VersionScan::for_clients(&snapshot, ScanRange { from, to }, None)?;
     let mut unlimited = u64::MAX;
     while let VersionStep::Version(version) = scan.next_within(&mut unlimited)? {
         if !is_written_after(&version.item, time) {
