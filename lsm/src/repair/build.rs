@@ -21,7 +21,7 @@ use crate::offline::CheckProgress;
 use crate::store::StateImport;
 
 const OUTDATED: &str = "its other versions show that the value which was found is outdated, so it is left out: \
-                        the key may be missing";
+                        the key may be missing, or lack a lock";
 const STAND_IN: &str = "the newest version of the key is lost, so this delete marker was added: no older \
                         version takes its place";
 
@@ -51,10 +51,7 @@ impl Build<'_> {
             }
             self.add_marker(histories.move_to(Some(&found.key), &self.values)?)?;
             settings.check_bucket(&found.key, self.report)?;
-            if histories.is_obsolete(&found) {
-                continue;
-            }
-            if histories.is_outdated(&found)? {
+            if histories.is_obsolete(&found) || histories.is_outdated(&found)? {
                 let seq = self.take_undecided(Some(&found.key)).map_or(found.seq, |(seq, _)| seq);
                 self.report.doubtful_keys.add(&found.key, seq, OUTDATED);
                 continue;

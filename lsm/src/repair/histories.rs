@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | a current value, and a later row of a hidden version that is not older | the write that has replaced it is lost | the value is left out |
 //! | a hidden version, and a later row of a current value that is not newer | its removal is lost | the version is left out |
+//! | the null version once more, under its id | a replayed entry has hidden it a second time | the second one is left out |
 //! | no current value, and the newest hidden version is a value | the current value or the delete marker is lost | a delete marker is added |
 
 use bytes::Bytes;
@@ -35,6 +36,8 @@ pub(super) struct ObjectHistories<'a> {
 struct OpenHistory {
     object: Bytes,
     current: Option<NewestVersion>,
+    /// The hidden null version, once it is kept.
+    null: Option<VersionStamp>,
     /// Newest hidden version that was kept, until the marker is decided.
     newest: Option<(Seq, VersionMetadata)>,
     is_decided: bool,
@@ -59,19 +62,26 @@ impl<'a> ObjectHistories<'a> {
         self.open = None;
         if let Some(object) = object {
             let current = self.current.find(&object)?;
-            self.open = Some(OpenHistory { object, current, newest: None, is_decided: false });
+            self.open = Some(OpenHistory { object, current, null: None, newest: None, is_decided: false });
         }
         Ok(marker)
     }
 
-    /// Returns true for a hidden version that was removed, or has become the current value.
+    /// Returns true for a hidden version that was removed, or that is stored under another key, too.
     pub(super) fn is_obsolete(&self, hidden: &NewestVersion) -> bool {
-        let Some(current) = self.open.as_ref().and_then(|open| open.current.as_ref()) else { return false };
-        let Some(of_current) = current.metadata.stamp() else { return false };
+        let Some(open) = self.open.as_ref().filter(|_| !self.state.lost.is_empty()) else { return false };
         let stamp = hidden.stamp();
-        hidden.seq < current.seq
-            && (stamp.id >= of_current.id || stamp.is_null && of_current.is_null)
-            && self.state.lost.may_have_overwritten(&hidden.key, hidden.seq).is_some()
+        let contradicts = |current: &NewestVersion| {
+            hidden.seq < current.seq
+                && current.metadata.stamp().is_some_and(|it| stamp.id >= it.id || stamp.is_null && it.is_null)
+        };
+        open.null.is_some_and(|null| (null.id, null.lock) == (stamp.id, stamp.lock))
+            || open.current.as_ref().is_some_and(contradicts) && self.is_in_lost_part(&hidden.key)
+    }
+
+    /// Ignores the sequence numbers: a replayed entry may have written a row that the lost one has replaced.
+    fn is_in_lost_part(&self, key: &[u8]) -> bool {
+        self.state.lost.may_have_overwritten(key, 0).is_some()
     }
 
     /// Returns true for a value under the key of an object that its hidden versions show to be replaced.
@@ -81,7 +91,7 @@ impl<'a> ObjectHistories<'a> {
             return Ok(false);
         }
         let is_from_segment = lacks_stamp(current, self.state.lost);
-        if !is_from_segment && self.state.lost.may_have_overwritten(key, *seq).is_none() {
+        if !is_from_segment && !self.is_in_lost_part(key) {
             return Ok(false);
         }
         let id = if is_from_segment { estimated_id(current, self.log) } else { current.stamp().id };
@@ -105,6 +115,7 @@ impl<'a> ObjectHistories<'a> {
     ) -> Result<Option<NewestVersion>, StoreError> {
         let Some(open) = self.open.as_mut().filter(|open| !open.is_decided) else { return Ok(None) };
         let stamp = version.stamp();
+        open.null = stamp.is_null.then_some(stamp).or(open.null);
         if open
             .newest
             .as_ref()

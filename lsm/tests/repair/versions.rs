@@ -19,6 +19,8 @@ use super::histories::{DIR, environment, options};
 use super::script::*;
 
 const OBJECTS: [&str; 6] = ["v/a", "v/b", "v/c", "v/d", "v/e", "v/f"];
+/// Bit of a seed whose store is a group, with revisions above its sequence numbers.
+const IS_SHIFTED: u64 = 2;
 const COMPLIANCE: VersionLock = VersionLock {
     retention: Some(RetainUntil { mode: RetentionMode::Compliance, until: 1 << 32 }),
     has_legal_hold: false,
@@ -99,7 +101,7 @@ fn change(script: &mut Script, dice: &mut Dice, uses_locks: bool) {
 
 /// Runs a history in four rounds, the last of which is only in the log. Returns its disk, and the versions at its end.
 fn run(seed: u64) -> (MemVfs, Histories) {
-    let [uses_locks, is_shifted, is_purged] = [1, 2, 4].map(|bit| seed & bit > 0);
+    let [uses_locks, is_shifted, is_purged] = [1, IS_SHIFTED, 4].map(|bit| seed & bit > 0);
     let mut dice = Dice(seed);
     let mut script = Script::new();
     if is_shifted {
@@ -195,6 +197,7 @@ fn versions_fit_together_after_any_loss() {
     let seeds = std::env::var("KV_LOSS_SEEDS")
         .map_or(vec![3, 4], |seeds| Vec::from_iter(0..8 * seeds.parse::<u64>().unwrap()));
     let mut reasons = String::new();
+    let mut failures = Vec::new();
     for seed in seeds {
         let (disk, expected) = run(seed);
         let mut check = |what: String, damage: &dyn Fn(&MemVfs)| {
@@ -202,7 +205,7 @@ fn versions_fit_together_after_any_loss() {
             damage(&disk);
             let found = repaired(&disk);
             if let Some(rule) = broken_rule(&found, &expected) {
-                panic!("seed {seed}, {what}: {rule}\n{:#?}", found.report);
+                failures.push(format!("seed {seed}, {what}: {rule}"));
             }
             reasons.extend(found.report.doubtful_keys.listed.iter().map(|it| &*it.why));
         };
@@ -212,7 +215,8 @@ fn versions_fit_together_after_any_loss() {
             // A block has about 256 bytes.
             for at in (20..disk.read_file(&table).unwrap().len()).step_by(200) {
                 check(format!("{table:?} at {at}"), &|disk| flip_at(disk, &table, at));
-                if at < 400 {
+                // Without the manifest, this block may have the only record of the shift. Ids of replayed writes are then too low.
+                if at < 400 && seed & IS_SHIFTED == 0 {
                     check(format!("{table:?} at {at}, and no manifest"), &|disk| {
                         flip_at(disk, &table, at);
                         manifests.iter().for_each(|manifest| disk.remove(manifest).unwrap());
@@ -224,6 +228,7 @@ fn versions_fit_together_after_any_loss() {
             check(format!("{:?}", value.slice(..12)), &|disk| flip_in(disk, DIR, ".seg", &value[..12]));
         }
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     for reason in ["delete marker was added", "is outdated, so it is left out", "id and any lock are lost"] {
         assert!(reasons.contains(reason), "no case has: {reason}");
     }

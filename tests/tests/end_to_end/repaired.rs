@@ -87,3 +87,46 @@ fn log_time_continues_without_manifest_and_clock() {
         [5, 2_000, 2_001].map(|lag_ms| offset_with_file_time(last_entry - Duration::from_millis(lag_ms)));
     assert_eq!(offsets, [Some(0), Some(0), None]);
 }
+
+/// Catches: "nothing is lost" for a directory on which no node starts, because the number of the node is lost.
+#[test]
+fn a_node_starts_after_a_repair_without_the_manifest() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, new] = ["data", "new"].map(|name| dir.path().join(name));
+    let node = Node::start(&data);
+    node.kvadmin(["put", "key", "value"]).expect_code(0);
+    node.terminate().expect_code(0);
+    for name in files::names(&data).into_iter().filter(|name| name.starts_with("MANIFEST")) {
+        files::remove(&data.join(name));
+    }
+    let report =
+        kvadmin(NO_NODE, ["repair", data.to_str().unwrap(), "--into", new.to_str().unwrap()]).expect_code(0);
+    assert_eq!(Node::start(&new).kvadmin(["get", "key"]).expect_code(0), "value");
+    assert!(report.contains("--node-id 1"), "{report}");
+}
+
+/// Catches: a report that shows lost settings only as a range of reserved keys; a `cluster health` without a word on them.
+#[test]
+fn buckets_whose_settings_are_lost_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, new] = ["data", "new"].map(|name| dir.path().join(name));
+    let node = Node::start(&data);
+    for line in ["bucket create vault", "bucket set vault --keep-versions 9d", "put vault/a 1", "flush"] {
+        node.kvadmin(line.split(' ')).expect_code(0);
+    }
+    node.terminate().expect_code(0);
+    // The repair leaves only tables, so that the second one cannot take the settings from the log.
+    let copy = dir.path().join("copy");
+    kvadmin(NO_NODE, ["repair", data.to_str().unwrap(), "--into", copy.to_str().unwrap()]).expect_code(0);
+    for name in files::names(&copy).into_iter().filter(|name| name.ends_with(".sst")) {
+        files::remove(&copy.join(name));
+    }
+    let report =
+        kvadmin(NO_NODE, ["repair", copy.to_str().unwrap(), "--into", new.to_str().unwrap()]).expect_code(6);
+    assert!(report.contains("lost: the settings of the bucket vault"), "{report}");
+    let node = Node::start(&new);
+    let health = || node.kvadmin(["cluster", "health"]).expect_code(0);
+    assert!(health().contains("the bucket vault has a keep rule, but has lost its settings"));
+    node.kvadmin("bucket set vault --keep-versions forever".split(' ')).expect_code(0);
+    assert!(!health().contains("vault"));
+}

@@ -6,18 +6,19 @@
 //!
 //! The entry that changes the settings in a group also replaces the keep rules of its engine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::cause::texts;
 use kv_api::erased::join_all;
 use kv_api::kv::Revision;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup, SpanSet};
 use kv_api::users::{SecretKey, Token};
-use kv_lsm::keeping::{KeepRules, kept_range};
+use kv_lsm::keeping::{KeepRule, KeepRules, kept_range};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vlog::{BUCKET_PREFIX, Expect, Op};
 use parking_lot::Mutex;
@@ -26,7 +27,7 @@ use tokio::time::sleep;
 
 use super::commands::require;
 use super::group::{OwnGroup, again, put};
-use super::keep_rules::rules_for;
+use super::keep_rules::{record_for, rules_for};
 use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
@@ -56,25 +57,71 @@ pub(crate) struct StoredBuckets {
     head: Option<(SettingsHead, Revision)>,
     /// Encoded settings, by the name of the bucket.
     records: BTreeMap<String, Bytes>,
+    /// Buckets whose records a repair has lost. Their versioning in `records` comes from their keep rules.
+    lost: BTreeSet<String>,
+    /// True if there are records without a head.
+    lacks_head: bool,
+    /// True if a repair has lost keep rules that the records demand.
+    lacks_rules: bool,
 }
 
 impl StoredBuckets {
     pub(crate) fn read(store: &Arc<Store>) -> Result<Self, StoreError> {
         let mut stored = Self::default();
-        for item in store.snapshot().scan(ScanRange::prefix(BUCKET_PREFIX))? {
+        let snapshot = store.snapshot();
+        let rules = KeepRules::of(store);
+        let has_rules = !rules.by_prefix().is_empty();
+        let mut older_than_rules = BTreeSet::new();
+        for item in snapshot.scan(ScanRange::prefix(BUCKET_PREFIX))? {
             let item = item?;
             let value = store.read(&item, None)?.value;
-            // The oldest version let clients write any key. Without a head, such keys are no settings.
+            // The oldest version let clients write any key. Without a head or a rule, such keys are no settings.
             match item.key.strip_prefix(BUCKET_PREFIX).map(str::from_utf8) {
                 Some(Ok("")) => {
                     stored.head =
                         postcard::from_bytes(&value).ok().map(|head| (head, item.client_revision()));
                 }
-                Some(Ok(name)) if stored.head.is_some() => _ = stored.records.insert(name.into(), value),
+                Some(Ok(name)) if stored.head.is_some() || has_rules => {
+                    stored.records.insert(name.into(), value);
+                    // The upper 48 bits are the index of the entry.
+                    if Some(item.revision >> 16) < rules.seq().map(|seq| seq >> 16) {
+                        older_than_rules.insert(name.to_owned());
+                    }
+                }
+                Some(Ok(_)) => stored.lacks_head = true,
                 _ => {}
             }
         }
+        stored.lacks_head |= has_rules && stored.head.is_none();
+        // The rules of an entry that is being applied do not belong to these records.
+        if rules.seq() <= Some(snapshot.seq()) {
+            stored.compare_with(&rules, &older_than_rules);
+        }
         Ok(stored)
+    }
+
+    /// Lets each keep rule stand for the versioning that its bucket has lost.
+    fn compare_with(&mut self, rules: &KeepRules, older_than_rules: &BTreeSet<String>) {
+        for (prefix, rule) in rules.by_prefix() {
+            if let Some((name, _)) = split_key(prefix)
+                && let Some(record) =
+                    record_for(*rule, self.records.get(name), !older_than_rules.contains(name))
+            {
+                self.records.insert(name.into(), record);
+                self.lost.insert(name.into());
+            }
+        }
+        self.lacks_rules = rules_for(&self.records, rules.by_prefix()) != *rules.by_prefix();
+    }
+
+    /// Returns the buckets that have a keep rule, but have lost their settings.
+    pub(crate) fn lost(&self) -> &BTreeSet<String> {
+        &self.lost
+    }
+
+    /// Returns a number that differs after each change in this group. Unlike the version, it also counts recovered records.
+    pub(crate) fn revision(&self) -> Revision {
+        self.head.as_ref().map_or(0, |(_, revision)| *revision)
     }
 
     pub(crate) fn records(&self) -> &BTreeMap<String, Bytes> {
@@ -104,19 +151,30 @@ impl StoredBuckets {
         SharedBuckets { head: self.head_bytes(), records: self.records.clone() }
     }
 
-    /// Returns the operations that replace these settings by newer ones, or by those of another store.
-    fn replaced_by(&self, new: SharedBuckets) -> Option<Vec<Op>> {
-        let SettingsHead::V1 { version, public } = postcard::from_bytes(&new.head).ok()?;
+    /// Returns the operations that replace these settings by newer ones, or by those of another store, and the resulting
+    /// records. Settings of the same version only give the records that a repair has lost here.
+    fn replaced_by(&self, new: SharedBuckets) -> Option<(Vec<Op>, BTreeMap<String, Bytes>)> {
+        let SharedBuckets { head, mut records } = new;
+        let SettingsHead::V1 { version, public } = postcard::from_bytes(&head).ok()?;
         let is_same_store = self.public_token().is_some_and(|own| own.hash() == public.token().hash());
         if is_same_store && version <= self.version() {
-            return None;
+            for (name, own) in &self.records {
+                if !(self.lost.contains(name) && records.contains_key(name)) {
+                    records.insert(name.clone(), own.clone());
+                }
+            }
+            if version < self.version() || records == self.records {
+                return None;
+            }
         }
-        let mut ops = vec![self.unchanged(), put(key_of(""), new.head)];
-        let removed = self.records.keys().filter(|name| !new.records.contains_key(*name));
+        let mut ops = vec![self.unchanged(), put(key_of(""), head)];
+        let removed = self.records.keys().filter(|name| !records.contains_key(*name));
         ops.extend(removed.map(|name| Op::Delete { key: key_of(name) }));
-        let changed = new.records.into_iter().filter(|(name, value)| self.records.get(name) != Some(value));
-        ops.extend(changed.map(|(name, value)| put(key_of(&name), value)));
-        Some(ops)
+        let changed = records
+            .iter()
+            .filter(|(name, value)| self.records.get(*name) != Some(*value) || self.lost.contains(*name));
+        ops.extend(changed.map(|(name, value)| put(key_of(name), value.clone())));
+        Some((ops, records))
     }
 }
 
@@ -263,18 +321,52 @@ impl BucketSharing {
         records.extend(record.clone().map(|record| (name.to_owned(), record)));
         let change =
             record.map_or_else(|| Op::Delete { key: key_of(name) }, |record| put(key_of(name), record));
-        self.write_with_rules(vec![before.unchanged(), put(key_of(""), head.encode()), change], &records)
-            .await
+        let ops = vec![before.unchanged(), put(key_of(""), head.encode()), change];
+        self.write_with_rules(ops, &records, &[]).await
+    }
+
+    /// Writes what a repair has lost beside the records: the head, the features, or keep rules. `recent` may be outdated. The
+    /// caller has the turn to change settings.
+    pub(crate) async fn mend(&self, recent: &StoredBuckets) -> Result<(), KvError> {
+        let raft = self.group.raft();
+        let has_rules = !KeepRules::of(self.group.store()).by_prefix().is_empty();
+        let needs_head =
+            |stored: &StoredBuckets| stored.lacks_head && (has_rules || raft.has_feature(BUCKETS));
+        let lacks_feature =
+            recent.head.is_some() && !raft.has_feature(BUCKETS) || has_rules && !raft.has_feature(VERSIONS);
+        if !raft.is_leader() || !(needs_head(recent) || recent.lacks_rules || lacks_feature) {
+            return Ok(());
+        }
+        // A group gets the settings of the others when it is attached.
+        let state = self.group.newest().await?;
+        state.as_ref().map(|state| self.group.check_attached(state)).transpose()?;
+        let stored = self.stored().await?;
+        if stored.head.is_none() {
+            let is_first = state.is_none_or(|state| state.record().group == FIRST_GROUP);
+            return if is_first && needs_head(&stored) { self.prepare().await } else { Ok(()) };
+        }
+        if has_rules {
+            self.switch_on_versions().await?
+        } else {
+            self.switch_on().await?
+        }
+        if stored.lacks_rules {
+            self.write_with_rules(vec![stored.unchanged()], &stored.records, &[]).await?;
+        }
+        Ok(())
     }
 
     /// Writes operations that result in these records. Their condition on the head also covers the rules.
+    /// `deleted`: prefixes whose rules end without being closed.
     async fn write_with_rules(
         &self,
         mut ops: Vec<Op>,
         records: &BTreeMap<String, Bytes>,
+        deleted: &[Bytes],
     ) -> Result<(), KvError> {
         let before = KeepRules::of(self.group.store());
-        let rules = rules_for(records, before.by_prefix());
+        let mut rules = rules_for(records, before.by_prefix());
+        rules.retain(|prefix, _| !deleted.contains(prefix));
         if rules != *before.by_prefix() {
             self.switch_on_versions().await?;
             ops.push(KeepRules::put(&rules));
@@ -322,9 +414,28 @@ impl BucketSharing {
     }
 
     async fn adopt(&self, buckets: SharedBuckets) -> Result<(), KvError> {
-        let Some(ops) = self.stored().await?.replaced_by(buckets.clone()) else { return Ok(()) };
+        let Some((ops, records)) = self.stored().await?.replaced_by(buckets) else { return Ok(()) };
         self.switch_on().await?;
-        self.write_with_rules(ops, &buckets.records).await
+        // A restored group has missed the closing of the buckets that were deleted since. It keeps the rule of each one in
+        // which it has versions: it cannot tell a deletion from lost settings.
+        let is_unwanted = |(prefix, rule): &(&Bytes, &KeepRule)| {
+            let record = split_key(prefix).and_then(|(name, _)| records.get(name));
+            let has_versioning =
+                |record: &Bytes| !BucketSettings::decode(record).is_ok_and(|it| it.versioning.is_none());
+            !rule.is_closed && !record.is_some_and(has_versioning)
+        };
+        let rules = KeepRules::of(self.group.store());
+        let unwanted =
+            Vec::from_iter(rules.by_prefix().iter().filter(is_unwanted).map(|(prefix, _)| prefix.clone()));
+        let mut deleted = Vec::new();
+        for prefix in unwanted {
+            let objects =
+                ScanRange { from: [&prefix[..], b"\0"].concat().into(), ..ScanRange::prefix(&prefix) };
+            if !self.group.read(move |store| has_versions(store, std::slice::from_ref(&objects))).await? {
+                deleted.push(prefix);
+            }
+        }
+        self.write_with_rules(ops, &records, &deleted).await
     }
 
     /// Returns the settings as the first group has last told them.

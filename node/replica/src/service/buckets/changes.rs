@@ -106,7 +106,8 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
             call.user_name()
         )));
     }
-    if after == before {
+    // Lost settings are written even if they stay as the keep rule has them, so that `cluster health` no longer names them.
+    if after == before && !table.stored().lost().contains(name) {
         return Ok(());
     }
     if before.versioning.is_some() && after.versioning.is_none() {
@@ -136,9 +137,11 @@ fn check_total(table: &BucketTable, name: &str, record: Option<&Bytes>) -> Resul
     Ok(())
 }
 
-/// Opens the buckets whose deletion was cut, for example by a crash. Does nothing while a change has the turn.
-pub(super) async fn open_abandoned(call: &ClientCall) -> Result<(), KvError> {
+/// Completes the settings after a repair, and opens the buckets whose deletion was cut, for example by a crash. Does nothing
+/// while a change has the turn.
+pub(super) async fn mend(call: &ClientCall) -> Result<(), KvError> {
     let Ok(_turn) = call.buckets.changing.try_lock() else { return Ok(()) };
+    Box::pin(call.ranges.buckets().mend(call.buckets.recent().stored())).await?;
     if call.raft.is_leader() && closing::first_closed(&call.buckets.recent()).is_some() {
         leading(call).await?;
         closing::open_all(call).await?;

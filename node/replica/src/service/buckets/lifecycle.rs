@@ -70,7 +70,7 @@ impl Lifecycle {
         loop {
             sleep(ROUND_INTERVAL).await;
             let table = call.buckets.recent();
-            if std::mem::replace(&mut version, table.stored().version()) != version {
+            if std::mem::replace(&mut version, table.stored().revision()) != version {
                 rules = active_rules(&table);
             }
             if !call.ranges.gate().is_attached() {

@@ -164,23 +164,23 @@ impl Buckets {
                 sleep(ROUND_INTERVAL).await;
             }
         };
-        let reopen = async {
+        let mend = async {
             loop {
                 sleep(ROUND_INTERVAL).await;
-                if let Err(error) = changes::open_abandoned(&call).await {
-                    tracing::debug!(target: LOG, %error, "a closed bucket is not opened");
+                if let Err(error) = changes::mend(&call).await {
+                    tracing::debug!(target: LOG, %error, "cannot mend the settings of buckets");
                 }
             }
         };
         futures::join!(
             refresh,
-            Box::pin(reopen),
+            Box::pin(mend),
             Box::pin(buckets.quotas.run(&call)),
             Box::pin(buckets.lifecycle.run(&call))
         );
     }
 
-    /// Returns what an operator should know: public buckets, paused or idle rules, and quotas that are used up.
+    /// Returns what an operator should know: lost settings, public buckets, paused or idle rules, and quotas that are used up.
     pub(super) async fn notices(&self, shared: &Arc<Shared>) -> Vec<Problem> {
         let table = self.current(shared).await.unwrap_or_else(|_| self.recent());
         let mut notices = Vec::new();
@@ -188,6 +188,15 @@ impl Buckets {
             let mut add = |kind: &str, message: String| {
                 notices.push(Problem { node: None, kind: kind.into(), message, command: None });
             };
+            if table.stored().lost().contains(name) {
+                let message = format!(
+                    "the bucket {name} has a keep rule, but has lost its settings. Its versions and locks still hold. Set its \
+                     lifecycle, quota, policy and --object-lock anew with `kvadmin bucket set {name}`, or confirm it as it \
+                     is with --keep-versions {}",
+                    if settings.versioning.is_some_and(|it| it.is_suspended) { "off" } else { "forever" }
+                );
+                add("settings-lost", message);
+            }
             if let Some(policy) = table.policy(name) {
                 let grants: String = policy.to_string().chars().take(200).collect();
                 add("public-bucket", format!("the bucket {name} is public: everyone may {grants}"));
@@ -230,6 +239,8 @@ impl Buckets {
             "Buckets in which everyone may read something.",
             public as u64,
         );
+        let help = "Buckets that have a keep rule, but have lost their settings in a repair.";
+        metrics.gauge("kvnode_bucket_settings_lost", help, table.stored().lost().len() as u64);
         self.lifecycle.metrics(metrics);
         self.quotas.metrics(&table, metrics);
     }

@@ -6,6 +6,7 @@ mod groups;
 mod locks;
 mod native;
 mod past;
+mod repaired;
 mod restores;
 mod s3;
 
