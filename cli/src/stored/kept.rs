@@ -67,7 +67,9 @@ pub fn order_text(encoded: &[u8]) -> String {
         }
         Some(KeepOrder::Mend(id)) => format!("mend version {}", format_id(id)),
         Some(KeepOrder::Discard) => "discard".into(),
-        Some(KeepOrder::Remove { bypasses_governance }) => format!("remove{}", bypass(bypasses_governance)),
+        Some(KeepOrder::Remove { bypasses_governance } | KeepOrder::Withdraw { bypasses_governance }) => {
+            format!("remove{}", bypass(bypasses_governance))
+        }
         Some(KeepOrder::Expire) => "expire".into(),
         Some(KeepOrder::SetRetention { retention, bypasses_governance }) => {
             let new = lock(VersionLock { retention, has_legal_hold: false });

@@ -47,6 +47,12 @@ pub enum KeepOrder {
     Mend(u64),
     /// Removes the version in spite of its lock. If it is the current value, no older one takes its place.
     Discard,
+    /// [`KeepOrder::Remove`], but only the removal of the newest version uncovers another one. That differs if the newest
+    /// version is lost, and no stored marker stands in for it.
+    Withdraw {
+        /// True if only compliance and a legal hold protect it.
+        bypasses_governance: bool,
+    },
 }
 
 impl KeepOrder {
@@ -54,6 +60,12 @@ impl KeepOrder {
     #[must_use]
     pub fn for_op(&self, op: u16) -> Op {
         Op::Keeping { op, order: self.encode() }
+    }
+
+    /// Returns true if the order can only remove a version.
+    #[must_use]
+    pub fn is_removal(&self) -> bool {
+        matches!(self, Self::Remove { .. } | Self::Expire | Self::Discard | Self::Withdraw { .. })
     }
 
     /// Returns true if the put with this order may go straight to a hidden key.
@@ -96,6 +108,7 @@ impl KeepOrder {
                 varint::put(&mut out, *id);
             }
             Self::Discard => out.push(10),
+            Self::Withdraw { bypasses_governance } => out.extend([11, u8::from(*bypasses_governance)]),
         }
         out.into()
     }
@@ -123,6 +136,7 @@ impl KeepOrder {
             },
             9 => Self::Mend(take_number(rest)?),
             10 => Self::Discard,
+            11 => Self::Withdraw { bypasses_governance: take_flag(rest)? },
             _ => return None,
         };
         rest.is_empty().then_some(order)
@@ -188,7 +202,7 @@ mod tests {
             replaced_at: Some(7),
             origin: Some(5),
         };
-        let examples: [(KeepOrder, &[u8]); 10] = [
+        let examples: [(KeepOrder, &[u8]); 11] = [
             (KeepOrder::Lock(lock), &[1, 2, 0xac, 2, 1]),
             (KeepOrder::Restore(stamp), &[2, 13, 2, 0xac, 2, 1, 9, 7, 5]),
             (KeepOrder::Remove { bypasses_governance: true }, &[3, 1]),
@@ -199,6 +213,7 @@ mod tests {
             (KeepOrder::Insert { stamp, written_at: Some(3) }, &[8, 13, 2, 0xac, 2, 1, 9, 7, 5, 4]),
             (KeepOrder::Mend(300), &[9, 0xac, 2]),
             (KeepOrder::Discard, &[10]),
+            (KeepOrder::Withdraw { bypasses_governance: true }, &[11, 1]),
         ];
         for (order, bytes) in examples {
             assert_eq!(order.encode(), bytes);

@@ -165,8 +165,7 @@ impl ObjectChange<'_> {
                 .insert(self.object.clone(), plain.filter(|_| order.is_none()).ok_or(KeepRefusal::NoRule)?);
             return Ok(());
         };
-        let is_removal =
-            matches!(order, Some(KeepOrder::Remove { .. } | KeepOrder::Expire | KeepOrder::Discard));
+        let is_removal = order.as_ref().is_some_and(KeepOrder::is_removal);
         refuse_if(is_too_long && !is_removal, KeepRefusal::KeyTooLong)?;
         refuse_if(rule.is_closed && !is_removal, KeepRefusal::Closed)?;
         match (op, plain, order) {
@@ -184,6 +183,9 @@ impl ObjectChange<'_> {
             (Op::EditVersion { id, .. }, _, Some(KeepOrder::Discard)) => self.discard(*id),
             (Op::EditVersion { id, .. }, _, Some(KeepOrder::Remove { bypasses_governance })) => {
                 self.remove(*id, bypasses_governance)
+            }
+            (Op::EditVersion { id, .. }, _, Some(KeepOrder::Withdraw { bypasses_governance })) => {
+                self.withdraw(*id, bypasses_governance)
             }
             (Op::EditVersion { id, .. }, _, Some(KeepOrder::Expire)) => self.expire(*id),
             (Op::EditVersion { id, .. }, _, Some(order)) => self.amend(*id, order),
@@ -328,6 +330,21 @@ impl ObjectChange<'_> {
         refuse_if(version.stamp.lock.holds(self.now(), bypasses_governance), KeepRefusal::Locked)?;
         self.delete(&version);
         self.uncover_newest()
+    }
+
+    fn withdraw(&mut self, id: u64, bypasses_governance: bool) -> Result<(), Unplanned> {
+        let newest = if self.read(self.object)?.is_none() { self.newest_hidden(1)?.pop() } else { None };
+        let Some(hidden_value) = newest.filter(|newest| !newest.stamp.is_marker) else {
+            return self.remove(id, bypasses_governance);
+        };
+        // Clients see a marker with this id in front: see `stand_in.rs`.
+        if hidden_value.stamp.id.checked_add(1) == Some(id) {
+            return self.uncover_newest();
+        }
+        let Some(version) = self.find(id)? else { return Ok(()) };
+        refuse_if(version.stamp.lock.holds(self.now(), bypasses_governance), KeepRefusal::Locked)?;
+        self.delete(&version);
+        Ok(())
     }
 
     /// The decision for an expiry is older than its entry. Meanwhile, a removal may have made the version the newest one.

@@ -144,15 +144,13 @@ impl<'a> VersionMerge<'a> {
 
     /// Returns a version that may be this one after a repair, which keeps the value, but not always its stamp and metadata.
     pub(super) fn stripped_twin(&self, version: &ComparedVersion) -> Option<ComparedVersion> {
-        let id = version.facts.id;
-        // Without its metadata, a value of a range that has moved has a lower revision.
-        let moved = self
-            .current()
-            .filter(|it| version.facts.is_current() && it.facts.id < id && it.written_at.is_none());
-        self.window.get(&id).copied().or(moved).filter(|it| {
-            let has_lost = !version.facts.is_null || it.written_at.is_none() && version.written_at.is_some();
-            let are_values = !it.facts.is_marker && !version.facts.is_marker;
-            are_values && it.facts.is_null && has_lost && it.value_bytes == version.value_bytes
+        self.window.get(&version.facts.id).copied().filter(|it| {
+            let has_lost_stamp = it.facts.is_null && !version.facts.is_null;
+            let has_lost_metadata = it.written_at.is_none() && version.written_at.is_some();
+            let are_alike =
+                !it.facts.is_marker && !version.facts.is_marker && it.value_bytes == version.value_bytes;
+            // A retention would forbid the exchange.
+            are_alike && (has_lost_stamp || has_lost_metadata) && it.facts.lock.retention.is_none()
         })
     }
 

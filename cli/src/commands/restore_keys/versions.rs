@@ -246,9 +246,15 @@ impl<'a> VersionCopy<'a> {
         stripped: &ComparedVersion,
         version: &ComparedVersion,
     ) -> Result<(), Unwritten> {
-        let removal = Batch::new().edit_version(self.key.clone(), stripped.facts.id, REMOVAL);
         // A current value stays current, even if the backup has it as an old version.
-        let facts = VersionFacts { replaced_at: stripped.facts.replaced_at, ..version.facts };
+        let mut facts = VersionFacts { replaced_at: stripped.facts.replaced_at, ..version.facts };
+        let mut removal = Batch::new();
+        if stripped.facts.lock.has_legal_hold {
+            // It is lifted only within this write: a user may have set it, and not the repair.
+            removal = removal.edit_version(self.key.clone(), facts.id, VersionEdit::Hold(false));
+            facts.lock.has_legal_hold = true;
+        }
+        let removal = removal.edit_version(self.key.clone(), facts.id, REMOVAL);
         if self.write(version, removal, restored(version, facts), None).await?.is_some() {
             self.counts.mended += 1;
             if facts.is_current() && version.facts.is_current() {

@@ -78,7 +78,7 @@ pub const VERSIONS: Feature = Feature { name: "versions", title: "the keeping of
 pub const PROVISIONING: Feature =
     Feature { name: "provisioning", title: "the creation of users and buckets by settings" };
 
-/// Orders that insert, mend and discard versions, and the lock of an addition.
+/// Orders that insert, mend, discard and withdraw versions, and the lock of an addition.
 pub const MENDING: Feature = Feature { name: "mending", title: "the exact restore of versions" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.

@@ -64,10 +64,7 @@ impl ObjectHistory {
         written: Option<Row>,
         at: ChangeMoment,
     ) -> Option<()> {
-        allow(
-            !rule.is_closed
-                || matches!(order, Some(KeepOrder::Remove { .. } | KeepOrder::Expire | KeepOrder::Discard)),
-        )?;
+        allow(!rule.is_closed || order.as_ref().is_some_and(KeepOrder::is_removal))?;
         let now = u64::from(at.written_at.min(at.time + 3_600));
         match (op, order) {
             (Op::EditVersion { id, .. }, Some(KeepOrder::Discard)) => self.discard(*id, at),
@@ -170,7 +167,7 @@ impl ObjectHistory {
 
     fn edit(&mut self, id: u64, order: KeepOrder, now: u64) -> Option<()> {
         let Some(at) = self.position(id) else {
-            return allow(matches!(order, KeepOrder::Remove { .. } | KeepOrder::Expire));
+            return allow(order.is_removal());
         };
         let is_newest = at + 1 == self.versions.len();
         let ModelVersion { stamp, row, stored_as } = &mut self.versions[at];
@@ -180,7 +177,7 @@ impl ObjectHistory {
             running.is_none_or(|retention| bypasses && retention.mode == RetentionMode::Governance)
         };
         match order {
-            KeepOrder::Remove { bypasses_governance } => {
+            KeepOrder::Remove { bypasses_governance } | KeepOrder::Withdraw { bypasses_governance } => {
                 allow(yields(bypasses_governance) && !lock.has_legal_hold)?;
                 self.versions.remove(at);
                 return Some(());

@@ -60,7 +60,11 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
             KeyChange::EditVersion { key, .. } if is_among_lost(call, key) => return Err(texts::keys_lost()),
             KeyChange::EditVersion { key, id, edit } => match *edit {
                 VersionEdit::Remove { bypasses_governance } => {
-                    KeepOrder::Remove { bypasses_governance: bypasses_governance && may_bypass }
+                    let bypasses_governance = bypasses_governance && may_bypass;
+                    match call.raft.facts().require(MENDING).await? {
+                        Ok(()) => KeepOrder::Withdraw { bypasses_governance },
+                        Err(_) => KeepOrder::Remove { bypasses_governance },
+                    }
                 }
                 VersionEdit::Expire => KeepOrder::Expire,
                 VersionEdit::Retain { retention, bypasses_governance } => {

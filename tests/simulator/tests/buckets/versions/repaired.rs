@@ -201,3 +201,23 @@ fn key_whose_newest_version_is_lost_is_absent_for_all_calls() {
         assert_eq!(listed(&client, BrowseVersions::key("shop/a")).await, []);
     });
 }
+
+/// Catches: an old value that becomes current when another old version is removed, in a directory to which the repair has
+/// added no marker.
+#[test]
+fn only_the_removal_of_the_stand_in_marker_uncovers_an_old_value() {
+    simulate(async |world| {
+        let (mut node, s3) = versioned_shop(world.nodes(1)).await;
+        let oldest = put(&s3, "a", "oldest").await;
+        put(&s3, "a", "old").await;
+        put(&s3, "a", "lost").await;
+        restart_after(&mut node, deletes(&["shop/a"])).await;
+        let client = node.client();
+        let s3 = node.s3(node.ids()[0]);
+        s3.ask(&format!("DELETE /shop/a?versionId={oldest}")).await.ok();
+        assert_eq!(client.get("shop/a").await, Ok(None));
+        let marker = listed(&client, BrowseVersions::key("shop/a")).await[0].facts.shown_id();
+        s3.ask(&format!("DELETE /shop/a?versionId={marker}")).await.ok();
+        assert_eq!(history(&client, "shop/a").await, ["old"]);
+    });
+}
