@@ -277,6 +277,11 @@ impl StoredVersion {
         self.extras.metadata.origin().unwrap_or(self.seq)
     }
 
+    /// Returns true if this row has the value that the put with this sequence number has written.
+    pub(crate) fn has_value_of(&self, put: Seq) -> bool {
+        self.value != InternalValue::Tombstone && self.record_seq() == put
+    }
+
     pub(crate) fn without_extras(self) -> (Seq, InternalValue) {
         (self.seq, self.value)
     }

@@ -125,7 +125,7 @@ impl InternalValue {
         Ok(match op {
             Op::Check { .. } | Op::CheckRange(_) | Op::Add { .. } | Op::Session { .. } => None,
             Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => None,
-            Op::EditVersion { .. } | Op::Keeping { .. } => None,
+            Op::EditVersion { .. } | Op::Keeping { .. } | Op::PartsOf { .. } => None,
             Op::Delete { .. } => Some(Self::Tombstone),
             Op::Put { value: OpValue::At { pointer, value_bytes, expires }, .. } => {
                 Some(Self::Pointer(value_pointer(*pointer, *value_bytes), *expires))

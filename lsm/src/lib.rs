@@ -293,7 +293,7 @@ pub use kv_vlog::{Position, Verified};
 #[doc(hidden)]
 pub use log_clock::{ClockOffsets, LogClock};
 #[doc(hidden)]
-pub use parts::{PartPointer, PartPointers};
+pub use parts::{PartPointer, PartPointers, PartsName};
 #[doc(hidden)]
 pub use read::cold_ahead::ColdReadAhead;
 #[doc(hidden)]

@@ -6,6 +6,9 @@
 //! - Compactions judge expiry by a log time before the join, at which the part was still valid.
 //! - One change-set records the table with the joined value and the tombstones of its parts' keys.
 //! - Compactions never rewrite the pointer of a part. GC's remaps keep it valid.
+//!
+//! A join may also take all parts of a version of its object. That version is then the newest one of its key, so the same holds
+//! for it. Thus any number of versions of one object may point to a part, under its own key and under hidden ones.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,6 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_vfs::varint;
 use kv_vlog::{PartKey, PartList, PartName, Pointer};
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::key::{InternalValue, Seq, ValuePointer, value_pointer};
 
@@ -40,6 +44,25 @@ pub struct PartPointer {
     pub range: Range<u64>,
 }
 
+/// Hash of the names of the parts of a value. Versions that share their parts have the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartsName([u8; 16]);
+
+impl PartsName {
+    /// Returns the name of the parts in a list, whatever their source is.
+    #[must_use]
+    pub fn of(list: &PartList) -> Self {
+        let mut hash = Xxh3::new();
+        hash.update(&list.upload.0);
+        for PartName { number, seq, bytes } in &list.parts {
+            hash.update(&number.to_le_bytes());
+            hash.update(&seq.to_le_bytes());
+            hash.update(&bytes.to_le_bytes());
+        }
+        Self(hash.digest128().to_le_bytes())
+    }
+}
+
 impl PartPointers {
     /// Returns `None` unless there is one pointer for each part of the list.
     pub(crate) fn new(list: PartList, pointers: Vec<Pointer>) -> Option<Self> {
@@ -56,6 +79,11 @@ impl PartPointers {
     #[must_use]
     pub fn list(&self) -> &PartList {
         &self.0.list
+    }
+
+    /// Returns true if the list names the same parts, whatever its source is.
+    pub(crate) fn are_those_of(&self, list: &PartList) -> bool {
+        (self.list().upload, &self.list().parts) == (list.upload, &list.parts)
     }
 
     /// Returns the parts in order.

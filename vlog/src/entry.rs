@@ -172,6 +172,14 @@ pub enum Op {
         /// The order, which the engine decodes when it applies the entry.
         order: Bytes,
     },
+    /// Lets a join take its parts from any version of its object, also from a hidden one. It follows the changes and checks.
+    #[doc(hidden)]
+    PartsOf {
+        /// Number of the join in the entry. Unless its source is a [version](crate::PartSource::Version), the id is ignored.
+        op: u16,
+        /// Id of the version; 0: the null version.
+        id: u64,
+    },
 }
 
 /// Condition that a range has exactly `keys` keys, none of them newer than `newest`. Each new or changed key is newer, so
@@ -298,7 +306,7 @@ impl Op {
             Op::Attributes { attributes, .. } => attributes,
             Op::Owned { key } | Op::EditVersion { key, .. } => key,
             Op::Keeping { order, .. } => order,
-            Op::WriteTime { .. } | Op::Kept { .. } => &NOTHING,
+            Op::WriteTime { .. } | Op::Kept { .. } | Op::PartsOf { .. } => &NOTHING,
         }
     }
 

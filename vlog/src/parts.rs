@@ -50,7 +50,8 @@ impl UploadId {
 pub enum PartSource {
     /// Each part is the newest version of its key. The join deletes these keys.
     Upload,
-    /// The newest version of the joined key has this sequence number, and the same parts.
+    /// The newest version of the joined key has this sequence number, and the same parts. If the entry names a version of
+    /// the object for the join, the put of that version has this sequence number.
     Version(u64),
 }
 

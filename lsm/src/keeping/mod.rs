@@ -5,6 +5,7 @@
 //! plan     a pure function: from an entry and the keys before it, the rows to insert, or a refusal
 //! keeper   has the rules of a tree, and remembers the last plans for replicas that cannot read a key
 //! scan     reads the versions of objects in order
+//! sharing  versions of one object with the same parts
 //! ```
 //! A hidden key takes over the pointer, so no value is written again. For snapshots, transfers, comparisons and backups,
 //! it is an ordinary key.
@@ -25,6 +26,7 @@ pub(crate) mod plan;
 mod remote;
 mod rules;
 mod scan;
+mod sharing;
 mod stamp;
 mod stand_in;
 
@@ -36,6 +38,7 @@ pub use order::{KeepOrder, KeepRefusal};
 pub use remote::EntryResult;
 pub use rules::{KeepRule, KeepRules};
 pub use scan::{ScannedVersion, VersionScan, VersionStep, can_read, find_version};
+pub use sharing::{PartRepeats, list_to_share};
 pub use stamp::{RetainUntil, RetentionMode, VersionLock, VersionStamp};
 pub(crate) use stand_in::stand_in_marker;
 

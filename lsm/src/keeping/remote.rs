@@ -8,15 +8,15 @@ use kv_vfs::varint;
 use kv_vlog::{Entry, Expiry, PartList};
 
 use super::keys::record_name;
-use super::plan::{AdmittedEntry, PlannedRows, plan, possible_keys};
+use super::plan::{AdmittedEntry, PlannedRows, plan};
 use super::stamp::{VersionStamp, take_bytes, take_number};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
-use crate::key::{InternalValue, MAX_KEY, Seq, value_pointer};
+use crate::key::{InternalValue, MAX_KEY, Seq};
 use crate::parts::PartPointers;
 use crate::store::entry::{KnownResult, ViewAt};
 use crate::store::join::find_despite_damage;
-use crate::store::lost_records::{RecordName, find_lost_records, records_of};
+use crate::store::lost_records::{RecordName, TakenValue};
 use crate::store::{
     EntryEffect, Evaluation, ExportRecord, ExportValue, Ownership, Store, StoreInner, WriteOutcome,
 };
@@ -133,8 +133,10 @@ impl EntryResult {
         let mut bytes_left = FETCHED_BYTES_MAX;
         for row in self.rows.iter_mut().flatten() {
             let RemoteValue::InSegment(value_bytes, expires, list) = &row.value else { continue };
-            match row.find(&store.shared, *value_bytes, *expires, list.as_ref())? {
-                Some(found) => row.value = found,
+            let id = VersionStamp::of_row(row.seq, &row.metadata).id;
+            let taken = TakenValue { name: row.record_name(), id, list: list.as_ref() };
+            match taken.find(&store.shared, *value_bytes, *expires)? {
+                Some((value, parts)) => row.value = RemoteValue::Given(value, parts),
                 None if list.is_none() && *value_bytes <= bytes_left => {
                     bytes_left -= value_bytes;
                     missing.push(row.record_name());
@@ -254,56 +256,5 @@ impl RemoteRow {
     fn record_name(&self) -> RecordName {
         let (object, origin) = record_name(&self.key, self.seq, &self.metadata);
         (object.into_owned().into(), origin)
-    }
-
-    /// Finds the value that this row takes over. GC keeps it: a damaged table keeps its references until it is repaired,
-    /// and a repair flushes first.
-    fn find(
-        &self,
-        shared: &StoreInner,
-        value_bytes: u64,
-        expires: Expiry,
-        list: Option<&PartList>,
-    ) -> Result<Option<RemoteValue>, StoreError> {
-        let name = self.record_name();
-        let is_owner =
-            |row: &StoredVersion| row.value != InternalValue::Tombstone && row.record_seq() == name.1;
-        let view = shared.tree.view();
-        let mut unreadable = Vec::new();
-        for key in possible_keys(&name.0, VersionStamp::of_row(self.seq, &self.metadata).id) {
-            match view.find(&key, Seq::MAX) {
-                Ok(Some(row)) if is_owner(&row) => {
-                    return Ok(Some(RemoteValue::Given(row.value, row.extras.parts)));
-                }
-                Ok(_) => {}
-                Err(error) if error.is_damage() => unreadable.push(key),
-                Err(error) => return Err(error),
-            }
-        }
-        let wanted = list.into_iter().flat_map(records_of).chain([name.clone()]).collect();
-        // Newer tables come first, so no compaction drops the owner that is found.
-        for table in view.tables.iter() {
-            for key in unreadable
-                .iter()
-                .filter(|key| *table.meta.smallest <= ***key && ***key <= *table.meta.largest)
-            {
-                let found = match table.reader.find_version(key, Seq::MAX) {
-                    Ok(Some(row)) if is_owner(&row) => {
-                        return Ok(Some(RemoteValue::Given(row.value, row.extras.parts)));
-                    }
-                    Ok(_) => continue,
-                    Err(error) if error.is_damage() => find_lost_records(shared, table, &wanted)?,
-                    Err(error) => return Err(error.into()),
-                };
-                if let Some(at) = found.get(&name).filter(|_| found.len() == wanted.len()) {
-                    let pointers =
-                        |list| records_of(list).filter_map(|part| found.get(&part).copied()).collect();
-                    let parts = list.and_then(|list| PartPointers::new(list.clone(), pointers(list)));
-                    let value = InternalValue::Pointer(value_pointer(*at, value_bytes), expires);
-                    return Ok(Some(RemoteValue::Given(value, parts)));
-                }
-            }
-        }
-        Ok(None)
     }
 }

@@ -210,6 +210,11 @@ impl Doubts {
             if !(matches!(op, Op::Add { .. }) && written.contains(op.key())) {
                 certainty = certainty.min(self.of_read(before, op)?);
             }
+            if let Op::PartsOf { op, .. } = op
+                && let Some(join) = ops.get(usize::from(*op))
+            {
+                certainty = certainty.min(self.of_object(before, join.key())?);
+            }
             if op.is_change() {
                 written.insert(op.key());
             }
@@ -231,6 +236,7 @@ impl Doubts {
             Op::EditVersion { key, .. } => self.of_object(before, key),
             Op::Put { .. }
             | Op::Keeping { .. }
+            | Op::PartsOf { .. }
             | Op::Delete { .. }
             | Op::Session { .. }
             | Op::Attributes { .. }

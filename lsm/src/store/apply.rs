@@ -159,7 +159,8 @@ impl Store {
     /// Damage or a failed read.
     pub(crate) fn can_read_parts(&self, key: &[u8], list: &PartList) -> Result<(), StoreError> {
         let (view, read_point) = self.shared.tree.current_read();
-        has_all_parts(&ViewAt(&view, read_point.seq), key, list, read_point.time).map(drop)
+        let id = None;
+        has_all_parts(&ViewAt(&view, read_point.seq), key, list, id, read_point.time).map(drop)
     }
 
     /// Evaluates checks on the newest state, without a log entry. Returns the highest sequence number of this state, and

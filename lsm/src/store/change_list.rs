@@ -75,7 +75,7 @@ impl ChangeList {
                 Op::Delete { .. } => None,
                 Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => continue,
                 Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => continue,
-                Op::EditVersion { .. } | Op::Keeping { .. } => continue,
+                Op::EditVersion { .. } | Op::Keeping { .. } | Op::PartsOf { .. } => continue,
             };
             if !op.key().starts_with(RESERVED_PREFIX) {
                 self.push(op.key(), revision, put, time);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kv_vlog::{Codec, Expiry, StoredValue};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::entry::ViewAt;
 use super::read_points::visible_after;
 use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
 use crate::error::StoreError;
@@ -157,9 +158,13 @@ impl StateExport {
 
     /// Returns the existing keys of a range, in order.
     pub(crate) fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
-        // The active memtable of the view can still grow. The read point hides newer versions.
-        let seq = self.at().map_or(0, |at| visible_after(at.index));
-        scan(&self.view, range, ScanOrder::Ascending, ReadPoint { seq, time: self.time() }, CacheUse::Peek)
+        let ViewAt(view, seq) = self.keys();
+        scan(view, range, ScanOrder::Ascending, ReadPoint { seq, time: self.time() }, CacheUse::Peek)
+    }
+
+    /// Returns the keys of the state. The active memtable of the view can still grow, so newer versions are hidden.
+    pub(crate) fn keys(&self) -> ViewAt<'_> {
+        ViewAt(&self.view, self.at().map_or(0, |at| visible_after(at.index)))
     }
 
     fn value(&self, name: ValueName<'_>, slot: &InternalValue) -> Result<ExportValue, StoreError> {
@@ -223,7 +228,7 @@ impl StateExport {
         row: &StoredVersion,
         seq: Seq,
     ) -> Result<Option<ExportRecord>, StoreError> {
-        if row.record_seq() == seq && row.value != InternalValue::Tombstone {
+        if row.has_value_of(seq) {
             let value = self.value(ValueName::of(key, seq), &row.value)?;
             return Ok(Some(ExportRecord { key: key.clone(), seq, value }));
         }

@@ -8,13 +8,14 @@ use kv_manifest::names::{self, FileName};
 use kv_vfs::DirEntry;
 use kv_vlog::{KEPT_PREFIX, UploadId};
 
+use super::entry::ViewAt;
 use super::{LsmTree, Store, visible_after};
 use crate::error::StoreError;
 use crate::gc::parts::CountedParts;
 use crate::gc::usage::file_usage_with;
 use crate::gc::{FileDecision, FileUsage, IneligibleReason, Priority, file_usage};
 use crate::keeping::plan::possible_keys;
-use crate::keeping::{VersionStamp, record_name};
+use crate::keeping::{PartRepeats, VersionStamp, record_name};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
 use crate::read::versions::{KeptVersion, VersionUse};
@@ -100,8 +101,7 @@ impl DiskParts {
 #[derive(Clone, Debug, Default)]
 pub struct Census {
     segments: BTreeMap<u64, Counted>,
-    /// Revision of the first part of the last counted value. After a `touch`, two versions have the same parts.
-    last_parts: Option<Seq>,
+    repeats: PartRepeats,
     /// Revision of the last version. It has replaced the next one, if that has the same key.
     last_revision: Seq,
     keys: u64,
@@ -149,12 +149,10 @@ impl Census {
         let usage = if counts_elsewhere { VersionUse::Dead } else { version.usage };
         count(pointer, version.revision, usage);
         let Some(parts) = version.parts else { return };
-        let first = parts.iter().next().map(|part| part.seq);
-        let usage = if self.last_parts == first { VersionUse::Dead } else { usage };
+        let is_repeat = usage != VersionUse::Dead
+            && self.repeats.is_repeat_in(&ViewAt(&tree.view(), Seq::MAX), version.key, parts);
+        let usage = if is_repeat { VersionUse::Dead } else { usage };
         parts.iter().for_each(|part| count(&part.pointer, part.seq, usage));
-        if usage != VersionUse::Dead {
-            self.last_parts = first;
-        }
     }
 }
 

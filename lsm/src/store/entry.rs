@@ -9,12 +9,13 @@ use kv_vlog::{
     Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, PartList, PartSource, RangeCheck, with_seqs,
 };
 
-use super::join::{JoinedParts, insert_parts, keys_of_parts};
+use super::join::{JoinedParts, find_named_source, insert_parts, keys_of_parts, named_version};
 use super::metadata::EntryMetadata;
 use super::ownership::Ownership;
 use super::view::TreeView;
 use crate::error::StoreError;
 use crate::extras::StoredVersion;
+use crate::keeping::KeepRefusal;
 use crate::keeping::plan::PlannedRows;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
 use crate::read::scan::{ScanOrder, scan};
@@ -174,8 +175,11 @@ pub(crate) fn evaluate(
     let (mut first_change, mut has_sums) = (None, false);
     for (check, (seq, op)) in (0u32..).zip(with_seqs(index, ops)) {
         match op {
-            Op::Put { key, value: OpValue::Parts { list, .. } } if !has_all_parts(keys, key, list, time)? => {
-                return Ok(WriteOutcome::Refused { check, current: None }.into());
+            Op::Put { key, value: OpValue::Parts { list, .. } }
+                if !has_all_parts(keys, key, list, named_version(ops, seq), time)? =>
+            {
+                let refused = named_version(ops, seq).map(|_| KeepRefusal::NoVersion.at(check));
+                return Ok(refused.unwrap_or(WriteOutcome::Refused { check, current: None }).into());
             }
             Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } | Op::EditVersion { .. } => {
                 first_change.get_or_insert_with(|| seq + Ownership::shift_of(ownership, index));
@@ -202,7 +206,8 @@ pub(crate) fn evaluate(
             | Op::WriteTime { .. }
             | Op::Owned { .. }
             | Op::Kept { .. }
-            | Op::Keeping { .. } => {}
+            | Op::Keeping { .. }
+            | Op::PartsOf { .. } => {}
         }
     }
     let outcome = first_change.map_or(WriteOutcome::Nothing, |revision| WriteOutcome::Done { revision });
@@ -299,14 +304,19 @@ fn version_of(op: &Op, sums: &mut std::slice::Iter<'_, Sum>) -> Result<Option<In
     Ok(Some(sum.to_value()))
 }
 
-/// Returns true if a join of `key` finds its parts at the log time `time`.
+/// Returns true if a join of `key` finds its parts at the log time `time`. `id`: see [`named_version`].
 pub(super) fn has_all_parts(
     keys: &impl KeysBefore,
     key: &[u8],
     list: &PartList,
+    id: Option<u64>,
     time: LogTime,
 ) -> Result<bool, StoreError> {
     if let PartSource::Version(seq) = list.source {
+        if let Some(id) = id {
+            let source = find_named_source(keys, key, id, seq)?;
+            return Ok(source.is_some_and(|row| !row.value.is_deleted_or_expired(time)));
+        }
         let newest = keys.newest(key)?;
         return Ok(newest.is_some_and(|(found, value)| found == seq && !value.is_deleted_or_expired(time)));
     }

@@ -7,6 +7,7 @@ use kv_manifest::Edit;
 use kv_vfs::planted_bug;
 use kv_vlog::{LogTime, PartList, Pointer, Position, StoredValue};
 
+use super::imported_parts::ImportedParts;
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
 use super::ownership::Ownership;
 use super::read_points::visible_after;
@@ -32,8 +33,8 @@ pub(crate) const INSTALL_CAUSE: &str = "install";
 const DEEPEST_LEVEL: u8 = LEVELS as u8 - 1;
 
 /// A state that is being received. It consists of new tables and new value segments, which reads do not use
-/// before [`Store::install`]. Needs memory for one group of values, and for the index and filter of one
-/// table.
+/// before [`Store::install`]. Needs memory for one group of values, for the index and filter of one
+/// table, and for the locations of the parts of hidden versions. It stores parts that versions share only once.
 ///
 /// While the disk is nearly full, each complete segment moves to the object store at once, if there is one.
 ///
@@ -49,6 +50,7 @@ pub struct StateImport {
     pub(crate) staged: Option<TablesToInstall>,
     /// Version of `last_key`, if its parts are still being received.
     joining: Option<Joining>,
+    parts: ImportedParts,
     log_checksum: Option<u64>,
     pub(crate) sessions: Sessions,
     pub(crate) ownership: Option<Arc<Ownership>>,
@@ -63,6 +65,8 @@ struct Joining {
     metadata: VersionMetadata,
     list: PartList,
     pointers: Vec<Pointer>,
+    /// Pointers of all parts, if an earlier version has the same ones.
+    shared: Vec<Pointer>,
 }
 
 impl Store {
@@ -79,6 +83,7 @@ impl Store {
             tables: ReceivedTables::new(&self.shared, INSTALL_CAUSE),
             staged: None,
             joining: None,
+            parts: ImportedParts::default(),
             log_checksum: None,
             sessions: Sessions::default(),
             ownership: None,
@@ -201,7 +206,8 @@ impl StateImport {
         let at = value_pointer(self.put_value(&record_key, record_seq, &stored)?, stored.value_bytes);
         let value = InternalValue::Pointer(at, stored.expires);
         let Some(list) = stored.part_list() else { return self.put_version(seq, &value, &metadata.into()) };
-        self.joining = Some(Joining { seq, value, metadata, list, pointers: Vec::new() });
+        let shared = self.parts.find(&list);
+        self.joining = Some(Joining { seq, value, metadata, list, pointers: Vec::new(), shared });
         Ok(())
     }
 
@@ -220,12 +226,17 @@ impl StateImport {
         }
         let key = joining.list.upload.part_key(name.number);
         value.verify(&key).map_err(|why| wrong(&why))?;
-        joining.pointers.push(self.put_value(&key, name.seq, value)?);
+        let at = match joining.shared.get(number) {
+            Some(at) => *at,
+            None => self.put_value(&key, name.seq, value)?,
+        };
+        joining.pointers.push(at);
         if joining.pointers.len() < joining.list.parts.len() {
             self.joining = Some(joining);
             return Ok(());
         }
-        let Joining { seq, value, metadata, list, pointers } = joining;
+        let Joining { seq, value, metadata, list, pointers, .. } = joining;
+        self.parts.note(&self.last_key, &list, &pointers);
         self.put_version(seq, &value, &VersionExtras { parts: PartPointers::new(list, pointers), metadata })
     }
 

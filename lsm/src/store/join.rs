@@ -5,14 +5,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_vfs::planted_bug;
-use kv_vlog::{Entry, Op, OpValue, PartKey, PartList, PartName, PartSource, Pointer, UploadId, with_seqs};
+use kv_vlog::{
+    Entry, Expiry, Op, OpValue, PartKey, PartList, PartName, PartSource, Pointer, UploadId, with_seqs,
+};
 
 use super::StoreInner;
-use super::lost_records::{RecordName, find_lost_records, records_of};
+use super::entry::{KeysBefore, ViewAt};
+use super::lost_records::{RecordName, TakenValue, find_lost_records, records_of};
 use super::metadata::EntryMetadata;
 use super::view::{Table, TreeView};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
+use crate::keeping::plan::possible_keys;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::parts::PartPointers;
 use crate::read::values::ScanRange;
@@ -37,6 +41,29 @@ fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Bytes, &PartList)> {
         Op::Put { key, value: OpValue::Parts { list, .. } } => Some((seq, key, &**list)),
         _ => None,
     })
+}
+
+/// Returns the id of the version from which the join `seq` takes its parts, if an [`Op::PartsOf`] names one. The last one counts.
+pub(super) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
+    ops.iter().rev().find_map(|op| match op {
+        Op::PartsOf { op, id } if *op == seq as u16 => Some(*id),
+        _ => None,
+    })
+}
+
+/// Returns the row that has the value of the put `put`, under a key that the version `id` of an object may have.
+pub(super) fn find_named_source(
+    keys: &impl KeysBefore,
+    object: &[u8],
+    id: u64,
+    put: Seq,
+) -> Result<Option<StoredVersion>, StoreError> {
+    for key in possible_keys(&Bytes::copy_from_slice(object), id) {
+        if let Some(row) = keys.newest_row(&key)?.filter(|row| row.has_value_of(put)) {
+            return Ok(Some(row));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the keys of parts that an entry deletes unless it is refused, each with the number of its tombstone.
@@ -67,15 +94,25 @@ pub(super) fn insert_parts(
 
 /// Finds the parts of the joins of an entry whose conditions hold.
 pub(crate) fn find_joined(view: &TreeView, entry: &Entry) -> Result<JoinedParts, StoreError> {
-    joins(entry).map(|(seq, key, list)| Ok((seq, find_parts(view, key, list)?))).collect()
+    let ops = entry.payload.ops();
+    joins(entry)
+        .map(|(seq, key, list)| Ok((seq, find_parts(view, key, list, named_version(ops, seq))?)))
+        .collect()
 }
 
-fn find_parts(view: &TreeView, key: &[u8], list: &PartList) -> Result<PartPointers, StoreError> {
+fn find_parts(
+    view: &TreeView,
+    key: &[u8],
+    list: &PartList,
+    id: Option<u64>,
+) -> Result<PartPointers, StoreError> {
     let mut pointers = Vec::with_capacity(list.parts.len());
     if let PartSource::Version(seq) = list.source {
-        let parts = view.find(key, seq)?.and_then(|version| version.extras.parts);
-        let parts =
-            parts.filter(|parts| (parts.list().upload, &parts.list().parts) == (list.upload, &list.parts));
+        let source = match id {
+            Some(id) => find_named_source(&ViewAt(view, Seq::MAX), key, id, seq)?,
+            None => view.find(key, seq)?,
+        };
+        let parts = source.and_then(|version| version.extras.parts).filter(|parts| parts.are_those_of(list));
         pointers.extend(parts.iter().flat_map(PartPointers::iter).map(|part| pointer(&part.pointer)));
     } else {
         // The evaluation has decided about expiry. Unlike a scan, a lookup meets no damage of other keys.
@@ -99,8 +136,14 @@ pub(crate) fn find_despite_damage(shared: &StoreInner, entry: &Entry) -> Result<
     let view = shared.tree.view();
     let find = |(seq, key, list): (Seq, &Bytes, &PartList)| {
         let mut search = PartSearch { view: &view, found: BTreeMap::new(), damaged: BTreeMap::new() };
-        search.in_readable_versions(key, list)?;
-        search.in_lost_versions(shared, list)?;
+        if let (PartSource::Version(put), Some(id)) = (list.source, named_version(entry.payload.ops(), seq)) {
+            let source = TakenValue { name: (key.clone(), put), id, list: Some(list) };
+            let parts = source.find(shared, list.value_bytes(), Expiry::NEVER)?.and_then(|(_, parts)| parts);
+            search.add(parts);
+        } else {
+            search.in_readable_versions(key, list)?;
+            search.in_lost_versions(shared, list)?;
+        }
         let pointers = records_of(list).filter_map(|name| search.found.get(&name).copied()).collect();
         let lost = "a write joins parts whose locations are lost with a table";
         let parts =
@@ -119,13 +162,16 @@ struct PartSearch<'a> {
 }
 
 impl PartSearch<'_> {
+    fn add(&mut self, parts: Option<PartPointers>) {
+        if let Some(parts) = parts {
+            self.found.extend(records_of(parts.list()).zip(parts.iter().map(|part| pointer(&part.pointer))));
+        }
+    }
+
     fn in_readable_versions(&mut self, key: &[u8], list: &PartList) -> Result<(), StoreError> {
         if let PartSource::Version(seq) = list.source {
             let parts = self.version(key, seq)?.and_then(|version| version.extras.parts);
-            if let Some(parts) = parts {
-                self.found
-                    .extend(records_of(parts.list()).zip(parts.iter().map(|part| pointer(&part.pointer))));
-            }
+            self.add(parts);
             return Ok(());
         }
         for (key, seq) in records_of(list) {

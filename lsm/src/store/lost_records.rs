@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_vfs::{Patience, planted_bug};
-use kv_vlog::{PartList, Pointer};
+use kv_vlog::{Expiry, PartList, Pointer};
 
 use super::StoreInner;
 use super::view::Table;
 use crate::cold::access::waiting;
 use crate::error::StoreError;
-use crate::key::{Seq, pointer};
-use crate::parts::shared_key;
+use crate::keeping::plan::possible_keys;
+use crate::key::{InternalValue, Seq, pointer, value_pointer};
+use crate::parts::{PartPointers, shared_key};
 
 /// Key and sequence number in a value record.
 pub(crate) type RecordName = (Bytes, Seq);
@@ -64,4 +65,65 @@ pub(crate) fn find_lost_records(
         waiting(Patience::Background, search)?;
     }
     Ok(found)
+}
+
+/// Value of a version that an entry takes over, or whose parts it takes.
+pub(crate) struct TakenValue<'a> {
+    /// Name of its record.
+    pub name: RecordName,
+    /// Id of the version.
+    pub id: u64,
+    pub list: Option<&'a PartList>,
+}
+
+impl TakenValue<'_> {
+    /// Finds the value and its parts, although a table may be damaged at its key. A lost pointer gets this length and expiry.
+    ///
+    /// GC keeps the value: a damaged table keeps its references until it is repaired, and a repair flushes first.
+    pub(crate) fn find(
+        &self,
+        shared: &StoreInner,
+        value_bytes: u64,
+        expires: Expiry,
+    ) -> Result<Option<(InternalValue, Option<PartPointers>)>, StoreError> {
+        let Self { name, id, list } = self;
+        let (object, put) = name;
+        let view = shared.tree.view();
+        let mut unreadable = Vec::new();
+        for key in possible_keys(object, *id) {
+            match view.find(&key, Seq::MAX) {
+                Ok(Some(row)) if row.has_value_of(*put) => return Ok(Some((row.value, row.extras.parts))),
+                Ok(_) => {}
+                Err(error) if error.is_damage() => unreadable.push(key),
+                Err(error) => return Err(error),
+            }
+        }
+        let wanted = list.iter().copied().flat_map(records_of).chain([name.clone()]).collect();
+        // Newer tables come first, so no compaction drops the owner that is found.
+        for table in view.tables.iter() {
+            for key in unreadable
+                .iter()
+                .filter(|key| *table.meta.smallest <= ***key && ***key <= *table.meta.largest)
+            {
+                let found = match table.reader.find_version(key, Seq::MAX) {
+                    Ok(Some(row)) if row.has_value_of(*put) => {
+                        return Ok(Some((row.value, row.extras.parts)));
+                    }
+                    Ok(_) => continue,
+                    Err(error) if error.is_damage() => find_lost_records(shared, table, &wanted)?,
+                    Err(error) => return Err(error.into()),
+                };
+                if let Some(at) = found.get(name).filter(|_| found.len() == wanted.len()) {
+                    let pointers =
+                        |list| records_of(list).filter_map(|part| found.get(&part).copied()).collect();
+                    let parts = list.and_then(|list| PartPointers::new(list.clone(), pointers(list)));
+                    return Ok(Some((
+                        InternalValue::Pointer(value_pointer(*at, value_bytes), expires),
+                        parts,
+                    )));
+                }
+            }
+        }
+        Ok(None)
+    }
 }

@@ -23,6 +23,7 @@ mod files_export;
 mod flush;
 pub(crate) mod holds;
 mod import;
+mod imported_parts;
 pub(crate) mod join;
 pub(crate) mod key_spaces;
 mod log_checksum;

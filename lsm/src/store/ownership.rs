@@ -154,7 +154,8 @@ impl Ownership {
             | Op::Attributes { .. }
             | Op::WriteTime { .. }
             | Op::Kept { .. }
-            | Op::Keeping { .. } => true,
+            | Op::Keeping { .. }
+            | Op::PartsOf { .. } => true,
         };
         Self::is_move(ops) || ops.iter().all(is_writable)
     }

@@ -77,8 +77,10 @@ impl ReceivedTables {
         Ok((writer, tree.options.pick_options().table_bytes_in(2 * level_bytes, 2 * self.value_bytes)))
     }
 
+    /// Completes the open table. Staged tables may overlap, so the next version of a run may have any key.
+    ///
     /// A failed sync stops the store, because it is then unknown what is on disk.
-    fn end_table(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn end_table(&mut self) -> Result<(), StoreError> {
         let Some((writer, _)) = self.open.take() else { return Ok(()) };
         let summary = writer.finish().map_err(StoreError::from).inspect_err(|error| {
             if matches!(error, StoreError::Table(TableError::SyncFailed(_))) {

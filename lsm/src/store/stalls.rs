@@ -225,7 +225,8 @@ fn user_bytes(op: &Op) -> u64 {
         | Op::WriteTime { .. }
         | Op::Owned { .. }
         | Op::Kept { .. }
-        | Op::Keeping { .. } => return 0,
+        | Op::Keeping { .. }
+        | Op::PartsOf { .. } => return 0,
         Op::Attributes { attributes, .. } => return attributes.len() as u64,
     };
     op.key().len() as u64 + value

@@ -3,12 +3,14 @@
 //! With random keys, a range of keys has hardly one value in each file, so key order would cost a seek for each value. Old
 //! files come first, because their values are the least likely to be overwritten before the transfer ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::outgoing::{OutgoingTransfer, SurveyPage};
 use crate::error::StoreError;
+use crate::keeping::PartRepeats;
+use crate::key::ValuePointer;
 
 /// Limits of one round. A single file may exceed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +29,7 @@ impl Default for RoundLimits {
     }
 }
 
-/// Result of a survey: lengths of value records, in bytes.
+/// Result of a survey: lengths of value records, in bytes. A part counts once, however many versions share it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RoundTotals {
     /// Values that the receiver has.
@@ -53,12 +55,27 @@ pub(super) struct ChosenValue {
     pub written_at: Option<u32>,
 }
 
+/// A value or a part, as one version names it.
+#[derive(Clone, Copy)]
+enum SurveyedValue<'a> {
+    Whole {
+        written_at: Option<u32>,
+        hidden_key: Option<&'a Bytes>,
+    },
+    Part {
+        /// True if another version counts it.
+        is_repeat: bool,
+    },
+}
+
 /// The chosen values in one file.
 #[derive(Debug, Default)]
 pub(super) struct ChosenFile {
     pub by_segment: BTreeMap<u64, Vec<ChosenValue>>,
-    /// Key of the joined value of each part, and hidden key of each kept version, by segment and offset.
+    /// Hidden key of each kept version, by segment and offset.
     pub owners: BTreeMap<(u64, u32), Bytes>,
+    /// Segment and offset of each part.
+    parts: BTreeSet<(u64, u32)>,
     /// Memory, as a number of values.
     weight: u64,
     bytes: u64,
@@ -75,15 +92,17 @@ pub struct ValueChoice {
     /// Files from this number on are left to later rounds.
     first_left_out: u64,
     weight: u64,
+    /// Totals without the repeats of parts, except in `round_bytes`.
     totals: RoundTotals,
+    repeats: PartRepeats,
 }
 
 impl ValueChoice {
     /// Begins an empty choice.
     #[must_use]
     pub fn new(limits: RoundLimits) -> Self {
-        let (files, file_of, totals) = Default::default();
-        Self { limits, files, file_of, first_left_out: u64::MAX, weight: 0, totals }
+        let (files, file_of, totals, repeats) = Default::default();
+        Self { limits, files, file_of, first_left_out: u64::MAX, weight: 0, totals, repeats }
     }
 
     /// Adds the answer of [`IncomingTransfer::survey`](super::IncomingTransfer::survey) to a page of this transfer.
@@ -96,49 +115,69 @@ impl ValueChoice {
         page: &SurveyPage,
         lacking: &[bool],
     ) -> Result<(), StoreError> {
-        if lacking.len() < page.pointers.len() {
-            return Err(StoreError::Received("the answer to a survey is too short".into()));
-        }
-        let names = page.versions.iter().flat_map(|version| {
-            let parts = version.parts.iter().flat_map(|list| &list.parts).map(|_| (None, Some(&version.key)));
+        let mut flags = lacking.iter().copied();
+        let mut next_flag =
+            || flags.next().ok_or_else(|| StoreError::Received("the answer to a survey is too short".into()));
+        for (version, (at, parts)) in page.versions.iter().zip(&page.pointers) {
             let hidden_key = Some(&version.key).filter(|key| key.starts_with(kv_vlog::KEPT_PREFIX));
-            std::iter::once((version.metadata.written_at(), hidden_key)).chain(parts)
-        });
-        for ((at, is_lacking), (written_at, owner)) in page.pointers.iter().zip(lacking).zip(names) {
-            let bytes = u64::from(at.length);
-            if !is_lacking {
-                self.totals.reused_bytes += bytes;
-                continue;
+            let value = SurveyedValue::Whole { written_at: version.metadata.written_at(), hidden_key };
+            self.add_value(transfer, at, value, next_flag()?);
+            let Some(parts) = parts else { continue };
+            let is_repeat = self.repeats.is_repeat_in(&transfer.export.keys(), &version.key, parts);
+            for part in parts.iter() {
+                self.add_value(transfer, &part.pointer, SurveyedValue::Part { is_repeat }, next_flag()?);
             }
-            self.totals.lacking_bytes += bytes;
-            // A segment that was dropped since the export comes first: only the hold keeps its file.
-            let number = *self.file_of.entry(at.segment).or_insert_with(|| {
-                transfer
-                    .export
-                    .manifest
-                    .with_state(|state| state.segments.get(&at.segment).map_or(0, |found| found.file))
-            });
-            if number >= self.first_left_out {
-                continue;
-            }
-            let file = self.files.entry(number).or_default();
-            file.by_segment
-                .entry(at.segment)
-                .or_default()
-                .push(ChosenValue { offset: at.offset, written_at });
-            // A copy, because a slice would keep a whole block of a table in memory.
-            file.owners.extend(owner.map(|key| ((at.segment, at.offset), Bytes::copy_from_slice(key))));
-            let weight = 1 + owner
-                .map_or(0, |key| (size_of::<(u64, u32, Bytes)>() + key.len()) / size_of::<ChosenValue>());
-            file.weight += weight as u64;
-            file.bytes += bytes;
-            self.weight += weight as u64;
-            self.totals.round_bytes += bytes;
-            self.leave_out_newest_files();
-            assert!(!self.files.is_empty(), "each round sends a file, or the transfer would never end");
         }
-        assert!(self.totals.round_bytes <= self.totals.lacking_bytes, "a round sends only lacking values");
         Ok(())
+    }
+
+    /// A part is sent if any of its versions lacks it: an older receiver may find it for only some of them.
+    fn add_value(
+        &mut self,
+        transfer: &OutgoingTransfer,
+        at: &ValuePointer,
+        value: SurveyedValue<'_>,
+        is_lacking: bool,
+    ) {
+        let bytes = u64::from(at.length);
+        let counted_bytes = if matches!(value, SurveyedValue::Part { is_repeat: true }) { 0 } else { bytes };
+        if !is_lacking {
+            self.totals.reused_bytes += counted_bytes;
+            return;
+        }
+        self.totals.lacking_bytes += counted_bytes;
+        // A segment that was dropped since the export comes first: only the hold keeps its file.
+        let number = *self.file_of.entry(at.segment).or_insert_with(|| {
+            let manifest = &transfer.export.manifest;
+            manifest.with_state(|state| state.segments.get(&at.segment).map_or(0, |found| found.file))
+        });
+        if number >= self.first_left_out {
+            return;
+        }
+        let file = self.files.entry(number).or_default();
+        let location = (at.segment, at.offset);
+        let (written_at, further_memory) = match value {
+            SurveyedValue::Whole { written_at, hidden_key: None } => (written_at, 0),
+            SurveyedValue::Whole { written_at, hidden_key: Some(key) } => {
+                // A copy, because a slice would keep a whole block of a table in memory.
+                file.owners.insert(location, Bytes::copy_from_slice(key));
+                (written_at, size_of::<(u64, u32, Bytes)>() + key.len())
+            }
+            SurveyedValue::Part { .. } => {
+                if !file.parts.insert(location) {
+                    return;
+                }
+                (None, 2 * size_of_val(&location))
+            }
+        };
+        file.by_segment.entry(at.segment).or_default().push(ChosenValue { offset: at.offset, written_at });
+        let weight = (1 + further_memory / size_of::<ChosenValue>()) as u64;
+        file.weight += weight;
+        file.bytes += bytes;
+        self.weight += weight;
+        self.totals.round_bytes += bytes;
+        self.leave_out_newest_files();
+        assert!(!self.files.is_empty(), "each round sends a file, or the transfer would never end");
     }
 
     fn leave_out_newest_files(&mut self) {
@@ -155,6 +194,10 @@ impl ValueChoice {
     /// Returns the totals so far.
     #[must_use]
     pub fn totals(&self) -> RoundTotals {
-        self.totals
+        let RoundTotals { lacking_bytes, round_bytes, .. } = self.totals;
+        // The round knows exactly what it sends. The count misses a part that only a repeat lacks.
+        let is_last_round = self.first_left_out == u64::MAX;
+        let lacking_bytes = if is_last_round { round_bytes } else { lacking_bytes.max(round_bytes + 1) };
+        RoundTotals { lacking_bytes, ..self.totals }
     }
 }

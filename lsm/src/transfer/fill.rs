@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_vlog::{Pointer, StoredValue, ValueReader, ValueRecord};
+use kv_vlog::{Pointer, StoredValue, UploadId, ValueReader, ValueRecord};
 
 use super::choice::{ChosenFile, ChosenValue, ValueChoice};
 use super::outgoing::OutgoingTransfer;
@@ -28,7 +28,7 @@ pub struct FillRecord {
     pub value: StoredValue,
     /// Write time of the version, which its record does not have.
     pub written_at: Option<u32>,
-    /// For a part, the key of its joined value. For a kept version, its hidden key.
+    /// For a kept version, its hidden key. Older senders also name an owner for a part, which does not count.
     pub owner: Option<Bytes>,
 }
 
@@ -124,8 +124,8 @@ impl ValueFill {
         let (export, name) =
             (&self.transfer.export, ValueName { key, revision: *seq, owner: owner.as_ref().unwrap_or(key) });
         let value = export.repairs.read_stored(&export.log, name, at)?;
-        let record =
-            FillRecord { key: key.clone(), seq: *seq, value, written_at: *written_at, owner: owner.clone() };
+        let owner = owner.clone().filter(|_| UploadId::of_key(key).is_none());
+        let record = FillRecord { key: key.clone(), seq: *seq, value, written_at: *written_at, owner };
         self.named.pop_front();
         Ok(Some(record))
     }
@@ -186,7 +186,9 @@ impl ValueFill {
         if self.skipped.is_empty() {
             return Ok(());
         }
-        let is_skipped = |at: &ValuePointer| self.skipped.contains(&(at.segment, at.offset));
+        // Of the versions that share a part, only the first one names it.
+        let mut unnamed = self.skipped.clone();
+        let mut is_skipped = |at: &ValuePointer| unnamed.remove(&(at.segment, at.offset));
         let mut named = VecDeque::new();
         for item in self.transfer.export.scan(ScanRange::default())? {
             let item = item?;

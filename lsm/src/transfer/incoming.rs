@@ -1,11 +1,10 @@
 //! The receiver of one round of a transfer.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::TransferMark;
-use kv_vlog::Position;
+use kv_vlog::{PartList, Position, UploadId};
 
 use super::choice::RoundTotals;
 use super::fill::FillRecord;
@@ -15,7 +14,7 @@ use crate::compaction::pause::CompactionPause;
 use crate::compaction::repair::ListedVersion;
 use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
-use crate::key::{InternalValue, MAX_KEY, pointer, value_pointer};
+use crate::key::{InternalValue, MAX_KEY, Seq, pointer, value_pointer};
 use crate::parts::PartPointers;
 use crate::store::received_tables::ReceivedTables;
 use crate::store::received_values::ReceivedValues;
@@ -25,7 +24,7 @@ use crate::table::INLINE_BYTES_MAX;
 
 /// Number of batches of a round, unless they would be shorter than a segment. A crash loses at most one of them.
 const BATCHES: u64 = 256;
-/// Memory for the names of the values of a batch, in bytes.
+/// Memory for the names of values that wait for their run, in bytes.
 const NAMES_BYTES_MAX: usize = 64 << 20;
 
 /// One round of a transfer into a store. Reads and writes of the store are not affected before [`Store::install`].
@@ -41,8 +40,8 @@ pub struct IncomingTransfer {
 }
 
 enum RoundPhase {
-    /// The tables get the staged values that the sender still has.
-    Survey(LocalValues, ReceivedTables),
+    /// The tables get the staged values that the sender still has. Parts come out of the order of their keys.
+    Survey(LocalValues, ReceivedTables, UnsortedNames),
     Fill(RoundTotals, StagedBatch),
     Adoption(Adoption),
     Failed,
@@ -51,10 +50,15 @@ enum RoundPhase {
 /// Received values that are not recorded yet.
 struct StagedBatch {
     values: ReceivedValues,
-    /// Each value, with the key under which it is staged.
-    names: Vec<(Bytes, LocalValue)>,
-    names_bytes: usize,
+    names: UnsortedNames,
     value_bytes: u64,
+}
+
+/// Values in any order, each with the key under which it is staged.
+#[derive(Default)]
+struct UnsortedNames {
+    names: Vec<(Bytes, LocalValue)>,
+    bytes: usize,
 }
 
 struct Adoption {
@@ -74,7 +78,8 @@ impl IncomingTransfer {
         let shared = &store.shared;
         shared.check()?;
         let distrusts = shared.manifest.with_state(|state| state.transfer.is_some_and(|mark| mark.distrusts));
-        let phase = RoundPhase::Survey(LocalValues::new(shared), ReceivedTables::new(shared, RUN_CAUSE));
+        let run = ReceivedTables::new(shared, RUN_CAUSE);
+        let phase = RoundPhase::Survey(LocalValues::new(shared), run, UnsortedNames::default());
         Ok(Self {
             store: store.clone(),
             mark: TransferMark { index: at.index, distrusts },
@@ -88,7 +93,7 @@ impl IncomingTransfer {
     /// # Errors
     /// [`StoreError::Received`] if the versions cannot come from a survey. A failed read or write.
     pub fn survey(&mut self, versions: &[ListedVersion]) -> Result<Vec<bool>, StoreError> {
-        let RoundPhase::Survey(mut local, mut run) = self.take_phase(versions)? else {
+        let RoundPhase::Survey(mut local, mut run, mut parts) = self.take_phase(versions)? else {
             return Err(out_of_turn());
         };
         let view = Some(self.store.shared.tree.view()).filter(|_| !self.mark.distrusts);
@@ -96,12 +101,20 @@ impl IncomingTransfer {
         for version in versions {
             let found = local.find(view.as_deref(), version)?;
             lacking.extend(found.iter().map(Option::is_none));
-            let mut staged: Vec<_> = found.into_iter().flatten().filter(|value| value.is_staged).collect();
-            staged.sort_by_key(|value| Reverse(value.seq));
-            staged.dedup_by_key(|value| value.seq);
-            staged.iter().try_for_each(|value| add_to_run(&mut run, &version.key, value))?;
+            let mut staged = found.into_iter().map(|value| value.filter(|value| value.is_staged));
+            if let Some(value) = staged.next().flatten() {
+                add_to_run(&mut run, &version.key, &value)?;
+            }
+            for ((key, _), part) in version.parts.iter().flat_map(PartList::keys).zip(staged) {
+                if let Some(part) = part {
+                    parts.push(&key, part);
+                }
+            }
+            if parts.is_full() {
+                std::mem::take(&mut parts).write(&mut run)?;
+            }
         }
-        self.phase = RoundPhase::Survey(local, run);
+        self.phase = RoundPhase::Survey(local, run, parts);
         Ok(lacking)
     }
 
@@ -110,7 +123,10 @@ impl IncomingTransfer {
     /// # Errors
     /// [`StoreError::Cancelled`] if the staged runs have changed meanwhile. A failed write.
     pub fn end_survey(&mut self, totals: RoundTotals) -> Result<(), StoreError> {
-        let RoundPhase::Survey(local, tables) = self.take_phase(&[])? else { return Err(out_of_turn()) };
+        let RoundPhase::Survey(local, mut tables, parts) = self.take_phase(&[])? else {
+            return Err(out_of_turn());
+        };
+        parts.write(&mut tables)?;
         let sources = local.runs();
         let change =
             StagedChange { cause: "survey", mark: self.mark, tables, values: None, sources, replaces: true };
@@ -130,7 +146,12 @@ impl IncomingTransfer {
             value
                 .verify(&key)
                 .map_err(|why| StoreError::Received(format!("version {seq} of a key: {why}")))?;
-            let has_many_names = batch.names_bytes >= NAMES_BYTES_MAX;
+            // An older sender names one owner for a part, and repeats the part for each version that shares it.
+            let staged_key = owner.as_ref().filter(|_| UploadId::of_key(&key).is_none()).unwrap_or(&key);
+            if batch.names.ends_with(staged_key, seq, written_at) {
+                continue;
+            }
+            let has_many_names = batch.names.is_full();
             if has_many_names || batch.values.is_full_for(&key, &value) {
                 batch.values.end_and_move_segment(&self.store.shared)?;
                 if has_many_names || batch.value_bytes >= totals.round_bytes / BATCHES {
@@ -138,12 +159,9 @@ impl IncomingTransfer {
                 }
             }
             let at = value_pointer(batch.values.add(&key, seq, &value)?, value.value_bytes);
-            // A copy, because a slice would keep a whole network frame in memory.
-            let key = Bytes::copy_from_slice(owner.as_ref().unwrap_or(&key));
-            batch.names_bytes += size_of::<(Bytes, LocalValue)>() + key.len();
             batch.value_bytes += u64::from(at.length);
             let value = InternalValue::Pointer(at, value.expires);
-            batch.names.push((key, LocalValue { seq, value, written_at, is_staged: true }));
+            batch.names.push(staged_key, LocalValue { seq, value, written_at, is_staged: true });
         }
         self.phase = RoundPhase::Fill(totals, batch);
         Ok(())
@@ -247,22 +265,55 @@ impl IncomingTransfer {
     fn new_batch(&self, totals: RoundTotals) -> StagedBatch {
         let mut values = ReceivedValues::new(&self.store.shared);
         values.expect(totals.reused_bytes.saturating_add(totals.lacking_bytes));
-        StagedBatch { values, names: Vec::new(), names_bytes: 0, value_bytes: 0 }
+        StagedBatch { values, names: UnsortedNames::default(), value_bytes: 0 }
     }
 
-    fn commit(&self, StagedBatch { mut values, mut names, .. }: StagedBatch) -> Result<(), StoreError> {
+    fn commit(&self, StagedBatch { mut values, names, .. }: StagedBatch) -> Result<(), StoreError> {
         if names.is_empty() {
             return Ok(());
         }
         values.end_segment()?;
-        names.sort_unstable_by(|(a_key, a), (b_key, b)| (a_key, b.seq).cmp(&(b_key, a.seq)));
-        names.dedup_by(|(a_key, a), (b_key, b)| (a_key, a.seq) == (b_key, b.seq));
         let mut tables = ReceivedTables::new(&self.store.shared, RUN_CAUSE);
-        names.iter().try_for_each(|(key, value)| add_to_run(&mut tables, key, value))?;
+        names.write(&mut tables)?;
         let values = Some(values);
         let change =
             StagedChange { cause: "batch", mark: self.mark, tables, values, sources: &[], replaces: false };
         change.commit(&self.store.shared).map(drop)
+    }
+}
+
+impl UnsortedNames {
+    fn push(&mut self, key: &[u8], value: LocalValue) {
+        self.bytes += size_of::<(Bytes, LocalValue)>() + key.len();
+        // A copy, because a slice would keep a whole network frame in memory.
+        self.names.push((Bytes::copy_from_slice(key), value));
+    }
+
+    fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= NAMES_BYTES_MAX
+    }
+
+    fn ends_with(&self, key: &Bytes, seq: Seq, written_at: Option<u32>) -> bool {
+        self.names
+            .last()
+            .is_some_and(|(last_key, last)| (last_key, last.seq, last.written_at) == (key, seq, written_at))
+    }
+
+    /// Writes the values to tables of their own.
+    fn write(self, run: &mut ReceivedTables) -> Result<(), StoreError> {
+        let mut names = self.names;
+        // After a repair, the key of a joined part may exist again. Its version needs the name with the write time.
+        names.sort_unstable_by(|(a_key, a), (b_key, b)| {
+            (a_key, b.seq, b.written_at).cmp(&(b_key, a.seq, a.written_at))
+        });
+        names.dedup_by(|(a_key, a), (b_key, b)| (a_key, a.seq) == (b_key, b.seq));
+        run.end_table()?;
+        names.iter().try_for_each(|(key, value)| add_to_run(run, key, value))?;
+        run.end_table()
     }
 }
 

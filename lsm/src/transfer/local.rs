@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kv_vfs::{is_bad_sector, planted_bug};
 use kv_vlog::{PartList, PartName};
 
+use super::own_parts::OwnParts;
 use super::staging::RUN_CAUSE;
 use crate::compaction::repair::ListedVersion;
 use crate::cursor::{Cursor, MergeCursor};
@@ -38,11 +39,12 @@ pub(super) struct LocalValue {
 /// Search for the values of versions that come in key order. Reads no value, so it downloads no cold file.
 pub(super) struct LocalValues {
     runs: Vec<Arc<Table>>,
-    /// Cursor over all runs. In these, the parts of a joined value have its key.
+    /// Cursor over all runs.
     cursor: MergeCursor,
     is_positioned: bool,
     /// Segments in files with known damage. Their values count as lacking.
     damaged: BTreeSet<u64>,
+    own_parts: OwnParts,
 }
 
 impl LocalValues {
@@ -55,7 +57,8 @@ impl LocalValues {
             let in_objects = lost_objects.flat_map(|file| state.segments_in(file.number));
             in_objects.map(|segment| segment.segment).chain(store.gc_state.damaged_segments(state)).collect()
         });
-        Self { runs, cursor: MergeCursor::new(cursors), is_positioned: false, damaged }
+        let cursor = MergeCursor::new(cursors);
+        Self { runs, cursor, is_positioned: false, damaged, own_parts: OwnParts::default() }
     }
 
     pub(super) fn runs(&self) -> &[Arc<Table>] {
@@ -78,11 +81,8 @@ impl LocalValues {
                 break;
             }
             own = newest(trusted, &key)?.filter(is_same_value).or(own);
-            let parts = version.parts.iter().flat_map(|list| &list.parts).map(|part| part.seq);
-            for seq in parts.chain([record_seq]) {
-                if !staged.contains_key(&seq) {
-                    staged.extend(self.find_staged(&key, seq, |_| true)?.map(|value| (seq, value)));
-                }
+            if !staged.contains_key(&record_seq) {
+                staged.extend(self.find_staged(&key, record_seq, |_| true)?.map(|value| (record_seq, value)));
             }
         }
         let revision =
@@ -98,25 +98,41 @@ impl LocalValues {
         let mut found = vec![candidates.into_iter().flatten().find(|value| self.is_value_of(version, value))];
         let Some(list) = &version.parts else { return Ok(found) };
 
-        // After a touch, the key has a new list with the old parts.
-        let own_parts = own.and_then(|own| own.extras.parts).filter(|parts| {
-            parts.list().upload == list.upload && !planted_bug::is("parts sent again after a touch")
-        });
-        let own_parts: BTreeMap<Seq, ValuePointer> =
-            own_parts.iter().flat_map(|parts| parts.iter()).map(|part| (part.seq, part.pointer)).collect();
+        let own_parts = match own.and_then(|own| own.extras.parts).filter(|parts| parts.are_those_of(list)) {
+            None => self.find_shared(trusted, &object, list)?,
+            of_this_key => of_this_key,
+        };
+        let own_parts = own_parts.filter(|_| !planted_bug::is("parts sent again after a touch"));
+        let mut own_parts = own_parts.iter().flat_map(PartPointers::iter);
         for part in &list.parts {
-            let of_version = own_parts.get(&part.seq).map(|at| LocalValue::of_part(part.seq, *at));
+            let of_version = own_parts.next().map(|own| LocalValue::of_part(own.seq, own.pointer));
+            // An older program has staged a part under the key of its version.
             let candidates = [of_version, staged.get(&part.seq).cloned()];
             found.push(match candidates.into_iter().flatten().find(|value| self.is_part(part, value)) {
                 Some(value) => Some(value),
-                None => self.find_before_join(trusted, list, part)?,
+                None => self.find_under_own_key(trusted, list, part)?,
             });
         }
         Ok(found)
     }
 
-    /// Finds a part under its own key, which it has had until the join.
-    fn find_before_join(
+    /// Finds the parts of a list in any version of the object. After a touch, a new list has the old parts.
+    fn find_shared(
+        &mut self,
+        trusted: Option<&TreeView>,
+        object: &Bytes,
+        list: &PartList,
+    ) -> Result<Option<PartPointers>, StoreError> {
+        let Some(view) = trusted else { return Ok(None) };
+        let current = newest(trusted, object)?.and_then(|current| current.extras.parts);
+        match current.filter(|parts| parts.are_those_of(list)) {
+            None => unless_lost(self.own_parts.in_history(view, object, list)),
+            of_current => Ok(of_current),
+        }
+    }
+
+    /// Finds a part under its own key, which it has until its join, and in staged runs.
+    fn find_under_own_key(
         &self,
         trusted: Option<&TreeView>,
         list: &PartList,
@@ -166,7 +182,10 @@ impl LocalValues {
         while cursor.valid() && cursor.key() <= key {
             if cursor.gap().is_none() && cursor.key() == key {
                 let (seq, written_at) = (cursor.seq(), cursor.extras().metadata.written_at());
-                staged.insert(seq, LocalValue { seq, value: cursor.slot(), written_at, is_staged: true });
+                // A part may also be staged without a write time, for a joined value.
+                if written_at.is_some() || !staged.contains_key(&seq) {
+                    staged.insert(seq, LocalValue { seq, value: cursor.slot(), written_at, is_staged: true });
+                }
             }
             cursor.next()?;
         }
@@ -222,9 +241,7 @@ fn newest(view: Option<&TreeView>, key: &[u8]) -> Result<Option<StoredVersion>, 
 }
 
 /// Takes a version that cannot be read for a lacking one.
-fn unless_lost(
-    found: Result<Option<StoredVersion>, StoreError>,
-) -> Result<Option<StoredVersion>, StoreError> {
+fn unless_lost<T>(found: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     match found {
         Err(StoreError::Table(TableError::Io(error))) if is_bad_sector(&error) => Ok(None),
         Err(error) if is_lost(&error) => Ok(None),

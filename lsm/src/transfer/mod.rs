@@ -17,12 +17,14 @@
 //! 3. A value is adopted only if key, sequence number, length, expiry, write time and list of parts are equal. A part has a
 //!    random key, and needs only sequence number and length besides.
 //! 4. Only the last list decides about the contents. A wrong answer in a survey costs a round, and no data.
+//! 5. Any number of versions may share a part. It is sent once, and staged under its own key, where each of them finds it.
 
 mod choice;
 mod fill;
 mod incoming;
 mod local;
 mod outgoing;
+mod own_parts;
 pub(crate) mod staging;
 
 pub use choice::{RoundLimits, RoundTotals, ValueChoice};

@@ -6,7 +6,7 @@ use crate::compaction::repair::{ListedVersion, VersionList};
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, ValuePointer};
-use crate::parts::pointers_of;
+use crate::parts::PartPointers;
 use crate::read::values::ScanRange;
 use crate::store::StateExport;
 
@@ -28,8 +28,8 @@ pub struct SurveyPage {
     pub versions: Vec<ListedVersion>,
     /// First key of the next page; `None` after the last one.
     pub next: Option<Bytes>,
-    /// Pointer of each version, followed by those of its parts.
-    pub(super) pointers: Vec<ValuePointer>,
+    /// Pointer of each version, and those of its parts.
+    pub(super) pointers: Vec<(ValuePointer, Option<PartPointers>)>,
 }
 
 impl OutgoingTransfer {
@@ -55,7 +55,7 @@ impl OutgoingTransfer {
                 page.next = Some(item.key);
                 break;
             }
-            if matches!(item.slot, InternalValue::Pointer(..)) {
+            if let InternalValue::Pointer(at, _) = item.slot {
                 let time = VersionMetadata::of_time(item.metadata().written_at());
                 let mut metadata = time.with_revision(item.metadata().revision().unwrap_or(0));
                 if let Some(stamp) = item.metadata().stamp() {
@@ -64,7 +64,7 @@ impl OutgoingTransfer {
                 let version = ListedVersion { metadata, ..ListedVersion::of(&item) };
                 bytes += version.bytes();
                 page.versions.push(version);
-                page.pointers.extend(pointers_of(&item.slot, item.parts()));
+                page.pointers.push((at, item.parts().cloned()));
             }
         }
         Ok(page)

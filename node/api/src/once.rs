@@ -179,6 +179,15 @@ pub enum KeyChange {
         /// The properties.
         terms: Box<VersionTerms>,
     },
+    /// Sets a key to the joined value of one of its versions, whose parts both then share. Needs the role admin. Counts as two
+    /// operations of a batch.
+    #[doc(hidden)]
+    PutPartsOf {
+        /// Key of the object.
+        key: Bytes,
+        /// Id of the version.
+        id: u64,
+    },
 }
 
 /// An atomic write: if all conditions hold, all changes happen, in order; else none.
@@ -267,6 +276,7 @@ impl KeyChange {
             | Self::Touch { key, .. }
             | Self::EditVersion { key, .. }
             | Self::Stamp { key, .. }
+            | Self::PutPartsOf { key, .. }
             | Self::Describe { key, .. } => key,
             Self::BeginUpload { name } => &name.key,
             Self::PutPart { ticket, .. }
@@ -281,6 +291,7 @@ impl KeyChange {
     pub fn ttl(&self) -> Option<PutTtl> {
         match self {
             Self::Put { ttl, .. } | Self::Join { ttl, .. } | Self::Touch { ttl, .. } => Some(*ttl),
+            Self::PutPartsOf { .. } => Some(PutTtl::Never),
             _ => None,
         }
     }
@@ -308,7 +319,10 @@ impl KeyChange {
 
     fn ops_count(&self) -> usize {
         match self {
-            Self::PutPart { .. } | Self::EditVersion { .. } | Self::Stamp { .. } => 2,
+            Self::PutPart { .. }
+            | Self::EditVersion { .. }
+            | Self::Stamp { .. }
+            | Self::PutPartsOf { .. } => 2,
             Self::Join { .. } | Self::ClaimPiece { .. } | Self::JoinPieces { .. } => 3,
             _ => 1,
         }
@@ -450,7 +464,9 @@ impl Limits {
                     self.check_key(change.key())?;
                     check_ttl(ttl.ms())?;
                 }
-                KeyChange::ClaimPiece { .. } => self.check_key(change.key())?,
+                KeyChange::ClaimPiece { .. } | KeyChange::PutPartsOf { .. } => {
+                    self.check_key(change.key())?
+                }
                 KeyChange::JoinPieces { runs, .. } => {
                     self.check_key(change.key())?;
                     check_runs(runs)?;
@@ -493,11 +509,12 @@ fn check_description(before: Option<&KeyChange>, key: &Bytes, attributes: &[u8])
 
 fn check_stamp(before: &[KeyChange], key: &Bytes) -> Result<(), KvError> {
     match before.iter().rfind(|change| !matches!(change, KeyChange::Describe { .. })) {
-        Some(put @ (KeyChange::Put { .. } | KeyChange::Join { .. } | KeyChange::JoinPieces { .. }))
-            if put.key() == key =>
-        {
-            Ok(())
-        }
+        Some(
+            put @ (KeyChange::Put { .. }
+            | KeyChange::Join { .. }
+            | KeyChange::JoinPieces { .. }
+            | KeyChange::PutPartsOf { .. }),
+        ) if put.key() == key => Ok(()),
         _ => Err(KvError::Invalid("the lock or id of a version must follow the put that makes it".into())),
     }
 }

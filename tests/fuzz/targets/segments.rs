@@ -77,6 +77,7 @@ fn seeds() -> Vec<Vec<u8>> {
         Op::Attributes { op: 0, attributes: key() },
         Op::WriteTime { seconds: 5 },
         Op::Owned { key: key() },
+        Op::PartsOf { op: 1, id: 7 },
         Op::Kept { op: 0, revision: 70_000, written_at: Some(5) },
         Op::Session { id: key(), number: 5, is_repeated: true },
     ];

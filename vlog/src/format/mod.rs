@@ -94,8 +94,11 @@ pub mod op {
     /// Order for the versions of an object.
     #[doc(hidden)]
     pub const KEEPING: u8 = 13;
+    /// Version whose parts a join takes.
+    #[doc(hidden)]
+    pub const PARTS_OF: u8 = 14;
     /// Highest kind that this version knows.
-    pub const LAST: u8 = KEEPING;
+    pub const LAST: u8 = PARTS_OF;
 }
 
 /// Number of entry offsets in one page of a footer. Each page has a checksum of its own.

@@ -212,6 +212,9 @@ fn op_fields(op: &Op, seq: u64) -> OpHeader {
         Op::Attributes { op, .. } => OpHeader { kind: op::ATTRIBUTES, value_bytes: (*op).into(), ..empty },
         Op::EditVersion { id, .. } => OpHeader { kind: op::EDIT_VERSION, value_bytes: *id, ..empty },
         Op::Keeping { op, .. } => OpHeader { kind: op::KEEPING, value_bytes: (*op).into(), ..empty },
+        Op::PartsOf { op, id } => {
+            OpHeader { kind: op::PARTS_OF, value_bytes: *id, value_crc: (*op).into(), ..empty }
+        }
         Op::Owned { .. } => OpHeader { kind: op::OWNED, ..empty },
         Op::Kept { op, revision, written_at } => OpHeader {
             kind: op::KEPT,
@@ -506,6 +509,7 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
         }
         op::EDIT_VERSION => Op::EditVersion { key, id: header.value_bytes },
         op::KEEPING => Op::Keeping { op: header.value_bytes as u16, order: key },
+        op::PARTS_OF => Op::PartsOf { op: header.value_crc as u16, id: header.value_bytes },
         op::OWNED => Op::Owned { key },
         op::KEPT => Op::Kept {
             op: header.value_crc as u16,

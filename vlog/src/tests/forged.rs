@@ -104,6 +104,7 @@ fn decoded_entry_has_the_checksum_of_its_record() {
         Op::WriteTime { seconds: 5 },
         Op::Owned { key: key() },
         Op::Kept { op: 0, revision: 70_000, written_at: Some(5) },
+        Op::PartsOf { op: 1, id: 70_000 },
     ];
     let payloads = ops.map(|op| Payload::Ops(vec![op])).into_iter();
     for payload in payloads.chain([Payload::Blank, Payload::Membership(key())]) {

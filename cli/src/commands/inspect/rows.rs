@@ -47,6 +47,7 @@ pub(super) fn op_kind(op: &Op) -> &'static str {
         Op::Kept { .. } => "kept revision",
         Op::EditVersion { .. } => "edit version",
         Op::Keeping { .. } => "keep order",
+        Op::PartsOf { .. } => "shared parts",
     }
 }
 
@@ -136,6 +137,7 @@ fn key_and_detail(op: &Op) -> (Option<&[u8]>, Option<String>) {
         Op::Add { key, summand } => return (Some(key), Some(format!("{summand:+}"))),
         Op::EditVersion { key, id } => return (Some(key), Some(format!("version {}", format_id(*id)))),
         Op::Keeping { op, order } => format!("of operation {op}: {}", order_text(order)),
+        Op::PartsOf { op, id } => format!("of operation {op}: those of version {}", format_id(*id)),
         Op::CheckRange(range) => {
             let span = span_text(&KeySpan { from: range.start(), to: range.end() });
             format!("{span} has {}, none after revision {}", views::count(range.keys, "key"), range.newest)
@@ -241,6 +243,7 @@ impl<'a> OpRow<'a> {
             Op::CheckRange(range) => Self { expected_seq: Some(range.newest), ..row(None) },
             Op::EditVersion { id, .. } => Self { revision: Some(*id), ..row(None) },
             Op::Attributes { op, .. } | Op::Keeping { op, .. } => Self { of_op: Some(*op), ..row(None) },
+            Op::PartsOf { op, id } => Self { of_op: Some(*op), revision: Some(*id), ..row(None) },
             Op::WriteTime { seconds } => Self { written_at: Some(*seconds), ..row(None) },
             Op::Kept { op, revision, written_at } => {
                 Self { of_op: Some(*op), revision: Some(*revision), written_at: *written_at, ..row(None) }

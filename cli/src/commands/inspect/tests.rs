@@ -43,6 +43,7 @@ fn each_kind_of_operation_and_record_has_a_readable_form() {
         (Op::WriteTime { seconds: 60 }, "(1970-01-01T00:01:00Z)"),
         (Op::Owned { key: "k".into() }, "k"),
         (Op::Kept { op: 0, revision: 7, written_at: None }, "(of operation 0: 7)"),
+        (Op::PartsOf { op: 1, id: 255 }, "(of operation 1: those of version 00000000000000ff)"),
         (Op::EditVersion { key: "k".into(), id: 255 }, "k (version 00000000000000ff)"),
         (kv_lsm::keeping::KeepOrder::SetLegalHold(true).for_op(0), "(of operation 0: set the legal hold)"),
         (Op::Delete { key: kv_lsm::keeping::kept_key(b"k", 0) }, "k (version null)"),

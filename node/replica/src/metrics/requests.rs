@@ -115,7 +115,7 @@ replies!(AdminResponse, kind_of_error:
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
-    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket);
+    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket PrepareSharedParts);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

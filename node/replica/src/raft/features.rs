@@ -35,11 +35,12 @@ pub const FEATURES: &[Feature] = &[
     VERSIONS,
     PROVISIONING,
     MENDING,
+    SHARED_PARTS,
 ];
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
-pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING];
+pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -80,6 +81,10 @@ pub const PROVISIONING: Feature =
 
 /// Orders that insert, mend, discard and withdraw versions, and the lock of an addition.
 pub const MENDING: Feature = Feature { name: "mending", title: "the exact restore of versions" };
+
+/// Joins that take the parts of any version of their object. Only their first use switches it on, in that group.
+pub const SHARED_PARTS: Feature =
+    Feature { name: "shared-parts", title: "the sharing of parts with an old version" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

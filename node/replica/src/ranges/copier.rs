@@ -9,19 +9,22 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::ranges::{KeySpan, MappedGroup, quoted};
 use kv_lsm::keeping::{KeepOrder, object_of, visit_changes_with_kept};
-use kv_lsm::{LogTime, ScanItem, ScanStep, Store, StoreError};
+use kv_lsm::{LogTime, PartsName, ScanItem, ScanStep, Store, StoreError};
 use kv_vlog::PartList;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::ages::MovedAges;
 use super::group::OwnGroup;
-use super::links::{GroupLinks, group_call};
+use super::links::{GroupLinks, group_call, unless_unknown};
+use super::moved_parts::{MovedParts, PartsHolder};
 use super::record::MoveTicket;
 use super::state::{kept_span, scan_range};
 use super::uploads::upload_items;
-use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
+use super::wire::{GroupPeerClient, MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 use crate::healing::losses::with_advice;
+
+const LOG: &str = "kvnode::ranges::copier";
 
 /// Length of the keys and values after which a page ends.
 pub(super) const PAGE_BYTES: u64 = 4 << 20;
@@ -29,6 +32,8 @@ pub(super) const PAGE_BYTES: u64 = 4 << 20;
 const ITEM_BYTES: u64 = 64;
 /// Maximum memory of the keys that wait for the next round.
 const CHANGED_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of joins in a page. Each may need some MiB of memory while it is applied.
+const JOINS_MAX: usize = 16;
 /// Number of changed keys that are looked up together. Their versions keep files from being deleted.
 const LOOKUPS_MAX: usize = 256;
 /// Number of changes after which a reader of their list lets writes continue.
@@ -53,6 +58,9 @@ pub(super) struct RangeCopier<'a> {
     changed: ChangedKeys,
     /// Keys of uploads that the target has, with their sequence numbers here.
     sent_uploads: BTreeMap<Bytes, u64>,
+    moved_parts: MovedParts,
+    /// True if versions can share their parts in the target; `None` until some do here.
+    can_share: Option<bool>,
     page: Vec<PendingVersion>,
     page_bytes: u64,
     page_number: u64,
@@ -147,6 +155,8 @@ impl<'a> RangeCopier<'a> {
                 bytes: 0,
             },
             sent_uploads: BTreeMap::new(),
+            moved_parts: MovedParts::default(),
+            can_share: None,
             page: Vec::new(),
             page_bytes: 0,
             page_number: 0,
@@ -165,20 +175,27 @@ impl<'a> RangeCopier<'a> {
     /// them, a scan would never overtake a client that appends keys.
     pub(super) async fn scan(&mut self) -> Result<u64, KvError> {
         let start = self.changed.position;
-        let span = &self.ticket.planned.span;
-        let mut spans = vec![span.clone(), kept_span(span)];
-        while let Some(span) = spans.pop() {
-            let (items, rest) = self
-                .group
-                .read(move |store| first_items(store, &span, |item| item.slot.value_bytes()))
-                .await?;
-            spans.extend(rest);
-            for item in items.into_iter().filter(|item| item.revision <= start) {
-                self.add_key(item).await?;
+        let mut rest = Some(self.ticket.planned.span.clone());
+        while let Some(mut objects) = rest {
+            rest = self.scan_page(objects.clone(), start).await?;
+            // The hidden versions follow their objects at once, while the parts of these are remembered.
+            objects.to = rest.as_ref().map(|rest| rest.from.clone()).or(objects.to);
+            let mut hidden = Some(kept_span(&objects));
+            while let Some(span) = hidden {
+                hidden = self.scan_page(span, start).await?;
             }
-            self.follow_changes()?;
         }
         self.flush().await.map(|()| self.bytes)
+    }
+
+    /// Adds the first keys of an interval, unless they are newer than `start`. Returns the rest of the interval.
+    async fn scan_page(&mut self, span: KeySpan, start: u64) -> Result<Option<KeySpan>, KvError> {
+        let read = move |store: &Arc<Store>| first_items(store, &span, |item| item.slot.value_bytes());
+        let (items, rest) = self.group.read(read).await?;
+        for item in items.into_iter().filter(|item| item.revision <= start) {
+            self.add_key(item).await?;
+        }
+        self.follow_changes().map(|()| rest)
     }
 
     /// Sends the keys and uploads that have changed. Returns their length.
@@ -216,10 +233,40 @@ impl<'a> RangeCopier<'a> {
 
     async fn add_key(&mut self, item: ScanItem) -> Result<(), KvError> {
         self.has_expiring_keys |= item.slot.expires().time().is_some();
-        match item.parts().map(|parts| parts.list().clone()) {
-            Some(list) => self.add_joined(item, list).await,
-            None => self.add_whole(item).await,
+        let Some(parts) = item.parts().cloned() else {
+            self.moved_parts.forget(&item.key);
+            return self.add_whole(item).await;
+        };
+        let name = PartsName::of(parts.list());
+        match self.moved_parts.holder_of(name) {
+            Some(holder) if self.can_share().await? => self.add_shared(&item, parts.list(), holder).await?,
+            _ => self.add_joined(&item, parts.list()).await?,
         }
+        // A version with a time to live may have expired in the target when the next one needs its parts.
+        if item.slot.expires().time().is_some() {
+            self.moved_parts.forget(&item.key);
+        } else {
+            self.moved_parts.note(&item.key, name, self.page_number);
+        }
+        Ok(())
+    }
+
+    async fn can_share(&mut self) -> Result<bool, KvError> {
+        if let Some(known) = self.can_share {
+            return Ok(known);
+        }
+        let prepare = |peer: GroupPeerClient, context| async move {
+            unless_unknown(peer.prepare_shared_parts(context).await, || Ok(false))
+        };
+        let can_share = self.links.call(self.target, PAGE_TIME.0, prepare).await?;
+        if !can_share {
+            tracing::warn!(
+                target: LOG,
+                "a node of group {} is down or runs an older version, so each version gets a copy of the parts that it shares",
+                self.ticket.planned.target
+            );
+        }
+        Ok(*self.can_share.insert(can_share))
     }
 
     async fn add_whole(&mut self, item: ScanItem) -> Result<(), KvError> {
@@ -239,11 +286,12 @@ impl<'a> RangeCopier<'a> {
     }
 
     async fn add_delete(&mut self, key: Bytes) -> Result<(), KvError> {
+        self.moved_parts.forget(&key);
         self.add((MovedVersion { key, ..MovedVersion::default() }, None)).await
     }
 
     /// Sends the parts that the target lacks, and joins them there.
-    async fn add_joined(&mut self, item: ScanItem, list: PartList) -> Result<(), KvError> {
+    async fn add_joined(&mut self, item: &ScanItem, list: &PartList) -> Result<(), KvError> {
         let mut end = 0;
         for part in &list.parts {
             let (key, start) = (Bytes::copy_from_slice(&list.upload.part_key(part.number)), end);
@@ -256,7 +304,25 @@ impl<'a> RangeCopier<'a> {
         self.flush().await?;
         let content =
             MovedContent::Joined(list.upload.0, list.parts.iter().map(|part| part.number).collect());
-        self.add_with_stamp(&item, (MovedVersion { content, ..self.described(&item) }, None)).await
+        self.add_with_stamp(item, (MovedVersion { content, ..self.described(item) }, None)).await
+    }
+
+    /// Adds a version whose parts another version has in the target.
+    async fn add_shared(
+        &mut self,
+        item: &ScanItem,
+        list: &PartList,
+        holder: PartsHolder,
+    ) -> Result<(), KvError> {
+        let is_join = |(version, _): &&PendingVersion| {
+            matches!(version.content, MovedContent::Joined(..) | MovedContent::PartsOf(..))
+        };
+        // A join sees only what earlier pages have brought.
+        if holder.pages_sent == self.page_number || self.page.iter().filter(is_join).count() >= JOINS_MAX {
+            self.flush().await?;
+        }
+        let content = MovedContent::PartsOf(list.upload.0, holder.hidden_id);
+        self.add_with_stamp(item, (MovedVersion { content, ..self.described(item) }, None)).await
     }
 
     async fn add_uploads(&mut self) -> Result<(), KvError> {

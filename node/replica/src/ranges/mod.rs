@@ -18,6 +18,7 @@ mod group;
 mod handovers;
 mod keep_rules;
 mod links;
+mod moved_parts;
 mod mover;
 mod planner;
 mod provisioner;

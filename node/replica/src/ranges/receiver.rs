@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::limits::KEY_BYTES_MAX;
 use kv_api::ranges::{KeySpan, StoreMap};
-use kv_lsm::keeping::KeepOrder;
+use kv_lsm::keeping::{KeepOrder, VersionStamp, kept_key, list_to_share};
 use kv_lsm::{EntryEffect, LogTime, Store, StoreError, WriteOutcome};
 use kv_vlog::{
     ATTRIBUTES_BYTES_MAX, Entry, Expiry, Op, OpValue, PartList, PartName, PartSource, StoredValue, UploadId,
@@ -18,7 +18,7 @@ use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, Reception, 
 use super::space::GroupSpace;
 use super::state::{GroupState, kept_span};
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
-use crate::raft::features::VERSIONS;
+use crate::raft::features::{SHARED_PARTS, VERSIONS};
 
 /// Answers the source of a move.
 #[derive(Clone)]
@@ -61,6 +61,10 @@ impl RangeReceiver {
         Ok((reception_in(&record, ticket)?, record.map))
     }
 
+    pub(super) async fn prepare_shared_parts(&self) -> Result<bool, KvError> {
+        Ok(self.group.raft().facts().require(SHARED_PARTS).await?.is_ok())
+    }
+
     pub(super) async fn page(
         &self,
         ticket: &MoveTicket,
@@ -74,6 +78,9 @@ impl RangeReceiver {
         }
         if versions.iter().any(|version| matches!(version.content, MovedContent::Stamp(_))) {
             group.raft().facts().require(VERSIONS).await?.map_err(KvError::Failed)?;
+        }
+        if versions.iter().any(|version| matches!(version.content, MovedContent::PartsOf(..))) {
+            group.raft().facts().require(SHARED_PARTS).await?.map_err(KvError::Failed)?;
         }
         let (span, unchanged) = (ticket.planned.span.clone(), state.ownership().unchanged());
         let ops =
@@ -156,7 +163,7 @@ fn to_ops(
         let is_expected = match content {
             MovedContent::Stamp(order) => matches!(KeepOrder::decode(order), Some(KeepOrder::Restore(_))),
             MovedContent::Deleted if kept.contains(key) => true,
-            MovedContent::Joined(..) => span.contains(key),
+            MovedContent::Joined(..) | MovedContent::PartsOf(..) => span.contains(key),
             MovedContent::Deleted | MovedContent::Whole(..) => {
                 span.contains(key) || UploadId::of_key(key).is_some()
             }
@@ -188,6 +195,15 @@ fn to_ops(
                 Some(list) => list.to_stored(&key, expires),
                 None => return Ok(None),
             },
+            MovedContent::PartsOf(upload, hidden_id) => {
+                let holder_key = hidden_id.map_or_else(|| key.clone(), |id| kept_key(&key, id));
+                let Some(holder) = store.find(&holder_key)? else { return Ok(None) };
+                let Some(list) = list_to_share(store, &holder)?.filter(|list| list.upload.0 == upload) else {
+                    return Ok(None);
+                };
+                metadata.push(Op::PartsOf { op: ops.len() as u16, id: VersionStamp::of(&holder).id });
+                list.to_stored(&key, expires)
+            }
         };
         let op = ops.len() as u16;
         ops.push(Op::Put { key, value: OpValue::Full(value) });

@@ -254,6 +254,10 @@ impl GroupPeer for GroupResponder {
         self.buckets.switch_on_versions().await
     }
 
+    async fn prepare_shared_parts(self, _: Context) -> Result<bool, KvError> {
+        self.receiver.prepare_shared_parts().await
+    }
+
     async fn empty_parts(self, _: Context, span: KeySpan) -> Result<SpanSet, KvError> {
         self.buckets.empty_parts(span).await
     }

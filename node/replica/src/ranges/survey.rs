@@ -19,7 +19,7 @@ use super::group::OwnGroup;
 use super::space::GroupSpace;
 use super::state::{GroupState, cut_at, kept_span, scan_range};
 use super::status::move_behind;
-use super::weights::{KeptWeights, cold_segments, stored_bytes};
+use super::weights::{KeptWeights, VersionScale, cold_segments};
 use super::wire::{GroupFacts, GroupReport, KeySlice, ReportDetail};
 
 const LOG: &str = "kvnode::ranges::survey";
@@ -91,10 +91,11 @@ impl Surveyor {
             let mut bytes = 0;
             let mut versions = 0;
             let no_segments = BTreeSet::new();
+            let mut scale = VersionScale::new(store, &no_segments);
             for span in &spans {
                 store.visit_versions(scan_range(span), |version| {
                     let is_moved = version.usage == VersionUse::Live;
-                    bytes += if is_moved { stored_bytes(version, &no_segments).0 } else { 0 };
+                    bytes += if is_moved { scale.weigh(version).0 } else { 0 };
                     versions += 1;
                     versions < WEIGHED_MAX
                 })?;
@@ -245,17 +246,20 @@ fn survey(
             rule.inspect(|rule| slicer.add(rule, key, bytes, cold_bytes));
         };
         let mut kept = KeptWeights::new(store, &area, &cold);
+        let mut scale = VersionScale::new(store, &cold);
         let mut weighed = Ok(());
         store.visit_versions(scan_range(&area), |version| {
-            let (bytes, cold_bytes) = stored_bytes(version, &cold);
             match version.usage {
                 VersionUse::Live => {
                     keys += 1;
                     weighed = kept.take_through(Some(version.key), &mut add);
-                    add(version.key, (bytes, cold_bytes));
+                    add(version.key, scale.weigh(version));
                 }
                 // With a stamp, a kept version has probably taken the bytes over.
-                VersionUse::Past if version.metadata.stamp().is_none() => past_bytes += bytes - cold_bytes,
+                VersionUse::Past if version.metadata.stamp().is_none() => {
+                    let (bytes, cold_bytes) = scale.weigh(version);
+                    past_bytes += bytes - cold_bytes;
+                }
                 VersionUse::Past | VersionUse::Dead => {}
             }
             weighed.is_ok()

@@ -4,30 +4,41 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use kv_api::ranges::KeySpan;
-use kv_lsm::keeping::{kept_range, object_of};
+use kv_lsm::keeping::{PartRepeats, kept_range, object_of};
 use kv_lsm::key::InternalValue;
-use kv_lsm::{KeptVersion, ScanRange, Store, StoreError, VersionUse};
+use kv_lsm::{KeptVersion, PartPointers, ScanRange, Store, StoreError, VersionUse};
 
 use super::state::scan_range;
 
 /// Number of kept versions that are weighed at a time.
 const PAGE_VERSIONS: usize = 1024;
 
-/// Returns the stored bytes of a version, and those of them that are in these segments.
-pub(super) fn stored_bytes(version: &KeptVersion<'_>, cold: &BTreeSet<u64>) -> (u64, u64) {
-    let parts = version
-        .parts
-        .iter()
-        .flat_map(|parts| parts.iter())
-        .map(|part| (part.pointer.segment, part.pointer.length));
-    let (whole, in_table) = match &version.value {
-        InternalValue::Pointer(at, _) => (Some((at.segment, at.length)), 0),
-        other => (None, other.value_bytes()),
-    };
-    parts.chain(whole).fold((version.key.len() as u64 + in_table, 0), |(all, in_cold), (segment, length)| {
-        let bytes = u64::from(length);
-        (all + bytes, in_cold + if cold.contains(&segment) { bytes } else { 0 })
-    })
+/// Weighs versions that come in key order. Parts that several versions share count with only one of them.
+pub(super) struct VersionScale<'a> {
+    store: &'a Store,
+    cold: &'a BTreeSet<u64>,
+    repeats: PartRepeats,
+}
+
+impl<'a> VersionScale<'a> {
+    pub(super) fn new(store: &'a Store, cold: &'a BTreeSet<u64>) -> Self {
+        Self { store, cold, repeats: PartRepeats::default() }
+    }
+
+    /// Returns the stored bytes of a version, and those of them that are in cold segments.
+    pub(super) fn weigh(&mut self, version: &KeptVersion<'_>) -> (u64, u64) {
+        let is_repeat = self.repeats.is_repeat(self.store, version);
+        let parts = version.parts.filter(|_| !is_repeat).into_iter().flat_map(PartPointers::iter);
+        let (whole, in_table) = match &version.value {
+            InternalValue::Pointer(at, _) => (Some(*at), 0),
+            other => (None, other.value_bytes()),
+        };
+        let pointers = parts.map(|part| part.pointer).chain(whole);
+        pointers.fold((version.key.len() as u64 + in_table, 0), |(all, in_cold), at| {
+            let bytes = u64::from(at.length);
+            (all + bytes, in_cold + if self.cold.contains(&at.segment) { bytes } else { 0 })
+        })
+    }
 }
 
 /// Returns the segments that are in object storage.
@@ -47,8 +58,8 @@ pub(super) fn cold_segments(store: &Store) -> BTreeSet<u64> {
 /// Weighs the kept versions of an interval in the order of their objects, beside a pass over the current values.
 pub(super) struct KeptWeights<'a> {
     store: &'a Store,
-    cold: &'a BTreeSet<u64>,
-    /// Object and [`stored_bytes`] of the next versions.
+    scale: VersionScale<'a>,
+    /// Object and [weight](VersionScale::weigh) of the next versions.
     page: VecDeque<(Bytes, (u64, u64))>,
     /// Hidden keys after the page.
     rest: Option<ScanRange>,
@@ -56,7 +67,8 @@ pub(super) struct KeptWeights<'a> {
 
 impl<'a> KeptWeights<'a> {
     pub(super) fn new(store: &'a Store, span: &KeySpan, cold: &'a BTreeSet<u64>) -> Self {
-        Self { store, cold, page: VecDeque::new(), rest: Some(kept_range(&scan_range(span))) }
+        let scale = VersionScale::new(store, cold);
+        Self { store, scale, page: VecDeque::new(), rest: Some(kept_range(&scan_range(span))) }
     }
 
     /// Calls `each` for the remaining versions of the objects up to `last`, or of all objects.
@@ -86,7 +98,7 @@ impl<'a> KeptWeights<'a> {
                 self.rest = Some(ScanRange { from: Bytes::copy_from_slice(version.key), to: to.clone() });
                 return false;
             }
-            self.page.extend(object_of(version.key).map(|object| (object, stored_bytes(version, self.cold))));
+            self.page.extend(object_of(version.key).map(|object| (object, self.scale.weigh(version))));
             true
         })
     }

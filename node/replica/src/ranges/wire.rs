@@ -18,7 +18,7 @@ mod golden;
 
 /// Service for the nodes of other groups.
 pub(crate) const GROUPS: Service = Service(Service::PEER_FIRST.0 + 6);
-/// Maximum number of versions in a page. Each becomes up to three operations.
+/// Maximum number of versions in a page. Each becomes up to four operations.
 pub(super) const PAGE_VERSIONS_MAX: usize = 4096;
 
 /// Calls to another group.
@@ -91,6 +91,8 @@ pub(crate) trait GroupPeer {
     async fn provision(group: GroupId, node: u64, provision: Provision) -> Result<Option<String>, KvError>;
     /// Creates a bucket whose marker this group serves.
     async fn create_bucket(name: String) -> Result<(), KvError>;
+    /// Switches the feature `shared-parts` on. Returns false if it stays off.
+    async fn prepare_shared_parts() -> Result<bool, KvError>;
 }
 
 /// Facts about a group for people.
@@ -236,6 +238,9 @@ pub(crate) enum MovedContent {
     Joined([u8; 24], Vec<u32>),
     /// No version, but the encoded [`KeepOrder::Restore`](kv_lsm::keeping::KeepOrder) for the one before it in the page.
     Stamp(Bytes),
+    /// The parts of this upload, which an earlier page has given to a version of the same object. That has this id in its hidden
+    /// key, or is the current value. Needs [`GroupPeer::prepare_shared_parts`].
+    PartsOf([u8; 24], Option<u64>),
 }
 
 /// Returns the hash with which a value travels.

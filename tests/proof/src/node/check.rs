@@ -1,12 +1,12 @@
 //! Invariants of a node's data after a crash.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::keeping::{VersionScan, VersionStamp, VersionStep, find_version, object_of};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::{ScanRange, Store, StoreError};
+use kv_lsm::{PartPointers, ScanRange, Store, StoreError};
 use kv_vlog::Entry;
 
 use super::history::ObjectHistory;
@@ -119,6 +119,22 @@ pub fn contents(store: &Store) -> Result<Contents, StoreError> {
         found.insert(item.key.clone(), (read.revision, read.value, read.expires, item.metadata().clone()));
     }
     Ok(found)
+}
+
+/// Checks that all versions with a part point to the same copy of it.
+///
+/// # Errors
+/// A failed read.
+pub fn assert_parts_are_stored_once(store: &Store) -> Result<(), StoreError> {
+    let mut locations = BTreeMap::new();
+    for item in store.scan(ScanRange::default())? {
+        let item = item?;
+        for part in item.parts().into_iter().flat_map(PartPointers::iter) {
+            let first = *locations.entry((part.key, part.seq)).or_insert(part.pointer);
+            assert_eq!(part.pointer, first, "{:?} has its own copy of a part", item.key);
+        }
+    }
+    Ok(())
 }
 
 /// Checks that lists and lookups of versions agree with the stored keys, with pages of several lengths.

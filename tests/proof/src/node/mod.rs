@@ -21,8 +21,8 @@ use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::dice::Dice;
 use crate::world::{TestProcess, dir, shared};
-pub use check::contents;
 pub(crate) use check::explain;
+pub use check::{assert_parts_are_stored_once, contents};
 use model::Model;
 pub use model::{Contents, entry};
 pub use run::records_of;
@@ -82,6 +82,7 @@ impl Subject for Node {
         "a kept revision under way",
         "keep rules under way",
         "an edit of a version under way",
+        "shared parts under way",
         "a blank entry under way",
         "a membership under way",
         "a truncation under way",

@@ -133,6 +133,7 @@ fn operations_under_way(payload: &Payload, note: &mut dyn FnMut(&str)) {
             Op::Kept { .. } => note("a kept revision"),
             Op::EditVersion { .. } => note("an edit of a version"),
             Op::Keeping { .. } => note("an order for a version"),
+            Op::PartsOf { .. } => note("shared parts"),
         }
     }
 }

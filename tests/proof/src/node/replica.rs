@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv_lsm::VersionMetadata;
-use kv_lsm::keeping::{KeepOrder, KeepRules};
+use kv_lsm::keeping::{KeepOrder, KeepRules, NULL_VERSION, kept_key};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_vfs::varint;
 use kv_vlog::{
@@ -69,8 +69,11 @@ impl Replica {
             self.refused_by = Some(ops.len() - 1);
             return;
         }
-        let failed =
-            if self.owned.admits(ops) { ops.iter().position(|op| !self.holds(op)) } else { Some(NOT_OWNED) };
+        let failed = if self.owned.admits(ops) {
+            (0..ops.len()).find(|number| !self.holds(ops, *number))
+        } else {
+            Some(NOT_OWNED)
+        };
         let changed = failed.map_or_else(|| self.change(entry), Err);
         self.refused_by = changed.as_ref().err().copied();
         let answer = changed.unwrap_or_else(|op| self.refusal(op, ops.get(op)));
@@ -85,8 +88,27 @@ impl Replica {
         self.contents.get(key).map(|(seq, .., metadata)| metadata.revision().unwrap_or(*seq))
     }
 
-    fn holds(&self, op: &Op) -> bool {
-        match op {
+    /// Returns the value whose parts the join with this number takes. `seq` is the source in its list.
+    fn shared_value(&self, ops: &[Op], number: usize, seq: u64) -> Option<Bytes> {
+        let key = ops[number].key();
+        let id = ops.iter().rev().find_map(|op| match op {
+            Op::PartsOf { op, id } if usize::from(*op) == number => Some(*id),
+            _ => None,
+        });
+        let source = match id {
+            None => self.contents.get(key).filter(|(at, ..)| *at == seq),
+            Some(id) => [key.clone(), kept_key(key, id), kept_key(key, NULL_VERSION)]
+                .iter()
+                .filter_map(|key| self.contents.get(key))
+                .find(|(at, .., metadata)| {
+                    metadata.stamp().and_then(|stamp| stamp.origin).unwrap_or(*at) == seq
+                }),
+        };
+        source.map(|(_, value, ..)| value.clone())
+    }
+
+    fn holds(&self, ops: &[Op], number: usize) -> bool {
+        match &ops[number] {
             Op::Check { key, expect: Expect::Absent } => !self.contents.contains_key(key),
             Op::Check { key, expect: Expect::Seq(seq) } if key != OWNERSHIP_KEY => {
                 self.revision(key) == Some(*seq)
@@ -102,11 +124,11 @@ impl Replica {
                 let revisions: Vec<u64> = inside.filter_map(|(key, _)| self.revision(key)).collect();
                 revisions.len() == range.keys as usize && revisions.iter().all(|seq| *seq <= range.newest)
             }
-            Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
+            Op::Put { value: OpValue::Full(value), .. } if let Some(list) = value.part_list() => {
                 let is_at = |key: &[u8], at| self.contents.get(key).is_some_and(|(seq, ..)| *seq == at);
                 match list.source {
                     PartSource::Upload => list.keys().all(|(key, name)| is_at(&key, name.seq)),
-                    PartSource::Version(seq) => is_at(key, seq),
+                    PartSource::Version(seq) => self.shared_value(ops, number, seq).is_some(),
                 }
             }
             _ => true,
@@ -126,11 +148,11 @@ impl Replica {
             let written_at = metadata.written_at().unwrap_or(self.time);
             match op {
                 Op::Put { key, value: OpValue::Full(value) } if let Some(list) = value.part_list() => {
-                    let joined = if list.source == PartSource::Upload {
+                    let joined = if let PartSource::Version(source) = list.source {
+                        self.shared_value(entry.payload.ops(), number, source).expect("the join holds")
+                    } else {
                         let parts = list.keys().filter_map(|(key, _)| contents.remove(&key[..]));
                         parts.flat_map(|(_, part, ..)| part).collect()
-                    } else {
-                        contents[key].1.clone()
                     };
                     contents.insert(key.clone(), (seq, joined, value.expires, metadata));
                 }

@@ -12,13 +12,14 @@ use kv_vlog::{
     Callback, Entry, Expect, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position,
     UploadId, Vote,
 };
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::check::{compare, compare_versions, contents, explain};
+use super::check::{assert_parts_are_stored_once, compare, compare_versions, contents, explain};
 use super::damage::{DamagedStore, Trial, is_lost};
 use super::history::ObjectHistory;
 use super::model::{Contents, FIRST_TIME, Log, MISSING_PART, Model, Request, entry};
 use super::script::{Step, payload, stored, with_metadata};
-use super::versions::random_entry;
+use super::versions::{entry_with_shared_parts, random_entry};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
@@ -143,8 +144,8 @@ pub fn continue_after_crash(
     opened.store.stop();
 }
 
-/// Returns the records of a snapshot that a peer with these contents sends. It has joined its longer values, those
-/// with attributes from numbered parts.
+/// Returns the records of a snapshot that a peer with these contents sends. It has joined its longer values, half of
+/// them from numbered parts. Versions of an object with the same content share their parts.
 pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
     const JOINED_BYTES_MIN: usize = 2_000;
     let mut records = Vec::new();
@@ -156,7 +157,7 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
                 value: value.with_metadata(metadata.clone()),
             });
         };
-        let (key, seq) = &kv_lsm::keeping::record_name(key, *seq, metadata);
+        let (key, _) = &kv_lsm::keeping::record_name(key, *seq, metadata);
         let is_part = UploadId::of_key(key).is_some();
         if !is_part && (value.len() as u64) < options().separate_bytes_min {
             add(ExportValue::Inline(value.clone(), *expires));
@@ -164,7 +165,8 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
             add(ExportValue::Stored(stored(key, value.clone(), *expires)));
         } else {
             let parts = [value.slice(..value.len() / 2), value.slice(value.len() / 2..)];
-            let step = if metadata.attributes().is_empty() { 1 } else { 5 };
+            let hash = xxh3_64_with_seed(value, xxh3_64(key));
+            let step = if hash.is_multiple_of(2) { 1 } else { 5 };
             let names = (0..)
                 .step_by(step)
                 .zip(&parts)
@@ -175,7 +177,7 @@ pub fn records_of(contents: &Contents) -> Vec<ExportRecord> {
                 })
                 .collect();
             let mut upload = UploadId([0; _]);
-            upload.0[..8].copy_from_slice(&seq.to_le_bytes());
+            upload.0[..8].copy_from_slice(&hash.to_le_bytes());
             let list = PartList { source: PartSource::Upload, upload, parts: names };
             add(ExportValue::Stored(list.to_stored(key, *expires)));
             for ((position, (key, _)), part) in (0..).zip(list.keys()).zip(parts) {
@@ -242,6 +244,14 @@ impl Driver<'_> {
                 let list = item.parts().expect("checked above").list().clone();
                 self.append_join(key, &PartList { source: PartSource::Version(item.revision), ..list })?;
             }
+            Step::ShareParts(object, seed) => {
+                self.process.set_stage("append");
+                let trial = self.trial();
+                let leader = trial.as_ref().map_or(self.store, |trial| trial.twin.store());
+                if let Some(ops) = entry_with_shared_parts(leader, &object, &mut Dice(seed))? {
+                    self.append(Payload::Ops(ops))?;
+                }
+            }
             Step::Own(foreign, floor) => {
                 self.process.set_stage("append");
                 let ops = self.process.known().log().owned(u64::MAX).change(foreign, floor);
@@ -260,7 +270,10 @@ impl Driver<'_> {
                 let time = FIRST_TIME + log.entries.len() as u32;
                 self.append(Payload::Ops(random_entry(&object, &ids, time, &mut Dice(seed))))?;
             }
-            Step::ListVersions => compare_versions(self.store)?,
+            Step::ListVersions => {
+                compare_versions(self.store)?;
+                assert_parts_are_stored_once(self.store)?;
+            }
             Step::Sync => {
                 self.process.set_stage("append");
                 log.wait_durable()?;

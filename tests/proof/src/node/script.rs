@@ -21,13 +21,16 @@ pub enum Step {
     Join(Bytes, UploadId, Vec<u32>),
     /// Appends an entry that gives the parts of the key's joined value to a new version, if the join is applied.
     Touch(Bytes),
+    /// Appends an entry that gives the parts of an applied version of this object to a new one. The number selects it, and the
+    /// order of the put.
+    ShareParts(Bytes, u64),
     /// Appends an entry that makes all keys writable but the one with this number, and raises revisions above a floor.
     Own(u8, u64),
     /// Appends an entry of a move. These operations follow its condition.
     Page(Vec<Op>),
     /// Appends an entry with changes of the versions of this object. The number selects them.
     ChangeVersions(Bytes, u64),
-    /// Lists the versions of all objects, in pages.
+    /// Lists the versions of all objects, in pages. Checks that each of their parts is stored once.
     ListVersions,
     /// Waits until all requests are durable.
     Sync,

@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use kv_lsm::keeping::{
     KeepOrder, KeepRule, KeepRules, NULL_VERSION, RetainUntil, RetentionMode, VersionLock, VersionStamp,
+    history_of, list_to_share,
 };
+use kv_lsm::{Store, StoreError};
 use kv_vlog::{LogTime, Op, Payload, UploadId};
 
-use super::script::{Step, put, upload_to};
+use super::script::{Step, put, upload_to, with_metadata};
 use crate::dice::{Dice, INCOMPRESSIBLE};
+use crate::leader::join;
 
 /// Returns the key of an object under the rule.
 pub fn object(number: u64) -> Bytes {
@@ -98,7 +101,37 @@ fn random_change(object: &Bytes, ids: &[u64], time: LogTime, dice: &mut Dice) ->
     }
 }
 
-/// Keeps a joined value from before the rule and later ones, through GC, a restart and a transfer.
+/// Returns the operations of an entry that puts the parts of a random version of an object; `None` if no version has parts.
+pub fn entry_with_shared_parts(
+    leader: &Store,
+    object: &Bytes,
+    dice: &mut Dice,
+) -> Result<Option<Vec<Op>>, StoreError> {
+    let mut versions = leader.scan(history_of(object))?.collect::<Result<Vec<_>, _>>()?;
+    versions.extend(leader.find(object)?);
+    versions.retain(|version| version.parts().is_some());
+    if versions.is_empty() {
+        return Ok(None);
+    }
+    let source = dice.pick(&versions);
+    let list = list_to_share(leader, &source)?.expect("it has parts");
+    let id = VersionStamp::of(&source).id;
+    let mut ops = vec![join(object.clone(), &list), Op::PartsOf { op: 0, id }];
+    let older = VersionStamp { id: id.max(3) - 1, ..VersionStamp::default() };
+    ops.extend(dice.once_in(2).then(|| KeepOrder::Restore(older).for_op(0)));
+    Ok(Some(with_metadata(ops, dice)))
+}
+
+/// Returns steps that give the parts of versions of an object to new ones. Other changes may come between the choice of a version
+/// and the entry.
+pub fn share_parts(object: &Bytes, dice: &mut Dice) -> Vec<Step> {
+    let mut steps = vec![Step::Commit(u64::MAX), Step::Touch(object.clone())];
+    steps.extend(changes(object, dice.pick(&[0, 0, 2]), dice));
+    steps.extend([Step::ShareParts(object.clone(), dice.below(1 << 31)), Step::Sync, Step::Commit(u64::MAX)]);
+    steps
+}
+
+/// Keeps a joined value from before the rule, versions with its parts and later values, through GC, a restart and a transfer.
 pub fn kept_through_maintenance(dice: &mut Dice) -> Vec<Step> {
     let key = &object(0);
     let write = |dice: &mut Dice| vec![Payload::Ops(vec![overwrite(key, dice)])];
@@ -107,6 +140,7 @@ pub fn kept_through_maintenance(dice: &mut Dice) -> Vec<Step> {
     let mut steps = upload_to(key.clone(), UploadId([0xfe; _]), dice, Vec::new());
     steps.extend([set_rule(KeepRule::default()), Step::Commit(u64::MAX), Step::Flush, Step::Purge(0)]);
     steps.extend([Step::Append(write(dice)), Step::Append(vec![Payload::Ops(hold)])]);
+    steps.extend(share_parts(key, &mut Dice(!dice.0)));
     steps.extend(changes(key, 5, dice));
     steps.extend([
         Step::Sync,
@@ -136,8 +170,11 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
             9..11 => steps.push(Step::Advance(std::time::Duration::from_secs(20))),
             11 => steps.push(Step::Compact),
             12 => steps.extend([Step::Sync, Step::Stop]),
-            13 => steps.extend(upload_to(key.clone(), UploadId([round; _]), dice, Vec::new())),
-            14 => steps.push(Step::Touch(key.clone())),
+            13 | 19 => {
+                steps.extend(upload_to(key.clone(), UploadId([round; _]), dice, Vec::new()));
+                steps.extend(share_parts(key, dice));
+            }
+            14 | 20..23 => steps.extend(share_parts(key, dice)),
             15 => steps.push(Step::Transfer(vec![Payload::Ops(vec![overwrite(key, dice)])])),
             16 => steps.extend([Step::Hold, Step::Install(vec![Payload::Blank]), Step::Release]),
             17 => steps.push(Step::Own(0, (u64::from(round) * 1_000) << 16)),

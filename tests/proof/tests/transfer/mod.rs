@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod adoption;
+mod shared_parts;
 mod staged;
 mod versions;
 
@@ -13,7 +14,7 @@ use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{ManifestState, Options, TableMeta, offline};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::leader::SoleVoter;
-use kv_proof::node::{Contents, contents, put};
+use kv_proof::node::{Contents, assert_parts_are_stored_once, contents, put};
 use kv_proof::transfer::{LocalRound, transfer};
 use kv_proof::world::{TestProcess, dir, shared};
 use kv_vfs::{MemVfs, Patience, Survival};
@@ -105,6 +106,7 @@ impl Member {
     fn assert_equals(&self, other: &Self) {
         assert!(self.contents() == other.contents());
         assert_eq!(self.store.gc_audit().unwrap(), []);
+        assert_parts_are_stored_once(&self.store).unwrap();
         assert!(!has_staged(&self.store.state()) && self.store.state().transfer.is_none());
     }
 

@@ -19,11 +19,11 @@ use kv_vlog::{
 
 use super::{Member, assert_intact, value};
 
-fn keep(rule: KeepRule) -> Vec<Op> {
+pub fn keep(rule: KeepRule) -> Vec<Op> {
     vec![KeepRules::put(&[("key".into(), rule)].into())]
 }
 
-fn remove(key: Bytes, id: u64) -> Vec<Op> {
+pub fn remove(key: Bytes, id: u64) -> Vec<Op> {
     vec![Op::EditVersion { key, id }, KeepOrder::Remove { bypasses_governance: false }.for_op(0)]
 }
 
@@ -37,7 +37,7 @@ fn commit(store: &Store, ops: Vec<Op>) -> Entry {
     log.entries(index..index + 1, 0, false).unwrap().remove(0)
 }
 
-fn outcome(member: &Member, ops: Vec<Op>) -> WriteOutcome {
+pub fn outcome(member: &Member, ops: Vec<Op>) -> WriteOutcome {
     member.store.apply(&commit(&member.store, ops)).unwrap()
 }
 

@@ -292,6 +292,10 @@ pub fn change(p: &mut ArgumentPools, key: Option<&Bytes>) -> KeyChange {
         3 | 4 => KeyChange::Add { key, summand: p.mostly(1).cast_signed() },
         5 | 6 => KeyChange::Add { key: joined, summand: p.mostly(1).cast_signed() },
         7 | 8 => KeyChange::Touch { key: joined, ttl },
+        9 => KeyChange::PutPartsOf {
+            id: p.mostly(p.revisions.get(&joined).copied().unwrap_or(0)),
+            key: joined,
+        },
         _ => upload_step(p, key, ttl),
     }
 }

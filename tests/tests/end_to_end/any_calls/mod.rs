@@ -158,8 +158,8 @@ async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
 /// uploads, and small limits refuse a join.
 async fn complete_uploads(search: &SharedSearch, node: &Node) {
     let channel = open(&TcpDialer, &node.listen, Service::KV, None).await;
-    let steps =
-        ["PutPart", "ClaimPiece", "Join", "JoinPieces", "Touch"].map(|step| format!("KeyChange::{step}"));
+    let steps = ["PutPart", "ClaimPiece", "Join", "JoinPieces", "Touch", "PutPartsOf"]
+        .map(|step| format!("KeyChange::{step}"));
     let is_any_missing = || search.lock().tally.missing().iter().any(|kind| steps.contains(kind));
     for _ in (0..FURTHER_CALLS_MAX).take_while(|_| is_any_missing()) {
         call(search, &channel, |pools, _| single_change(pools)).await.unwrap();

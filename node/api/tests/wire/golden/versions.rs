@@ -90,6 +90,8 @@ fn changes() -> Vec<Sample> {
     let changes =
         vec![edit(VersionEdit::Discard), stamp(VersionTerms::Mended { id: 300 }), stamp(VersionTerms::Added)];
     let mending = OnceRequest { write: AtomicWrite { conditions: Vec::new(), changes }, ..request.clone() };
+    let changes = vec![KeyChange::PutPartsOf { key: "k".into(), id: 300 }];
+    let sharing = OnceRequest { write: AtomicWrite { conditions: Vec::new(), changes }, ..request.clone() };
     let lock =
         |period| BucketChange::ObjectLock(Some(DefaultRetention { mode: LockMode::Governance, period }));
     let locking = BucketEdit::from(vec![
@@ -103,6 +105,7 @@ fn changes() -> Vec<Sample> {
         request_of("write once, versions", &KvRequest::WriteOnce { request }),
         request_of("write once, expiry of a version", &KvRequest::WriteOnce { request: expiry }),
         request_of("write once, mending", &KvRequest::WriteOnce { request: mending }),
+        request_of("write once, parts of a version", &KvRequest::WriteOnce { request: sharing }),
         request_of("change bucket, versioning and locks", &change(locking)),
         request_of("change bucket, delete", &change(BucketChange::Delete.into())),
         reply_of(

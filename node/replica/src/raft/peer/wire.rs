@@ -280,6 +280,7 @@ enum WireOp {
     Kept { op: u16, revision: u64, written_at: Option<u32> },
     EditVersion { key: Bytes, id: u64 },
     Keeping { op: u16, order: Bytes },
+    PartsOf { op: u16, id: u64 },
 }
 
 impl WireEntry {
@@ -344,6 +345,7 @@ fn pack_op(op: Op) -> Result<WireOp, MalformedMessage> {
         Op::Kept { op, revision, written_at } => WireOp::Kept { op, revision, written_at },
         Op::EditVersion { key, id } => WireOp::EditVersion { key, id },
         Op::Keeping { op, order } => WireOp::Keeping { op, order },
+        Op::PartsOf { op, id } => WireOp::PartsOf { op, id },
     })
 }
 
@@ -376,6 +378,7 @@ fn unpack_op(op: WireOp) -> Result<Op, MalformedMessage> {
             return Err(MalformedMessage("the order for a version is too long".into()));
         }
         WireOp::Keeping { op, order } => Op::Keeping { op, order },
+        WireOp::PartsOf { op, id } => Op::PartsOf { op, id },
     })
 }
 

@@ -176,6 +176,8 @@ fn moves() -> Vec<Sample> {
         request_of("page", &Request::Page { ticket: ticket(), number: 4, versions }),
         reply_of("page", &Response::Page(Ok(Some(2_000_000_000)))),
         reply_of("page, send it again", &Response::Page(Ok(None))),
+        request_of("prepare shared parts", &Request::PrepareSharedParts {}),
+        reply_of("prepare shared parts", &Response::PrepareSharedParts(Ok(true))),
         request_of("accept", &Request::Accept { ticket: ticket(), release, map: map() }),
         reply_of("accept", &Response::Accept(Ok(()))),
         request_of("cancel", &Request::Cancel { ticket: ticket() }),

@@ -49,7 +49,7 @@ use super::hidden_keys::check_keys;
 use super::lost_keys;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
-use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS, VERSIONS};
+use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS, SHARED_PARTS, VERSIONS};
 use crate::ranges::WriteScope;
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
@@ -350,6 +350,16 @@ async fn prepare_parts(
     if write.changes.iter().any(needs_numbers) {
         call.raft.facts().require(NUMBERED_PARTS).await?.map_err(texts::feature_off)?;
     }
+    if write.changes.iter().any(|change| matches!(change, KeyChange::PutPartsOf { .. })) {
+        // It would let a user fill a bucket with versions that no quota has admitted.
+        if !call.is_admin() {
+            let user = call.user_name();
+            return Err(KvError::denied(format!(
+                "user {user} needs the role admin to put the parts of a version"
+            )));
+        }
+        call.raft.facts().require(SHARED_PARTS).await?.map_err(texts::feature_off)?;
+    }
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
     let counted = call.uploads.admit(call, write).await?;
@@ -357,7 +367,10 @@ async fn prepare_parts(
     let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
         match change {
-            KeyChange::Join { .. } | KeyChange::JoinPieces { .. } | KeyChange::Touch { .. } => {
+            KeyChange::Join { .. }
+            | KeyChange::JoinPieces { .. }
+            | KeyChange::Touch { .. }
+            | KeyChange::PutPartsOf { .. } => {
                 if context.lists.len() == JOINS_MAX {
                     return Err(KvError::Invalid(format!(
                         "a write may have at most {JOINS_MAX} values in parts"

@@ -7,15 +7,18 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_api::cause::texts;
 use kv_api::kv::{Check, Expect};
 use kv_api::limits::BATCH_OPS_MAX;
 use kv_api::multipart::PieceRun;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
 use kv_api::uploads::{UploadName, UploadTicket};
 use kv_api::{KvError, Limit};
+use kv_lsm::keeping::{find_version, list_to_share};
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{
     Compression, Expiry, LogTime, Op, OpValue, PartList, PartName, PartSource, RangeCheck, StoredValue,
@@ -136,6 +139,13 @@ pub(super) fn to_ops(
                 context.join(number, ticket.name.key, PutTtl::Never)
             }
             KeyChange::Touch { key, ttl } => context.join(number, key, ttl),
+            KeyChange::PutPartsOf { .. } if !context.lists.contains_key(&number) => {
+                return Err(texts::no_such_version());
+            }
+            KeyChange::PutPartsOf { key, id } => {
+                of_uploads.push(Op::PartsOf { op: (first_change + number) as u16, id });
+                context.join(number, key, PutTtl::Never)
+            }
             _ => return Err(KvError::Invalid("this node does not support a change of the write".into())),
         });
     }
@@ -156,13 +166,20 @@ pub(super) fn to_ops(
 
 /// Returns the parts that a join or a touch makes the value of its key, and the attributes that a touch keeps; `None` if
 /// the parts are not there.
-pub(super) fn list_of(store: &Store, change: &KeyChange) -> Result<Option<(PartList, Bytes)>, StoreError> {
+pub(super) fn list_of(
+    store: &Arc<Store>,
+    change: &KeyChange,
+) -> Result<Option<(PartList, Bytes)>, StoreError> {
     let of_run = |run: &PieceRun| run.first..run.first + u32::from(run.count);
     let list = match change {
         KeyChange::Join { ticket, parts, .. } => {
             stored_parts(store, &ticket.name, std::iter::once(0..*parts))?
         }
         KeyChange::JoinPieces { ticket, runs } => stored_parts(store, &ticket.name, runs.iter().map(of_run))?,
+        KeyChange::PutPartsOf { key, id } => match find_version(&store.snapshot(), key, *id)? {
+            Some(version) => list_to_share(store, &version)?,
+            None => None,
+        },
         _ => {
             let Some(found) = store.find(change.key())? else { return Ok(None) };
             let source = PartSource::Version(found.revision);

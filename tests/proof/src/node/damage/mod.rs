@@ -94,6 +94,7 @@ impl Subject for DamagedNode {
         "a condition on a range that the twin has decided",
         "a join that the twin has decided",
         "a touch that the twin has decided",
+        "a join of shared parts that the twin has decided",
         "a kept version that the twin has decided",
         "a healing with unflushed entries",
         "a healing with cold files",

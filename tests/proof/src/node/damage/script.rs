@@ -39,6 +39,8 @@ enum ReadingEntry {
     AfterOverwrite,
     /// Changes under a keep rule. The damage is at the current value, or at a kept one.
     Versions,
+    /// Joins that take the parts of versions. The damage is at the current value, or at the kept one with these parts.
+    SharedParts,
 }
 
 /// Steps around one key.
@@ -158,6 +160,19 @@ impl Episode {
                 episode.write.extend(changes(&own, dice.pick(&[0, 3]), dice));
                 episode.reads = [dice.pick(&[0, 0, 3]), 5].map(|count| changes(&own, count, dice));
                 episode.reads[0].extend(dice.once_in(4).then(|| random_rule(dice)));
+            }
+            ReadingEntry::SharedParts => {
+                let own = object(number.into());
+                episode.key = dice.pick(&[own.clone(), kept_key(&own, NULL_VERSION)]);
+                episode.write = vec![set_rule(KeepRule { is_suspended: true, ..KeepRule::default() })];
+                episode.write.extend(upload_to(own.clone(), upload, dice, Vec::new()));
+                episode.write.push(set_rule(KeepRule::default()));
+                episode.write.push(
+                    dice.pick(&[Step::Touch(own.clone()), append(vec![Op::Delete { key: own.clone() }])]),
+                );
+                episode.reads = [dice.pick(&[0, 0, 1]), 2].map(|count| {
+                    (0..count).map(|_| Step::ShareParts(own.clone(), dice.below(1 << 31))).collect()
+                });
             }
             ReadingEntry::Ownership => {
                 let foreign = dice.below(KEYS);
@@ -312,8 +327,10 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
         steps.extend(ordinary(dice));
     }
     // Last, because a repair proves less about the entries before a change of the keep rules.
-    for number in [100, 101] {
-        steps.extend(Episode::new(ReadingEntry::Versions, number, dice).steps(dice));
+    for (number, kind) in
+        (100..).zip([ReadingEntry::Versions, ReadingEntry::Versions, ReadingEntry::SharedParts])
+    {
+        steps.extend(Episode::new(kind, number, dice).steps(dice));
         let missed = vec![Payload::Ops(vec![overwrite(&object(number.into()), dice)])];
         steps.extend(dice.pick(&[
             None,

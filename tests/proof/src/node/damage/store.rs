@@ -321,6 +321,7 @@ fn kind_of_reader(op: &Op) -> Option<&'static str> {
             Some("a join")
         }
         Op::Put { value: OpValue::Parts { .. }, .. } => Some("a touch"),
+        Op::PartsOf { .. } => Some("a join of shared parts"),
         _ => None,
     }
 }

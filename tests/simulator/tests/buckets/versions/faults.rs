@@ -42,7 +42,8 @@ impl VersionWriter {
         let versions = expected.entry(name).or_default();
         let last = versions.len().saturating_sub(1);
         let at = if rng.random() { last } else { rng.random_range(0..=last) };
-        match (rng.random_range(0..10), versions.get_mut(at)) {
+        let current = versions.last().map(|it| it.value.clone()).filter(|value| *value != "-");
+        match (rng.random_range(0..14), versions.get_mut(at)) {
             (0..4, Some(version)) => {
                 let answer = s3.ask(&format!("DELETE /shop/{name}?versionId={}", version.id)).await;
                 if version.is_retained || version.is_held {
@@ -66,9 +67,13 @@ impl VersionWriter {
                 let id = id_in(s3.ask(&format!("DELETE /shop/{name}")).await);
                 versions.push(ExpectedVersion { id, value: "-".into(), is_retained: false, is_held: false });
             }
+            (10.., _) if let Some(value) = current => {
+                let id = set_metadata(s3, name).await;
+                versions.push(ExpectedVersion { id, value, is_retained: false, is_held: false });
+            }
             _ => {
                 // In a table, in a segment, and in parts.
-                let value = noise(rng.random(), *[10, 2_000, 2_000, 6_000].choose(rng).unwrap());
+                let value = noise(rng.random(), *[10, 2_000, 6_000, 6_000].choose(rng).unwrap());
                 let is_retained = rng.random_ratio(1, 6);
                 let headers = if is_retained { &FOR_GOOD[..] } else { &[] };
                 let id = id_in(s3.send(&format!("PUT /shop/{name}"), headers, value.clone()).await);
@@ -115,7 +120,7 @@ impl VersionWriter {
     }
 }
 
-async fn locked_groups(world: &World, nodes: [usize; 2]) -> Groups {
+pub async fn locked_groups(world: &World, nodes: [usize; 2]) -> Groups {
     let store =
         Groups::start(nodes.map(|nodes| world.nodes(nodes).setting("limits.value_bytes_max", "4KiB"))).await;
     store.client().put("shop/", "").await.unwrap();
@@ -125,7 +130,7 @@ async fn locked_groups(world: &World, nodes: [usize; 2]) -> Groups {
     store
 }
 
-async fn move_far_to(store: &Groups, group: GroupId) {
+pub async fn move_far_to(store: &Groups, group: GroupId) {
     store.move_to(KeySpan::prefix(b"shop/far/"), group).await;
 }
 

@@ -9,6 +9,7 @@ mod past;
 mod repaired;
 mod restores;
 mod s3;
+mod shared_parts;
 
 use futures::TryStreamExt as _;
 use kv_api::buckets::BucketChange;
@@ -45,6 +46,14 @@ fn id_in(answer: HttpAnswer) -> String {
 
 async fn put(s3: &S3Client, name: &str, value: impl Into<Bytes>) -> String {
     id_in(s3.send(&format!("PUT /shop/{name}"), &[], value).await)
+}
+
+/// Makes a version with other metadata. If the value is in parts, both versions share them.
+async fn set_metadata(s3: &S3Client, name: &str) -> String {
+    let path = format!("/shop/{name}");
+    let headers =
+        [("x-amz-copy-source", &*path), ("x-amz-metadata-directive", "REPLACE"), ("x-amz-meta-mode", "644")];
+    id_in(s3.send(&format!("PUT {path}"), &headers, "").await)
 }
 
 async fn listed(client: &Client, list: BrowseVersions) -> Vec<ObjectVersion> {
