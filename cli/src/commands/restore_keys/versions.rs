@@ -13,7 +13,9 @@ use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
 use kv_api::listing::ListedKey;
 use kv_api::ranges::{KeySpan, STILL_LOST};
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, VersionTerms};
-use kv_client::{Batch, BrowseVersions, BucketCalls, Cause, Error, Expect, UserRole, VersionCalls, own_user};
+use kv_client::{
+    Batch, BrowseVersions, BucketCalls, Cause, Error, Expect, Ttl, UserRole, VersionCalls, own_user,
+};
 use kv_lsm::ScanRange;
 use kv_lsm::keeping::{VersionScan, VersionStep, history_of, kept_key};
 use kv_vlog::BUCKET_PREFIX;
@@ -90,20 +92,22 @@ pub(super) struct VersionCopy<'a> {
     pub current: Option<(Done, u64)>,
     /// True if the key is in a range that waits for its restore.
     is_lost: bool,
-    /// Parts of the last long version that is intact in the cluster, and its id there.
-    intact_parts: Option<(u64, u64)>,
+    last_long: Option<LongVersion>,
+}
+
+/// A version in the cluster whose parts the next older ones may share, as they do in the backup.
+#[derive(Clone, Copy)]
+struct LongVersion {
+    /// See [`ComparedVersion::parts`].
+    parts: u64,
+    id: u64,
+    /// True if this command has read or written its value.
+    is_intact: bool,
 }
 
 impl<'a> VersionCopy<'a> {
     pub(super) fn new(copier: &'a Arc<Copier>, key: &'a Bytes) -> Self {
-        Self {
-            copier,
-            key,
-            counts: VersionCounts::default(),
-            current: None,
-            is_lost: false,
-            intact_parts: None,
-        }
+        Self { copier, key, counts: VersionCounts::default(), current: None, is_lost: false, last_long: None }
     }
 
     /// Inserts the versions that the cluster lacks, and mends the others.
@@ -206,7 +210,7 @@ impl<'a> VersionCopy<'a> {
         let id = place.id.min(revision);
         self.counts.written += 1;
         self.counts.renumbered += u64::from(id != version.facts.id);
-        self.note_intact(version, id);
+        self.note_parts(version, id, true);
         Ok(Some(id))
     }
 
@@ -224,15 +228,14 @@ impl<'a> VersionCopy<'a> {
             self.counts.locked += 1;
         }
         let is_current = twin.facts.is_current() && version.facts.is_current();
-        let is_wanted = self.copier.mends || self.copier.overwrite && self.sharer_of(version).is_none();
-        if !(is_current || is_wanted) || version.facts.is_marker || self.is_readable(id).await? {
+        let is_known = self.sharer_of(version).is_some_and(|sharer| sharer.is_intact);
+        let is_read = is_current || self.copier.mends || self.copier.overwrite && !is_known;
+        if !is_read || version.facts.is_marker || self.is_readable(id).await? {
             self.counts.unchanged += 1;
-            if is_current || is_wanted {
-                self.note_intact(version, id);
-            }
+            self.note_parts(version, id, is_read);
         } else if self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some() {
             self.counts.mended += 1;
-            self.note_intact(version, id);
+            self.note_parts(version, id, true);
         }
         if is_current {
             self.current = Some((Done::Unchanged, version.value_bytes));
@@ -276,24 +279,31 @@ impl<'a> VersionCopy<'a> {
         Box::pin(async move {
             let Self { copier, key, .. } = *self;
             let stored = self.stored_key(&version.facts);
-            if copier.is_damaged(&stored).await {
-                message(&format!("{}: the value is damaged in the backup", self.name(version)));
-                self.counts.damaged += 1;
-                return Ok(None);
-            }
-            let (head, bytes) = copier.head(&stored).await?;
+            let found = match copier.head(&stored).await {
+                Err(failure) if failure.exit == Exit::Corruption => None,
+                found => Some(found?),
+            };
+            let Some((head, bytes)) = found else { return Ok(self.note_damage(version)) };
             let Some(ttl) = copier.ttl_of(&head) else { return Ok(None) };
+            // The ETag of a native value must not depend on a new id, and the next run must recognise the version.
+            let label = |labels: ObjectLabels| {
+                let etag_revision = labels.etag_revision.or(Some(version.facts.id));
+                ObjectLabels { etag_revision, restored_at, ..labels }
+            };
+            let attributes =
+                ObjectLabels::changed_in(&head.attributes, &label).unwrap_or(head.attributes.clone());
+            let complete = |put: Batch| put.described(attributes.clone()).stamped(terms);
+            if ttl == Ttl::Never
+                && let Some(revision) = self.share_parts(version, &start, &complete).await?
+            {
+                return Ok(Some(revision));
+            }
+            if copier.is_damaged(&stored).await {
+                return Ok(self.note_damage(version));
+            }
             let mut revision = u64::MAX;
             if !copier.dry_run {
-                // The ETag of a native value must not depend on a new id, and the next run must recognise the version.
-                let etag_revision = |labels: &ObjectLabels| labels.etag_revision.or(Some(version.facts.id));
-                let label =
-                    |labels| ObjectLabels { etag_revision: etag_revision(&labels), restored_at, ..labels };
-                let attributes = ObjectLabels::changed_in(&head.attributes, &label)
-                    .unwrap_or_else(|| head.attributes.clone());
-                let batch_with = |upload| {
-                    start.clone().put_upload(upload, ttl).described(attributes.clone()).stamped(terms)
-                };
+                let batch_with = |upload| complete(start.clone().put_upload(upload, ttl));
                 let _share = copier.budget.take(bytes.min(STREAM_BYTES)).await;
                 let content = copier.content(&stored, &head);
                 revision = match self.calls().put_in_batch(key.clone(), content, bytes, &batch_with).await {
@@ -304,6 +314,41 @@ impl<'a> VersionCopy<'a> {
             self.counts.bytes += bytes;
             Ok(Some(revision))
         })
+    }
+
+    /// Writes a version with the parts of the one before it. Returns the revision; `None` if the value must be sent.
+    async fn share_parts(
+        &self,
+        version: &ComparedVersion,
+        start: &Batch,
+        complete: &dyn Fn(Batch) -> Batch,
+    ) -> Result<Option<u64>, Failure> {
+        let Some(sharer) = self.sharer_of(version) else { return Ok(None) };
+        if self.copier.dry_run {
+            return Ok(Some(u64::MAX));
+        }
+        if !sharer.is_intact && !self.is_readable(sharer.id).await? {
+            return Ok(None);
+        }
+        match self
+            .copier
+            .client
+            .commit(complete(start.clone().put_parts_of(self.key.clone(), sharer.id)))
+            .await
+        {
+            Ok(revision) => Ok(Some(revision)),
+            // That version has been removed, or a node is too old.
+            Err(Error::Refused { .. } | Error::Protocol { .. }) => Ok(None),
+            Err(error) if matches!(error.cause(), Some(Cause::NoSuchVersion | Cause::FeatureOff)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Names a version that the backup has lost. Returns no revision.
+    fn note_damage(&mut self, version: &ComparedVersion) -> Option<u64> {
+        message(&format!("{}: the value is damaged in the backup", self.name(version)));
+        self.counts.damaged += 1;
+        None
     }
 
     /// Makes sure that a young store has an id for each version of a long history: each write passes 65,536 of them.
@@ -343,13 +388,15 @@ impl<'a> VersionCopy<'a> {
         Ok(Copier::has_content(value, self.copier.content(&stored, &head)).await? == Some(true))
     }
 
-    fn note_intact(&mut self, version: &ComparedVersion, id: u64) {
-        self.intact_parts = version.parts.map(|parts| (parts, id)).or(self.intact_parts);
+    fn note_parts(&mut self, version: &ComparedVersion, id: u64, is_intact: bool) {
+        let is_better = is_intact || self.sharer_of(version).is_none();
+        if let Some(parts) = version.parts.filter(|_| is_better) {
+            self.last_long = Some(LongVersion { parts, id, is_intact });
+        }
     }
 
-    /// Returns the id of an intact version in the cluster that has the same parts.
-    fn sharer_of(&self, version: &ComparedVersion) -> Option<u64> {
-        self.intact_parts.filter(|(parts, _)| Some(*parts) == version.parts).map(|(_, id)| id)
+    fn sharer_of(&self, version: &ComparedVersion) -> Option<LongVersion> {
+        self.last_long.filter(|last| Some(last.parts) == version.parts)
     }
 
     /// Begins to read the versions in the cluster.

@@ -6,7 +6,7 @@ use kv_tests::s3::S3Client;
 use kv_tests::{Launch, Node, files, noise};
 use serde_json::json;
 
-use super::{Shop, all_versions, finished_second};
+use super::{LONG_BYTES, Shop, all_versions, finished_second};
 
 async fn remove(node: &Node, key: &'static str, id: &str) -> Result<(), Option<Cause>> {
     let removal = VersionEdit::Remove { bypasses_governance: true };
@@ -213,4 +213,28 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
     shop.json(&discard);
     assert_eq!(all_versions(&shop.node, "shop").await, before);
     shop.json("scrub run");
+}
+
+/// Catches: a long value that is sent and stored again for each change of its metadata.
+#[tokio::test(flavor = "multi_thread")]
+async fn versions_share_their_parts_again() {
+    let shop = Shop::without_versions();
+    shop.json("bucket set shop --keep-versions 30d");
+    let s3 = S3Client::new(&shop.node.listen);
+    s3.send("PUT /shop/long", &[], noise(1, LONG_BYTES)).await.ok();
+    for time in ["1", "2", "3"] {
+        let headers = [
+            ("x-amz-copy-source", "shop/long"),
+            ("x-amz-metadata-directive", "REPLACE"),
+            ("x-amz-meta-mtime", time),
+        ];
+        s3.send("PUT /shop/long", &headers, "").await.ok();
+    }
+    shop.json("delete shop/long");
+    let before = all_versions(&shop.node, "shop").await;
+    shop.json("backup create {dir}/backups");
+    shop.json("bucket prune shop --yes");
+    let done = shop.json("restore {dir}/backups --prefix shop/");
+    assert_eq!(json!([done["versions"]["written"], done["versions"]["bytes"]]), json!([5, LONG_BYTES]));
+    assert_eq!(all_versions(&shop.node, "shop").await, before);
 }
