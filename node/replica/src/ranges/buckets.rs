@@ -32,7 +32,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
-use crate::raft::features::{ATTRIBUTES, BUCKETS, VERSIONS};
+use crate::raft::features::{ATTRIBUTES, BUCKETS, TRANSFER, VERSIONS};
 
 const LOG: &str = "kvnode::ranges::buckets";
 
@@ -257,7 +257,11 @@ impl BucketSharing {
 
     pub(super) async fn switch_on_versions(&self) -> Result<(), KvError> {
         self.switch_on().await?;
-        self.group.raft().facts().require(VERSIONS).await?.map_err(texts::feature_off)
+        let facts = self.group.raft().facts();
+        facts.require(VERSIONS).await?.map_err(texts::feature_off)?;
+        // A snapshot would send shared parts for each version. Each program with versions has transfers, and the periodic check
+        // makes up for a failure here.
+        facts.require(TRANSFER).await.map(drop)
     }
 
     /// Fails unless each key of an interval has neither a value nor a version in the group that serves it.
