@@ -11,7 +11,7 @@ use kv_lsm::keeping::KeepRules;
 use kv_lsm::{Environment, Expect, Ownership};
 use kv_simulator::{Backup, simulate};
 use kv_tests::wait;
-use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs as _};
+use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
 use kv_vlog::{Entry, OWNERSHIP_KEY, Op, Payload, Position};
 
 use super::*;

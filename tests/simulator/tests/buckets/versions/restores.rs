@@ -124,7 +124,7 @@ fn version_is_mended_or_discarded_only_if_no_member_can_read_it() {
             ("x-amz-object-lock-mode", "COMPLIANCE"),
             ("x-amz-object-lock-retain-until-date", "2200-01-01T00:00:00Z"),
         ];
-        let values = [noise(1, 3_000), noise(2, 3_000)];
+        let values = [1, 2].map(|seed| Bytes::from(noise(seed, 3_000)));
         for value in &values {
             s3.send("PUT /shop/a", &lock, value.clone()).await.ok();
         }
