@@ -341,6 +341,8 @@ fn some_keys_are_restored_without_the_segments_of_the_others() {
     node.kvadmin(["restore", &backups, "--until", "k1"]).expect_code(0);
     node.kvadmin(["restore", &backups, "--from", "k3", "--until", "k4", "--from", "k5"]).expect_code(0);
     assert_eq!(node.kvadmin(["ls", "k", "--plain"]).expect_code(0), "k0\nk3\nk5\n");
-    node.kvadmin(["restore", &backups, "--prefix", "k1"]).fails_with_code(6, &["checksum does not match"]);
+    let all = node.kvadmin(["restore", &backups, "--prefix", "k"]);
+    assert!(all.code == Some(6) && all.stderr.contains("checksum does not match"), "{all:?}");
+    assert!(node.kvadmin(["ls", "k", "--plain"]).expect_code(0).ends_with("k3\nk4\nk5\n"));
     node.kvadmin(["restore", &backups, "--from", "k1", "--from", "k2"]).fails_with_code(2, &["--until"]);
 }

@@ -11,6 +11,7 @@ use futures::stream::LocalBoxStream;
 use kv_api::buckets::{ObjectLabels, etag_of};
 use kv_api::versions::{LockMode, ObjectLock, VersionEdit, VersionFacts};
 use kv_client::Attributes;
+use kv_lsm::PartsName;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::exit::Failure;
@@ -26,8 +27,8 @@ pub(super) struct ComparedVersion {
     pub facts: VersionFacts,
     pub written_at: Option<u64>,
     pub value_bytes: u64,
-    /// Hash of the names of its parts; `None` in the cluster, and for a value without parts.
-    pub parts: Option<u64>,
+    /// `None` in the cluster, and for a value without parts.
+    pub parts: Option<PartsName>,
     /// Hash of the ETag; 0 for a marker.
     content: u64,
     /// Its id before any restore, if its labels have it.

@@ -16,10 +16,9 @@ use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, Versio
 use kv_client::{
     Batch, BrowseVersions, BucketCalls, Cause, Error, Expect, Ttl, UserRole, VersionCalls, own_user,
 };
-use kv_lsm::ScanRange;
 use kv_lsm::keeping::{VersionScan, VersionStep, history_of, kept_key};
+use kv_lsm::{PartsName, ScanRange};
 use kv_vlog::BUCKET_PREFIX;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::copier::{ATTEMPTS, BUSY, Copier, now};
 use super::merge::{ComparedVersion, PAGE_VERSIONS, UNUSED_ID, VersionMerge, VersionPlace, lock_edits};
@@ -98,8 +97,7 @@ pub(super) struct VersionCopy<'a> {
 /// A version in the cluster whose parts the next older ones may share, as they do in the backup.
 #[derive(Clone, Copy)]
 struct LongVersion {
-    /// See [`ComparedVersion::parts`].
-    parts: u64,
+    parts: PartsName,
     id: u64,
     /// True if this command has read or written its value.
     is_intact: bool,
@@ -479,9 +477,7 @@ fn pages_in_backup<'a>(
                     item.slot.value_bytes(),
                     &item.attributes(),
                 );
-                version.parts = item.parts().map(|parts| {
-                    xxh3_64(&Vec::from_iter(parts.iter().flat_map(|part| part.seq.to_le_bytes())))
-                });
+                version.parts = item.parts().map(|parts| PartsName::of(parts.list()));
                 page.push(version);
             }
             Ok(Some(page))

@@ -3,7 +3,7 @@
 use kv_api::versions::{VersionEdit, parse_id};
 use kv_client::{Cause, VersionCalls};
 use kv_tests::s3::S3Client;
-use kv_tests::{Launch, Node, files, noise};
+use kv_tests::{Launch, Node, ProcessResult, files, noise};
 use serde_json::json;
 
 use super::{LONG_BYTES, Shop, all_versions, finished_second};
@@ -16,6 +16,13 @@ async fn remove(node: &Node, key: &'static str, id: &str) -> Result<(), Option<C
         .await
         .map(drop)
         .map_err(|error| error.cause())
+}
+
+/// Checks a restore that has run to its end, but has not done all.
+#[track_caller]
+fn assert_incomplete(ended: ProcessResult, texts: &[&str]) {
+    assert!(texts.iter().all(|text| ended.stderr.contains(text)), "{ended:?}");
+    ended.expect_code(1);
 }
 
 /// Catches: locks or keep rules that end with a restore; old versions among exported files.
@@ -121,7 +128,7 @@ async fn later_backup_replaces_values_of_another_store_only_if_told() {
     );
     other.shows("get shop/b", &["monday"]);
 
-    other.run(&format!("{restore} --overwrite")).fails_with_code(1, &["shop/a: left out 1"]);
+    assert_incomplete(other.run(&format!("{restore} --overwrite")), &["shop/a: left out 1"]);
     other.shows("get shop/a", &["monday"]);
     other.shows("get shop/b", &["wednesday"]);
     other.json(&format!("undo shop/ --to {before} --yes"));
@@ -167,9 +174,13 @@ async fn key_that_fails_stops_no_other() {
     for number in 0..40 {
         client.put(format!("shop/{number}"), vec![1; 2_000]).await.unwrap();
     }
-    for line in
-        ["put z last", "backup create {dir}/backups", "delete --all --yes", "bucket set shop --quota 1KiB"]
-    {
+    for line in [
+        "put z last",
+        "backup create {dir}/backups",
+        "delete --all --yes",
+        "bucket create shop",
+        "bucket set shop --quota 1KiB",
+    ] {
         shop.json(line);
     }
     let ended = shop.run("restore {dir}/backups --prefix= --json");
@@ -189,7 +200,11 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
     shop.json("backup create {dir}/backups");
     let before = all_versions(&shop.node, "shop").await;
     S3Client::new(&shop.node.listen).send("PUT /shop/unsaved", &hold, noise(4, 50_000)).await.ok();
-    shop.json("flush");
+    // A node does not start with damage in its last segment.
+    for seed in [5, 6] {
+        client.put("filler", noise(seed, 1 << 20)).await.unwrap();
+        shop.json("flush");
+    }
     let unsaved = shop.id_of("shop/unsaved", 0);
     let discard = format!("delete shop/unsaved --version {unsaved} --accept-loss");
     shop.run(&discard).fails_with_code(1, &["is not lost"]);
@@ -205,8 +220,10 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
     let shop = Shop { node: Launch::new(&data).start(), dir };
     shop.run("scrub run").expect_code(6);
 
-    shop.run("restore {dir}/backups --prefix plain")
-        .fails_with_code(1, &["damaged in the cluster", "--overwrite"]);
+    assert_incomplete(
+        shop.run("restore {dir}/backups --prefix plain"),
+        &["damaged in the cluster", "--overwrite"],
+    );
     assert_eq!(shop.json("restore {dir}/backups --prefix plain --overwrite")["replaced"], 1);
     assert_eq!(shop.json("restore {dir}/backups --prefix shop/ --mend")["versions"]["mended"], 1);
     shop.run(&format!("delete shop/unsaved --version {unsaved}")).expect_code(5);
