@@ -258,9 +258,10 @@ impl ObjectChange<'_> {
             return Ok(());
         }
         match stamp.replaced_at {
-            // The lifecycle may have removed the marker that was restored before this version.
+            // The lifecycle may have removed the marker that was restored before this version. With the next id, the new one
+            // stays behind all newer versions that are restored later.
             Some(replaced_at) if was_absent && id < self.revision() => {
-                self.add_marker(replaced_at.max(written_at.unwrap_or(0)));
+                self.add_marker(id + 1, replaced_at.max(written_at.unwrap_or(0)));
                 Ok(())
             }
             _ => self.uncover_newest(),
@@ -306,22 +307,18 @@ impl ObjectChange<'_> {
         refuse_if(version.stamp.is_marker, KeepRefusal::IsMarker)?;
         self.delete(&version);
         if version.is_current() && self.newest_hidden_id()?.is_some() {
-            self.add_marker(self.written_at);
+            self.add_marker(self.revision(), self.written_at);
         }
         Ok(())
     }
 
     /// Adds a delete marker in front of all versions of an object that has no current value.
-    fn add_marker(&mut self, written_at: u32) {
+    fn add_marker(&mut self, id: u64, written_at: u32) {
         let mut row = self.tombstone();
         row.extras.metadata =
             VersionMetadata::of_time(Some(written_at)).with_revision(self.stored_revision());
-        let stamp = VersionStamp {
-            id: self.revision(),
-            is_marker: true,
-            replaced_at: Some(self.time),
-            ..VersionStamp::default()
-        };
+        let stamp =
+            VersionStamp { id, is_marker: true, replaced_at: Some(self.time), ..VersionStamp::default() };
         self.store(StampedRow { stamp, row });
     }
 

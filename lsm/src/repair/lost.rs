@@ -234,8 +234,6 @@ const FIRST_ID: u64 = 1 << 40;
 pub(super) struct Scratch {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
-    /// Number of the first table.
-    first_id: u64,
     memtable: Arc<Memtable>,
     pub tables: Vec<Arc<TableReader>>,
     /// Paths of all temporary tables, incomplete ones included. They are deleted on drop.
@@ -248,14 +246,7 @@ impl Scratch {
     pub(super) fn new(vfs: &Arc<dyn Vfs>, dir: &Path) -> Self {
         let (memtable, tables, files) = (Arc::default(), Vec::new(), Vec::new());
         let short_joins = BTreeSet::new();
-        Self { vfs: vfs.clone(), dir: dir.into(), first_id: FIRST_ID, memtable, tables, files, short_joins }
-    }
-
-    /// Returns the tables for the new locations of parts. They share the directory with those of [`Scratch::new`].
-    pub(super) fn for_parts(vfs: &Arc<dyn Vfs>, dir: &Path) -> Self {
-        let mut scratch = Self::new(vfs, dir);
-        scratch.first_id = 2 * FIRST_ID;
-        scratch
+        Self { vfs: vfs.clone(), dir: dir.into(), memtable, tables, files, short_joins }
     }
 
     /// Notes which versions of an entry are joined values.
@@ -302,7 +293,7 @@ impl Scratch {
 
     /// Begins a temporary table.
     pub(super) fn writer(&mut self) -> Result<TableWriter, StoreError> {
-        let table_id = self.first_id + self.files.len() as u64;
+        let table_id = FIRST_ID + self.files.len() as u64;
         let identity = TableIdentity { cluster_id: [0; 16], incarnation: 0, group_id: 0, table_id };
         self.files.push(self.dir.join(names::table_name(table_id)));
         Ok(TableWriter::create(&self.vfs, &self.dir, &identity, &TableOptions::default())?)

@@ -211,7 +211,7 @@ fn fill(
     let mut key_spaces = FoundKeySpaces::begin(&inventory, store)?;
     let Some(at) = at else { return Ok(()) };
     let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
-    let values = ValueCopier::open(vfs, work, inventory, report);
+    let values = ValueCopier::open(inventory, report);
     let mut import = store.begin_import()?;
     import.ownership = sources.log.ownership.clone();
     import.rules = sources.log.rules.clone();

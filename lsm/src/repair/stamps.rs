@@ -55,9 +55,11 @@ impl LostStamps {
         for op in ops {
             let Op::Keeping { op, order } = op else { continue };
             let is_lock = match KeepOrder::decode(order) {
-                Some(KeepOrder::Lock(lock) | KeepOrder::Restore(VersionStamp { lock, .. })) => {
-                    lock != VersionLock::default()
-                }
+                Some(
+                    KeepOrder::Lock(lock)
+                    | KeepOrder::Restore(VersionStamp { lock, .. })
+                    | KeepOrder::Insert { stamp: VersionStamp { lock, .. }, .. },
+                ) => lock != VersionLock::default(),
                 Some(KeepOrder::SetRetention { .. } | KeepOrder::SetLegalHold(_)) => true,
                 _ => false,
             };

@@ -111,29 +111,6 @@ impl StateImport {
         added
     }
 
-    /// Stores a part that the caller has verified, for any number of later calls of [`StateImport::add_joined`].
-    pub(crate) fn add_part(
-        &mut self,
-        key: &[u8],
-        seq: Seq,
-        part: &StoredValue,
-    ) -> Result<Pointer, StoreError> {
-        self.check_usable()?;
-        self.put_value(key, seq, part).inspect_err(|_| self.failed = true)
-    }
-
-    /// Adds the record with the list of a joined value, whose parts are at these locations.
-    pub(crate) fn add_joined(
-        &mut self,
-        record: ExportRecord,
-        pointers: Vec<Pointer>,
-    ) -> Result<(), StoreError> {
-        self.add(record)?;
-        let Some(Joining { seq, value, metadata, list, .. }) = self.joining.take() else { return Ok(()) };
-        let extras = VersionExtras { parts: PartPointers::new(list, pointers), metadata };
-        self.put_version(seq, &value, &extras).inspect_err(|_| self.failed = true)
-    }
-
     /// Sets the running checksum of the log up to the last included entry. Without this call, it is unknown after the
     /// install.
     pub fn set_log_checksum(&mut self, checksum: u64) {

@@ -313,8 +313,7 @@ fn the_secure_cluster_serves_a_photo_undoes_a_delete_and_grows() {
     };
 
     let mut script = format!("{certificates}{}{administrator}", three_nodes(&cluster, "first"));
-    let has_user = is_installed("aws --version", dir.path());
-    if has_user {
+    if is_installed("aws --version", dir.path()) {
         script += application;
     }
     script += "echo cat > cat.jpg; export CURL_CA_BUNDLE=certs/ca.crt\n";
@@ -327,7 +326,7 @@ fn the_secure_cluster_serves_a_photo_undoes_a_delete_and_grows() {
     script += "curl -s -o /dev/null -w ' %{http_code}' https://10.0.2.3:7400/shop/drafts/plan.txt\n";
 
     let printed = run_with_servers(&script.replace("10.0.", "127.0."), dir.path());
-    assert!(printed.ends_with(if has_user { "the plan 401" } else { "the plan 403" }), "{printed}");
+    assert!(printed.ends_with("the plan 401"), "{printed}");
     assert_eq!(files::read(&dir.path().join("copy.jpg")), b"cat\n");
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::split_key;
+use kv_api::buckets::{ObjectLabels, split_key};
 use kv_api::ranges::{KeySpan, STILL_LOST, SpanSet};
 use kv_api::versions::{NULL_ID, VersionChoice, VersionTerms};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
@@ -169,7 +169,11 @@ impl Copier {
                 if self.dry_run {
                     return Ok((done, bytes));
                 }
-                let (content, attributes) = (self.content(key, &head), head.attributes.clone());
+                let content = self.content(key, &head);
+                // The times of an earlier write or restore do not hold for this one.
+                let undated = |labels| ObjectLabels { log_time: None, restored_at: None, ..labels };
+                let attributes =
+                    ObjectLabels::changed_in(&head.attributes, &undated).unwrap_or(head.attributes.clone());
                 let written = if self.may_destroy_null_version(key).await? {
                     let batch_with = |upload| {
                         let put = Batch::new().check(key.clone(), expect).put_upload(upload, ttl);
@@ -230,6 +234,21 @@ impl Copier {
             Some(true) => Compared::Same,
             Some(false) => other,
         })
+    }
+
+    /// Gives an object the tags that it has in the backup. Returns false if it has them already.
+    pub(super) async fn restore_tags(self: &Arc<Self>, key: &Bytes) -> Result<bool, Failure> {
+        if split_key(key).is_none() {
+            return Ok(false);
+        }
+        let present = match VersionCalls::new(&self.client).info(key.clone(), VersionChoice::Latest).await {
+            Ok(Some((facts, stored))) if facts.is_current() => stored.attributes,
+            Ok(_) | Err(Error::Protocol { .. }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        };
+        let [present, former] = [present, self.head(key).await?.0.attributes]
+            .map(|encoded| ObjectLabels::of(&Attributes::decode(&encoded).unwrap_or_default()).tags);
+        Ok(present != former && (self.dry_run || BucketCalls::new(&self.client).retag(key, &former).await?))
     }
 
     /// Returns true if the key has an old null version, and its bucket may be suspended: a put would then replace it.

@@ -49,6 +49,11 @@ impl ComparedVersion {
         Self { facts, written_at, value_bytes, parts: None, content, first_id }
     }
 
+    /// Returns true if both have the same length and ETag.
+    pub(super) fn has_value_of(&self, other: &Self) -> bool {
+        (self.value_bytes, self.content) == (other.value_bytes, other.content)
+    }
+
     fn identity(&self) -> (Option<u64>, u64) {
         (self.written_at, self.content)
     }
@@ -61,7 +66,7 @@ pub(super) struct VersionPlace {
     pub id: u64,
     /// True if it becomes the newest version of the key.
     pub is_newest: bool,
-    /// True if it comes in front of versions that the cluster had.
+    /// True if it comes in front of the value that the key had.
     pub displaces: bool,
 }
 
@@ -155,13 +160,27 @@ impl<'a> VersionMerge<'a> {
         })
     }
 
+    /// Returns the place of a marker that stands in for this lost version, and has got its id.
+    pub(super) fn stand_in_for(&self, version: &ComparedVersion) -> Option<VersionPlace> {
+        let id = version.facts.id;
+        let is_marker = |id| self.window.get(&id).map(|it| it.facts.is_marker);
+        let is_newest = self.newest.is_some_and(|newest| newest.facts.id == id);
+        let stands_in = !version.facts.is_marker && is_marker(id)? && !is_marker(id.checked_sub(1)?)?;
+        // An old version must stay hidden.
+        (stands_in && (version.facts.is_current() || !is_newest)).then_some(VersionPlace {
+            id,
+            is_newest,
+            displaces: false,
+        })
+    }
+
     /// Returns the place of a missing version; `None` if it would be the newest one, and must not.
     pub(super) fn place(&self, version: &ComparedVersion, may_be_newest: bool) -> Option<VersionPlace> {
         let highest = version.facts.id.min(self.ceiling - 1);
         let id = (UNUSED_ID + 1..=highest).rev().find(|id| !self.window.contains_key(id))?;
         let is_in_front = self.newest.is_none_or(|newest| newest.facts.id < id);
         let is_newest = is_in_front && self.ceiling == u64::MAX;
-        let displaces = is_in_front && self.newest.is_some();
+        let displaces = is_in_front && self.current().is_some();
         (may_be_newest || !is_newest).then_some(VersionPlace { id, is_newest, displaces })
     }
 

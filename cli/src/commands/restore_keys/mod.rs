@@ -149,7 +149,7 @@ async fn restore_cluster(
         contents: store.snapshot(),
         clock_ahead: store.clock_offsets().unwrap_or_default().wall_offset_ms / 1000,
         overwrite: args.overwrite,
-        mends: args.mend,
+        mends: args.mend || args.overwrite,
         dry_run: args.dry_run,
         budget: Budget::new(PARALLEL, BYTES_MAX),
         files: files.clone(),
@@ -199,7 +199,7 @@ async fn copy_all(
                 versions.run().await?;
             }
             progress.advance(versions.counts.bytes);
-            if !has_value || versions.current.is_some() {
+            if !has_value || versions.current.is_some() || versions.has_current_failed {
                 return Ok(versions.current);
             }
             let (done, bytes) = match copier.copy(&key).await {
@@ -210,9 +210,17 @@ async fn copy_all(
                 copied => copied?,
             };
             progress.advance(bytes);
-            Ok(Some((done, bytes)))
+            Ok::<_, Failure>(Some((done, bytes)))
         };
-        let current = match copying.await.inspect(|_| copier.failures().add_success()) {
+        let with_tags = async {
+            match copying.await? {
+                Some((Done::Unchanged, _)) if copier.overwrite && copier.restore_tags(&key).await? => {
+                    Ok(Some((Done::Replaced, 0)))
+                }
+                current => Ok::<_, Failure>(current),
+            }
+        };
+        let current = match with_tags.await.inspect(|_| copier.failures().add_success()) {
             Ok(current) => current,
             Err(failure) => copier.go_on_after(&keys::format(&key), failure).map(|()| None)?,
         };

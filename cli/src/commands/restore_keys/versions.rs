@@ -54,7 +54,13 @@ pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
         let stored = copier.read(move |copier| copier.contents.get(&key, None)).await.ok();
         let before = stored.and_then(|found| BucketSettings::decode(&found.value).ok()?.versioning);
         let had_locks = before.is_some_and(|versioning| versioning.has_locks);
-        let listed = BucketCalls::new(client).list(Some(name)).await.map_err(failure_of_new_call)?.pop();
+        let listed = match BucketCalls::new(client).list(Some(name)).await {
+            Err(Error::Denied(_)) => {
+                let why = format!("the versions of {name} need access to the whole bucket. {ALTERNATIVE}");
+                return Err(Failure::new(Exit::Refused, why));
+            }
+            listed => listed.map_err(failure_of_new_call)?.pop(),
+        };
         let (lacking, options) = match listed.and_then(|status| status.settings.versioning) {
             Some(now) if now.has_locks || !had_locks => continue,
             Some(_) => ("object lock", "--object-lock"),
@@ -89,9 +95,13 @@ pub(super) struct VersionCopy<'a> {
     pub counts: VersionCounts,
     /// Result for the backup's current value, and its length. `None` if it is not the value of the key.
     pub current: Option<(Done, u64)>,
+    /// True if that value has failed. A copy of it would lack its id and lock.
+    pub has_current_failed: bool,
     /// True if the key is in a range that waits for its restore.
     is_lost: bool,
     last_long: Option<LongVersion>,
+    /// Parts whose sharers were mended last.
+    mended_parts: Option<PartsName>,
 }
 
 /// A version in the cluster whose parts the next older ones may share, as they do in the backup.
@@ -105,7 +115,16 @@ struct LongVersion {
 
 impl<'a> VersionCopy<'a> {
     pub(super) fn new(copier: &'a Arc<Copier>, key: &'a Bytes) -> Self {
-        Self { copier, key, counts: VersionCounts::default(), current: None, is_lost: false, last_long: None }
+        Self {
+            copier,
+            key,
+            counts: VersionCounts::default(),
+            current: None,
+            has_current_failed: false,
+            is_lost: false,
+            last_long: None,
+            mended_parts: None,
+        }
     }
 
     /// Inserts the versions that the cluster lacks, and mends the others.
@@ -114,7 +133,7 @@ impl<'a> VersionCopy<'a> {
         Box::pin(async move {
             for _ in 0..ATTEMPTS {
                 match self.attempt().await {
-                    // Only the first write has a condition, so nothing is counted yet.
+                    // Only the first write has a condition, so no write is counted twice.
                     Err(Unwritten::Overtaken) => {}
                     Err(Unwritten::Failed(failure)) => return Err(failure),
                     Ok(()) => return Ok(()),
@@ -127,17 +146,13 @@ impl<'a> VersionCopy<'a> {
     async fn attempt(&mut self) -> Result<(), Unwritten> {
         let mut merge = self.compare().await?;
         let mut pages = pages_in_backup(self.copier, self.key);
-        let mut is_latest = true;
         while let Some(page) = pages.try_next().await? {
             let twins = merge.twins(&page).await?;
             for version in &page {
-                let is_latest = std::mem::take(&mut is_latest);
-                if self.is_withheld(&version.facts) {
-                    continue;
-                }
-                match self.restore(version, twins.get(&version.facts.id), is_latest, &mut merge).await {
+                match self.restore(version, twins.get(&version.facts.id), &mut merge).await {
                     Err(Unwritten::Failed(failure)) => {
-                        self.copier.go_on_after(&self.name(version), failure)?
+                        self.has_current_failed |= version.facts.is_current();
+                        self.copier.go_on_after(&self.name(version), failure)?;
                     }
                     done => done?,
                 }
@@ -145,7 +160,8 @@ impl<'a> VersionCopy<'a> {
         }
         if self.counts.left_out > 0 {
             message(&format!(
-                "{}: left out {} of its versions, which conflict with its present state",
+                "{}: left out {} of its versions, which are newer than its value, and would replace or delete it. To get \
+                 them, delete the key, and run the command again",
                 keys::format(self.key),
                 self.counts.left_out
             ));
@@ -157,9 +173,15 @@ impl<'a> VersionCopy<'a> {
         &mut self,
         version: &ComparedVersion,
         twin: Option<&ComparedVersion>,
-        is_latest: bool,
         merge: &mut VersionMerge<'_>,
     ) -> Result<(), Unwritten> {
+        if self.is_withheld(&version.facts) {
+            // Another backup may have it.
+            if let Some(place) = merge.place(version, false) {
+                merge.passed(place.id);
+            }
+            return Ok(());
+        }
         if let Some(stripped) = merge.stripped_twin(version)
             && self.has_content_of(&stripped, version).await?
         {
@@ -170,15 +192,27 @@ impl<'a> VersionCopy<'a> {
             merge.passed(twin.facts.id);
             return self.complete(twin, version).await;
         }
-        // A repair may have lost the latest version, and left the older ones.
-        let is_final_state = is_latest && (version.facts.is_marker || version.facts.is_current());
         let may_replace = self.copier.overwrite && version.facts.is_current();
-        let Some(place) = merge.place(version, is_final_state && (may_replace || merge.current().is_none()))
+        let stand_in = merge.stand_in_for(version);
+        let Some(mut place) = stand_in.or(merge.place(version, may_replace || merge.current().is_none()))
         else {
             self.counts.left_out += 1;
             return Ok(());
         };
-        if let Some(id) = self.insert(version, place, may_replace).await? {
+        if place.is_newest && !version.facts.is_marker && !version.facts.is_current() {
+            merge.passed(self.hide_with_marker(version, place.id).await?);
+            place =
+                merge.place(version, false).ok_or_else(|| Failure::error("no id is free for the version"))?;
+        }
+        if !place.is_newest {
+            // Also if it fails: the next run must find its id free.
+            merge.passed(place.id);
+        }
+        let mut start = if place.is_newest && !may_replace { self.if_absent() } else { Batch::new() };
+        if stand_in.is_some() {
+            start = start.edit_version(self.key.clone(), place.id, REMOVAL);
+        }
+        if let Some(id) = self.insert(version, place, start).await? {
             merge.passed(id);
             if place.is_newest && version.facts.is_current() {
                 let done = if merge.current().is_some() { Done::Replaced } else { Done::Written };
@@ -188,17 +222,36 @@ impl<'a> VersionCopy<'a> {
         Ok(())
     }
 
-    /// Returns the id that the version has got; `None` if it is damaged, or has expired.
+    fn if_absent(&self) -> Batch {
+        Batch::new().check(self.key.clone(), if self.is_lost { STILL_LOST } else { Expect::Absent })
+    }
+
+    /// Writes a delete marker in front of an old version, because the newer ones are lost or have failed. Returns its id. Another
+    /// run or backup puts them in front of it.
+    async fn hide_with_marker(&self, version: &ComparedVersion, version_id: u64) -> Result<u64, Unwritten> {
+        let id = version_id.saturating_add(1);
+        if self.copier.dry_run {
+            return Ok(id);
+        }
+        self.reserve_ids().await?;
+        let facts = VersionFacts { id, is_marker: true, ..VersionFacts::default() };
+        let written_at =
+            version.written_at.and_then(|time| time.try_into().ok()).max(version.facts.replaced_at);
+        let marker =
+            self.if_absent().put(self.key.clone(), "").stamped(VersionTerms::Restored { facts, written_at });
+        match self.copier.client.commit(marker).await {
+            Err(Error::Refused { .. }) => Err(Unwritten::Overtaken),
+            revision => Ok(id.min(revision?)),
+        }
+    }
+
+    /// Adds a version to a batch, and writes that. Returns its id; `None` if it is damaged, or has expired.
     async fn insert(
         &mut self,
         version: &ComparedVersion,
         place: VersionPlace,
-        may_replace: bool,
+        start: Batch,
     ) -> Result<Option<u64>, Unwritten> {
-        let mut start = Batch::new();
-        if place.is_newest && !may_replace {
-            start = start.check(self.key.clone(), if self.is_lost { STILL_LOST } else { Expect::Absent });
-        }
         if place.is_newest {
             self.reserve_ids().await?;
         }
@@ -226,17 +279,40 @@ impl<'a> VersionCopy<'a> {
             self.counts.locked += 1;
         }
         let is_current = twin.facts.is_current() && version.facts.is_current();
-        let is_known = self.sharer_of(version).is_some_and(|sharer| sharer.is_intact);
-        let is_read = is_current || self.copier.mends || self.copier.overwrite && !is_known;
+        let is_read = is_current || self.copier.mends;
         if !is_read || version.facts.is_marker || self.is_readable(id).await? {
             self.counts.unchanged += 1;
             self.note_parts(version, id, is_read);
         } else if self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some() {
             self.counts.mended += 1;
             self.note_parts(version, id, true);
+            self.mend_sharers(version).await?;
         }
         if is_current {
             self.current = Some((Done::Unchanged, version.value_bytes));
+        }
+        Ok(())
+    }
+
+    /// Mends the versions with the same long value, which the backup may lack: a change of metadata shares the damaged parts.
+    async fn mend_sharers(&mut self, version: &ComparedVersion) -> Result<(), Unwritten> {
+        if version.parts.is_none()
+            || self.copier.dry_run
+            || self.is_lost
+            || self.mended_parts == version.parts
+        {
+            return Ok(());
+        }
+        self.mended_parts = version.parts;
+        let mut listed = self.calls().list(BrowseVersions::key(self.key.clone()));
+        while let Some(other) = listed.try_next().await? {
+            let id = other.facts.id;
+            if in_cluster((other.facts, other.stored)).has_value_of(version)
+                && !self.is_readable(id).await?
+                && self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some()
+            {
+                self.counts.mended += 1;
+            }
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::maintenance::run_job;
 use super::shared::Shared;
+use crate::healing::losses::with_advice;
 use crate::raft::Healing;
 
 const LOG: &str = "kvnode::service::scrub";
@@ -124,6 +125,9 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
     repair(shared).await;
     report.days = shared.scrubs.0.lock().days;
     report.damages.extend(shared.store.damages());
+    if let Some(last) = report.damages.pop() {
+        report.damages.push(with_advice(&shared.store, last).await);
+    }
     Ok(report)
 }
 

@@ -136,7 +136,7 @@ impl ObjectHistory {
         row.3 = VersionMetadata::new(written_at, row.3.attributes());
         self.restore(VersionStamp { replaced_at: None, ..stamp }, row, at);
         if let Some(replaced_at) = stamp.replaced_at.filter(|_| would_revive) {
-            self.add_marker(replaced_at.max(written_at.unwrap_or(0)), at);
+            self.add_marker(stamp.id + 1, replaced_at.max(written_at.unwrap_or(0)), at);
         }
     }
 
@@ -154,13 +154,13 @@ impl ObjectHistory {
         let Some(position) = self.position(id) else { return Some(()) };
         allow(!self.versions.remove(position).stamp.is_marker)?;
         if position > 0 && position == self.versions.len() {
-            self.add_marker(at.written_at, at);
+            self.add_marker(at.seq + at.shift, at.written_at, at);
         }
         Some(())
     }
 
-    fn add_marker(&mut self, written_at: u32, at: ChangeMoment) {
-        let stamp = VersionStamp { id: at.seq + at.shift, is_marker: true, ..VersionStamp::default() };
+    fn add_marker(&mut self, id: u64, written_at: u32, at: ChangeMoment) {
+        let stamp = VersionStamp { id, is_marker: true, ..VersionStamp::default() };
         let row = (at.seq, Bytes::new(), Expiry::NEVER, VersionMetadata::new(Some(written_at), Bytes::new()));
         self.versions.push(ModelVersion { stamp, row, stored_as: None });
     }

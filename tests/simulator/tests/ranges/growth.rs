@@ -251,7 +251,7 @@ fn damaged_value_that_stops_a_move_is_named() {
         disk.vfs().open(&path, IoMode::Buffered).unwrap().write_at(&[!start[0]], offset as u64).unwrap();
         store.change(RangeCommand::Move(KeySpan::prefix(b"p/"), 2)).await;
         let why = store.wait_until(is_idle).await.groups[&1].clone().unwrap().last_abort.unwrap();
-        assert!(why.contains("p/1") && why.contains("delete this key"), "{why}");
+        assert!(why.contains("write or delete the key \"p/1\""), "{why}");
         store.delete("p/1").await.unwrap();
         store.move_to(KeySpan::prefix(b"p/"), 2).await;
     });

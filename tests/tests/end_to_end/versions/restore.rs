@@ -1,7 +1,7 @@
 //! Versions and locks in backups.
 
 use kv_api::versions::{VersionEdit, parse_id};
-use kv_client::{Cause, VersionCalls};
+use kv_client::{Batch, Cause, VersionCalls};
 use kv_tests::s3::S3Client;
 use kv_tests::{Launch, Node, ProcessResult, files, noise};
 use serde_json::json;
@@ -166,6 +166,18 @@ async fn restore_gives_a_version_its_lock_again() {
     assert_eq!(all_versions(&shop.node, "shop").await, before);
 }
 
+/// Catches: tags that a restore with `--overwrite` takes for "there already".
+#[tokio::test(flavor = "multi_thread")]
+async fn overwrite_sets_tags_back() {
+    let shop = Shop::without_versions();
+    let s3 = S3Client::new(&shop.node.listen);
+    s3.send("PUT /shop/a", &[("x-amz-tagging", "keep=yes")], "1").await.ok();
+    shop.json("backup create {dir}/backups");
+    s3.ask("DELETE /shop/a?tagging").await.ok();
+    assert_eq!(shop.json("restore {dir}/backups --prefix shop/ --overwrite")["replaced"], 1);
+    assert_eq!(s3.ask("GET /shop/a?tagging").await.ok().fields("Value"), ["yes"]);
+}
+
 /// Catches: a restore that ends at the first key that fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn key_that_fails_stops_no_other() {
@@ -218,7 +230,8 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
         files::flip_bit(&data.join(at["file"].as_str().unwrap()), at["offset"].as_u64().unwrap() + 1_000);
     }
     let shop = Shop { node: Launch::new(&data).start(), dir };
-    shop.run("scrub run").expect_code(6);
+    let scrub = shop.run("scrub run");
+    assert!(scrub.code == Some(6) && format!("{scrub:?}").contains(" the key "), "{scrub:?}");
 
     assert_incomplete(
         shop.run("restore {dir}/backups --prefix plain"),
@@ -253,5 +266,41 @@ async fn versions_share_their_parts_again() {
     shop.json("bucket prune shop --yes");
     let done = shop.json("restore {dir}/backups --prefix shop/");
     assert_eq!(json!([done["versions"]["written"], done["versions"]["bytes"]]), json!([5, LONG_BYTES]));
+    assert_eq!(all_versions(&shop.node, "shop").await, before);
+}
+
+/// Catches: intact old versions that are left out, or become current, because the newest one is damaged in the backup; a marker
+/// that then keeps the intact backup from bringing the key back with its id.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_versions_return_without_their_damaged_successor() {
+    let shop = Shop::without_versions();
+    shop.json("bucket set shop --keep-versions 30d");
+    let client = shop.node.client();
+    let newest = noise(1, 50_000);
+    client.commit(Batch::new().put("shop/a", "old").put("shop/a", newest.clone())).await.unwrap();
+    for seed in [2, 3] {
+        client.put("filler", noise(seed, 1 << 20)).await.unwrap();
+        shop.json("flush");
+    }
+    let before = all_versions(&shop.node, "shop").await;
+    for name in ["intact", "damaged"] {
+        shop.json(&format!("backup create {{dir}}/{name}"));
+    }
+    let damaged = shop.dir.path().join("damaged");
+    let needle = &newest[100..132];
+    for (path, bytes) in files::tree(&damaged) {
+        if let Some(at) = bytes.and_then(|bytes| bytes.windows(needle.len()).position(|it| it == needle)) {
+            files::flip_bit(&damaged.join(path), at as u64);
+        }
+    }
+    for age in [1, 0] {
+        remove(&shop.node, "shop/a", &shop.id_of("shop/a", age)).await.unwrap();
+    }
+    assert_eq!(
+        shop.run("restore {dir}/damaged --prefix shop/ --json").json_with_code(6)["versions"]["written"],
+        1
+    );
+    assert_eq!(client.get("shop/a").await, Ok(None));
+    shop.json("restore {dir}/intact --prefix shop/");
     assert_eq!(all_versions(&shop.node, "shop").await, before);
 }

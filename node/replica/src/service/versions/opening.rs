@@ -86,7 +86,8 @@ fn look_up(snapshot: &Snapshot, key: &Bytes, choice: VersionChoice) -> Result<Op
 fn find(shared: &Shared, key: &Bytes, choice: VersionChoice) -> Result<Option<ScanItem>, StoreError> {
     let snapshot = snapshot_with(shared, key)?;
     let time = match (look_up(&snapshot, key, choice)?, choice) {
-        (None, VersionChoice::Latest) => u64::MAX,
+        // An id may be that of a marker which is not stored. Only the newest version can be one.
+        (None, VersionChoice::Latest | VersionChoice::Id(_)) => u64::MAX,
         (None, VersionChoice::At(time)) => time,
         (found, _) => return Ok(found),
     };
@@ -95,7 +96,8 @@ fn find(shared: &Shared, key: &Bytes, choice: VersionChoice) -> Result<Option<Sc
     let mut unlimited = u64::MAX;
     while let VersionStep::Version(version) = scan.next_within(&mut unlimited)? {
         if !is_written_after(&version.item, time) {
-            return Ok(Some(version.item));
+            let is_other = matches!(choice, VersionChoice::Id(id) if id != version.stamp.id);
+            return Ok((!is_other).then_some(version.item));
         }
     }
     Ok(None)

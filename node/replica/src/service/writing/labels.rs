@@ -1,5 +1,6 @@
 //! Writes the labels of objects: their tags, and the log time at which a wrong clock has dated them.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -88,35 +89,38 @@ async fn write_tags(
     }
 }
 
-/// Gives the new versions in buckets with a lifecycle the log time, if their write time is far from it, or if they are
-/// restored: their age begins anew.
+/// Gives the new versions in buckets with a lifecycle the log time, if their write time is far from it. Restored versions get it
+/// in each bucket: their age begins anew, also for a later rule.
 pub(super) fn note_log_time(
     call: &ClientCall,
     table: &BucketTable,
     write: &AtomicWrite,
     context: &mut WriteContext,
 ) {
-    let has_rules = |change: &KeyChange| {
-        let is_version = change.ttl().is_some() || matches!(change, KeyChange::JoinPieces { .. });
-        is_version && table.of_key(change.key()).is_some_and(|(_, settings)| !settings.lifecycle.is_empty())
-    };
-    let Some(written_at) = context.written_at.filter(|_| write.changes.iter().any(has_rules)) else { return };
+    let Some(written_at) = context.written_at else { return };
     let restored = BTreeSet::from_iter(context.orders.iter().filter_map(|order| match order {
         Op::Keeping { op, order } if KeepOrder::decode(order)?.may_hide_put() => Some(usize::from(*op)),
         _ => None,
     }));
-    let now = call.raft.log_clock();
+    let now = LazyCell::new(|| call.raft.log_clock());
     // The attributes of each version are an operation of the entry.
-    let has_space = write.ops_count() + (2 * write.changes.len() + context.orders.len()) as u64 + 2
-        < BATCH_OPS_MAX.into();
-    let log_time = if has_space { now } else { written_at };
-    for (number, _) in write.changes.iter().enumerate().filter(|(_, change)| has_rules(change)) {
-        // A touch has the labels of the version before it.
+    let has_space = LazyCell::new(|| {
+        write.ops_count() + (2 * write.changes.len() + context.orders.len()) as u64 + 2 < BATCH_OPS_MAX.into()
+    });
+    for (number, change) in write.changes.iter().enumerate() {
+        let is_version = change.ttl().is_some() || matches!(change, KeyChange::JoinPieces { .. });
+        let has_rules = is_version
+            && table.of_key(change.key()).is_some_and(|(_, settings)| !settings.lifecycle.is_empty());
         let encoded = context.attributes.get(&number).map_or(&[][..], |encoded| encoded);
-        let changed = if has_space && restored.contains(&(write.conditions.len() + number)) {
-            ObjectLabels::changed_in(encoded, &|labels| ObjectLabels { log_time: Some(now), ..labels })
+        let changed = if restored.contains(&(write.conditions.len() + number)) && *has_space {
+            ObjectLabels::changed_in(encoded, &|labels| ObjectLabels { log_time: Some(*now), ..labels })
+        } else if has_rules && *has_space {
+            ObjectLabels::with_log_time(encoded, written_at, *now)
+        } else if has_rules || matches!(change, KeyChange::Touch { .. }) {
+            // A touch has the labels of the version before it, whose log time is not its own.
+            ObjectLabels::with_log_time(encoded, written_at, written_at)
         } else {
-            ObjectLabels::with_log_time(encoded, written_at, log_time)
+            None
         };
         context.attributes.extend(changed.map(|encoded| (number, encoded)));
     }

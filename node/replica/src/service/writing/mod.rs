@@ -352,12 +352,7 @@ async fn prepare_parts(
     }
     if write.changes.iter().any(|change| matches!(change, KeyChange::PutPartsOf { .. })) {
         // It would let a user fill a bucket with versions that no quota has admitted.
-        if !call.is_admin() {
-            let user = call.user_name();
-            return Err(KvError::denied(format!(
-                "user {user} needs the role admin to put the parts of a version"
-            )));
-        }
+        versions::require_admin(call, "put the parts of a version")?;
         call.raft.facts().require(SHARED_PARTS).await?.map_err(texts::feature_off)?;
     }
     // Waits for the entries of earlier leaders, which may have stored parts.

@@ -99,7 +99,7 @@ fn administrator_restores_versions_with_their_ids_and_times() {
         let token = client.admin().add_user(&user("ann", UserRole::Write, "shop/")).await.unwrap().reveal();
         let ann = world.client().endpoints(node.addresses()).token(token).build().unwrap();
         assert!(matches!(restore(&ann, 0).await, Err(Error::Denied(_))));
-        for number in [2, 0, 1, 2] {
+        for number in [0, 2, 1, 2] {
             restore(&client, number).await.unwrap();
         }
         assert_eq!(s3.ask("GET /shop?versions").await.body, shown);

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use kv_api::buckets::{DAY_SECONDS, DefaultRetention, LifecycleRule, RetentionPeriod};
+use kv_api::members::MemberChange;
 use kv_api::versions::{LockMode, VersionEdit, VersionTerms};
 use kv_client::{Batch, Error, Expect, UserRole};
 use kv_simulator::simulate;
-use kv_tests::{noise, wait};
+use kv_tests::noise;
 use tokio::time::sleep;
 
 use super::*;
@@ -41,8 +42,8 @@ fn old_version_revives_no_key() {
         let client = node.client();
         client.commit(Batch::new().put("shop/a", "1").put("shop/a", "2").delete("shop/a")).await.unwrap();
         let versions = take_versions(&client, "shop/a").await;
-        restore(&client, &versions[2], "1").await;
         restore(&client, &versions[1], "2").await;
+        restore(&client, &versions[2], "1").await;
         assert_eq!(client.get("shop/a").await, Ok(None));
         assert_eq!(history(&client, "shop/a").await, ["-", "2", "1"]);
     });
@@ -156,20 +157,16 @@ fn version_is_mended_or_discarded_only_if_no_member_can_read_it() {
         }
         cluster.terminate(last).await;
         assert_refused("may still have it").await;
-        values.iter().for_each(|value| cluster.disk(last).damage_value(value));
-        cluster.launch(last).await;
+        client.admin().change_members(&MemberChange::Remove { id: last }, false).await.unwrap();
 
-        wait()
-            .until(async || mend(values[0].slice(1..), &old).await, |it| matches!(it, Err(Error::Invalid(_))))
-            .await
-            .unwrap_err();
+        assert!(matches!(mend(values[0].slice(1..), &old).await, Err(Error::Invalid(_))));
         assert!(matches!(mend(values[1].clone(), &current).await, Err(Error::Invalid(_))));
         mend(values[0].clone(), &old).await.unwrap();
         let token = client.admin().add_user(&user("ann", UserRole::Write, "shop/")).await.unwrap().reveal();
         let ann = world.client().endpoints(cluster.addresses()).token(token).build().unwrap();
         assert!(matches!(discard(&ann).await, Err(Error::Denied(_))));
         discard(&client).await.unwrap();
-        for id in cluster.ids() {
+        for id in cluster.ids().into_iter().filter(|id| *id != last) {
             assert!(history(&cluster.client_of(id), "shop/a").await == ["-".into(), values[0].clone()]);
         }
         assert_eq!(listed(&client, BrowseVersions::key("shop/a")).await[1].facts, old.facts);
