@@ -5,7 +5,7 @@ use kv_tests::ProcessResult;
 use super::KeyRestore;
 use crate::product::rules::{KeyChange, Rule, ensure};
 use crate::product::site::Site;
-use crate::product::state::{History, Model, Version, Versioning, bucket_of, is_as_strong};
+use crate::product::state::{Contents, History, Model, Version, Versioning, bucket_of, is_as_strong};
 
 /// Exit code if the backup has none of the keys.
 const NOT_FOUND: i32 = 4;
@@ -31,6 +31,7 @@ impl KeyRestore<'_> {
         // A key that neither side has any more must be checked, too.
         saved.contents.0.keys().for_each(|key| _ = before.contents.of_mut(key));
         let found = site.doors().contents();
+        expect_labels(&mut before, saved, &found);
         let mut may_fail = false;
         for change in before.contents.changes(&found) {
             if !self.keys.contains(change.key.as_bytes()) {
@@ -67,6 +68,23 @@ impl KeyRestore<'_> {
 
     pub(super) fn had_versions(&self, bucket: &str) -> bool {
         self.backup.model.versioning[bucket] != Versioning::Off
+    }
+}
+
+/// A value that has lost its label in a repair is still the same version when the restore has given that back.
+fn expect_labels(before: &mut Model, saved: &Model, found: &Contents) {
+    for (key, history) in before.contents.0.iter_mut().filter(|(key, _)| before.doubted.contains(*key)) {
+        for version in &mut history.0 {
+            let is_stripped = version.content.as_ref().is_some_and(|content| content.label.is_none());
+            let former =
+                saved.contents.of(key).find(version.id).filter(|former| former.bytes() == version.bytes());
+            if let Some(former) =
+                former.filter(|former| is_stripped && found.of(key).values().any(|it| former.is(it)))
+            {
+                version.content.clone_from(&former.content);
+                version.is_null &= former.is_null;
+            }
+        }
     }
 }
 
