@@ -173,7 +173,7 @@ impl RestoredKey<'_> {
         let Self { change, saved, .. } = *self;
         // Equal contents under different ids may differ in attributes that the model does not know.
         let may_differ = match (change.before.current(), saved.current()) {
-            (Some(present), Some(wanted)) => !self.replaces() && !(self.has_same_ids && present.is(wanted)),
+            (Some(present), Some(wanted)) => !(self.replaces() || self.has_same_ids && present.is(wanted)),
             _ => false,
         };
         let has_conflict =
