@@ -225,7 +225,7 @@ wait_for is_healthy
 has_versions=false
 if [[ $("$old/kvadmin" bucket set --help 2>&1) == *--keep-versions* ]]; then
     has_versions=true
-    wait_for "$old/kvadmin" bucket create kept
+    wait_for s3 "$(address 1)" kept --request PUT
     wait_for "$old/kvadmin" bucket set kept --keep-versions 30d
     head -c 2KiB /dev/urandom >"$dir/short"
     head -c 5MiB /dev/urandom >"$dir/long"
