@@ -36,19 +36,25 @@ pub async fn flip_bits(seed: u64) -> u64 {
         Client::builder().seed(seed).endpoints(NODES.map(address)).dialer(net.start_machine(OPERATOR));
     let admin = operator.deadline(Duration::from_secs(600)).build().expect("a client").admin();
     let mut damaged = 0;
-    for _ in 0..ROUNDS {
+    for round in 0..ROUNDS {
         sleep(rng.millis(1_000..4_000)).await;
         let id = rng.pick(&NODES).unwrap_or(1);
         // A node does not start with damage in its manifest, or in the end of its log.
-        let restarts = rng.one_in(2);
+        let restarts = round > 0 && rng.one_in(2);
         let kinds: &[&str] = if restarts { &[".sst"] } else { &[".sst", ".seg", "MANIFEST"] };
-        let flipped = cluster.disk(id).flip_bits(&rng, kinds);
+        let mut flipped = cluster.disk(id).flip_bits(&rng, kinds);
+        while flipped == 0 && round == 0 {
+            flipped = cluster.disk(id).flip_bits(&rng, kinds);
+        }
         note!("bits are flipped in {flipped} files of node {id}");
         if restarts {
             cluster.kill(id);
             cluster.start_again(id).await;
         }
-        sleep(rng.millis(0..3_000)).await;
+        // Reads and compactions soon repair or delete a damaged file. In the first round, the scrub comes before them.
+        if round > 0 {
+            sleep(rng.millis(0..3_000)).await;
+        }
         damaged += scrub(&admin.clone().on(address(id))).await;
     }
     let id = rng.pick(&NODES).unwrap_or(1);
