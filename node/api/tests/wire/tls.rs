@@ -295,3 +295,35 @@ fn node_checks_its_own_certificate() {
         assert!(error.contains(why), "{why:?} is not in {error}");
     }
 }
+
+/// Catches: a full handshake for each connection of an HTTP client; a node certificate that counts without a new check.
+#[tokio::test]
+async fn resumed_session_never_counts_as_a_node() {
+    use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+    use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore};
+
+    let ca = Authority::new("ca");
+    let server = TlsContext::node(ca.of_node(), 3).unwrap();
+    let parse = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(parse(&ca.certificate)).unwrap();
+    let (certificate, key) = ca.issue(&["kvnode-2"], 4000);
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+    #[expect(deprecated, reason = "the other provider takes minutes to build")]
+    let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let config = config.with_root_certificates(roots);
+    let config = config.with_client_auth_cert(vec![parse(&certificate)], key).unwrap();
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+    for (handshake, is_node) in [(HandshakeKind::Full, true), (HandshakeKind::Resumed, false)] {
+        let (ours, theirs) = tokio::io::duplex(64 << 10);
+        let connecting = connector.connect("localhost".try_into().unwrap(), ours);
+        let (client, accepted) = tokio::join!(connecting, server.accept(Box::new(theirs), b""));
+        let (mut client, (mut io, nodes)) = (client.unwrap(), accepted.unwrap());
+        // The ticket arrives before this byte.
+        io.write_u8(1).await.unwrap();
+        io.flush().await.unwrap();
+        client.read_u8().await.unwrap();
+        assert_eq!((client.get_ref().1.handshake_kind(), nodes.contains(2)), (Some(handshake), is_node));
+    }
+}

@@ -354,9 +354,11 @@ fn server_config(
         Error::InconsistentKeys(_) => "does not belong to the private key".into(),
         error => error.to_string(),
     })?;
-    // Neither side resumes sessions (see `client_config`), so each handshake checks the certificates again.
+    // Tickets serve HTTP clients that open many connections. Their keys end with this configuration, and so with its
+    // certificates. Nodes never resume a session (see `client_config`), and a resumed one never counts as a node.
+    config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
+    config.send_tls13_tickets = 1;
     Ok(config)
 }
 

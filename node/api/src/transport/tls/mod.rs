@@ -6,7 +6,7 @@
 //!
 //! A certificate can name nodes: node 3 has the DNS name `kvnode-3` among the subject alternative names.
 //!
-//! Sessions are not resumed, so each connection checks the certificates anew.
+//! Nodes and this client resume no sessions, so each of their connections checks the certificates anew. HTTP clients may.
 
 pub mod certificates;
 pub mod context;

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tokio::io::AsyncReadExt as _;
 use tokio_rustls::{
     LazyConfigAcceptor, TlsConnector,
-    rustls::{ClientConfig, pki_types::ServerName, server::Acceptor as HelloReader},
+    rustls::{ClientConfig, HandshakeKind, pki_types::ServerName, server::Acceptor as HelloReader},
 };
 
 use super::{AllowedNodes, HANDSHAKE, context::TlsContext, explained, named_nodes, node_name};
@@ -74,7 +74,10 @@ impl TlsContext {
             start.into_stream(config.ok_or_else(|| io::Error::other("a node needs a certificate"))?);
         match handshake.into_fallible().await {
             Ok(stream) => {
-                let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+                let connection = stream.get_ref().1;
+                // The certificate of a resumed session was not checked again, and may have expired.
+                let is_resumed = connection.handshake_kind() == Some(HandshakeKind::Resumed);
+                let certificates = connection.peer_certificates().filter(|_| !is_resumed).unwrap_or_default();
                 let nodes = certificates.first().map(named_nodes).unwrap_or_default();
                 Ok((Box::new(stream), AllowedNodes::Named(nodes.into())))
             }
