@@ -166,6 +166,9 @@ pub struct Options {
     /// `IterOptions::fill_cache` add the values that they read. Values longer than 1/64 of this size, or than
     /// 1 MiB, are not cached. 0: no cache. Default 64 MiB.
     pub value_cache_bytes: u64,
+    /// If true, the first download of a value above 256 KiB from a node bypasses the page cache, and only a second one
+    /// fills it. Default true.
+    pub direct_reads: bool,
     /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its
     /// key and 72 bytes. Default 0: none are kept.
     pub change_list_bytes: u64,
@@ -223,6 +226,7 @@ impl Default for Options {
             partition_bytes: 16 << 10,
             block_cache_bytes: 64 * MIB,
             value_cache_bytes: 64 * MIB,
+            direct_reads: true,
             change_list_bytes: 0,
             open_tables_max: 512,
             open_segments_max: 512,

@@ -29,6 +29,8 @@
 //!
 //! The file format is described byte by byte in `docs/dev/format/segment.md`.
 
+mod chunks;
+mod compression;
 mod entry;
 mod error;
 pub mod format;
@@ -48,6 +50,9 @@ mod write;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use chunks::CHUNK_BYTES as VALUE_CHUNK_BYTES;
+pub use compression::Compression;
 #[doc(hidden)]
 pub use entry::{ATTRIBUTES_BYTES_MAX, KEEP_RULES_KEY, KEPT_PREFIX};
 pub use entry::{
@@ -70,6 +75,8 @@ pub use parts::{PART_PREFIX, PART_PREFIX_END, PARTS_MAX, PartKey, PartList, Part
 #[doc(hidden)]
 pub use read::buffer::ReadBuffer;
 #[doc(hidden)]
+pub use read::chunked::ChunkedRecord;
+#[doc(hidden)]
 pub use read::held::{FileUsers, HeldFiles};
 pub use read::lost::DamagedEntry;
 pub use read::recycler::{FileRecycler, RecyclableFile};
@@ -79,6 +86,4 @@ pub use salvage::values::{SalvageError, SalvageReader};
 pub use salvage::{SalvageFile, Salvaged, SalvagedValueInfo, SegmentStamp};
 pub use scan::verify::{Verified, verify_segment, walk_segment, walk_segment_in_short_reads};
 pub use scan::{Record, ScanEnd, ScannedGroup, SegmentScanner};
-#[doc(hidden)]
-pub use value::CHUNK_BYTES as VALUE_CHUNK_BYTES;
-pub use value::{Codec, Compression, Expiry, LogTime, StoredValue, UnknownCodec};
+pub use value::{Codec, Expiry, LogTime, StoredValue, UnknownCodec};

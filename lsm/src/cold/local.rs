@@ -60,5 +60,5 @@ impl File for OpenLocalFile {
         self.inner.write_vectored_at(bufs, offset)
     }
 
-    forward!(sync_data set_len preallocate is_direct path);
+    forward!(touch_page prefetch sync_data set_len preallocate is_direct path);
 }

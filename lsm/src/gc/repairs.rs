@@ -92,7 +92,7 @@ impl DamagedValue {
     }
 
     /// Returns the stored form of a copy that can replace the record. Pointers have the length of the record, so the copy
-    /// must be compressed as the original was. A node has either `compression` of its own, the default, or none.
+    /// must be compressed and cut as the original was. A node has either `compression` of its own, the default, or none.
     pub(super) fn replacement(
         &self,
         copy: ExportValue,
@@ -116,11 +116,11 @@ impl DamagedValue {
                 (stored.decode()?, stored.expires)
             }
         };
-        let encode = |compression| StoredValue::expiring(&self.key, value.clone(), &compression, expires);
+        let encode = |compression| StoredValue::all_forms(&self.key, &value, compression, expires);
         let candidates = [compression, Compression::default(), Compression { level: None, ..compression }];
         let other_length =
             "it is compressed in another way; write the key again, or see `kvadmin cluster rebuild-node`";
-        candidates.into_iter().map(encode).find(fits).ok_or_else(|| other_length.into())
+        candidates.into_iter().flat_map(encode).find(fits).ok_or_else(|| other_length.into())
     }
 }
 
@@ -244,5 +244,35 @@ impl Repairs {
     pub(super) fn segments(&self) -> BTreeSet<u64> {
         let state = self.0.lock();
         state.damaged.keys().chain(state.copies.keys()).map(|(segment, _)| *segment).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv_vlog::Expiry;
+
+    use super::*;
+
+    /// Catches: a record in the long chunks of earlier versions that no copy fits, because it is cut in short ones.
+    #[test]
+    fn a_copy_is_cut_as_the_damaged_record_was() {
+        let (key, value) = (Bytes::from("k"), Bytes::from(vec![1; 600 << 10]));
+        let uncompressed = Compression { level: None, ..Compression::default() };
+        let forms: Vec<_> = StoredValue::all_forms(&key, &value, uncompressed, Expiry::NEVER).collect();
+        assert_ne!(forms[0].stored_bytes(), forms[1].stored_bytes());
+        for original in &forms {
+            let damaged = DamagedValue {
+                key: key.clone(),
+                revision: 1,
+                owner: key.clone(),
+                location: (1, 4096),
+                record_bytes: OP_HEADER_BYTES + 1 + original.stored_bytes() as u32,
+                why: String::new(),
+            };
+            let stored = forms.iter().cloned().map(ExportValue::Stored);
+            for copy in stored.chain([ExportValue::Inline(value.clone(), Expiry::NEVER)]) {
+                assert!(damaged.replacement(copy, Compression::default()).unwrap() == *original);
+            }
+        }
     }
 }

@@ -4,13 +4,14 @@
 //! its bytes were when it was made, and reads there, wherever GC moves them later. Only damage makes it look for the
 //! present location of its version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kv_vfs::with_read_ahead;
-use kv_vlog::{Expiry, HeldFiles, ReadBuffer};
+use kv_vlog::{ChunkedRecord, Expiry, HeldFiles, ReadBuffer};
 use parking_lot::Mutex;
 
 use super::values::{Found, ReadFor, ScanItem, ValueLoader, is_chunked, joined_range};
@@ -22,6 +23,9 @@ use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::store::view::Pin;
 use crate::store::{Store, StoreInner};
 use crate::table::CacheUse;
+
+/// Maximum number of records of one value whose chunk tables are kept: those that its reads ahead touch.
+const RECORDS_MAX: usize = 4;
 
 /// A value that stays readable, whatever happens to its key. Keeps only the files that have its bytes.
 ///
@@ -40,6 +44,8 @@ struct VersionHold {
     store: Arc<StoreInner>,
     version: StoredVersion,
     files: HeldFiles,
+    /// Records that were read last, oldest first.
+    records: Mutex<VecDeque<(ValuePointer, Arc<ChunkedRecord>)>>,
     /// Keeps all files, until each segment of the value has one.
     pin: Option<Pin>,
 }
@@ -79,6 +85,13 @@ impl HeldValue {
         HeldCensus { values: Arc::strong_count(&gc.held_values) - 1, by_file: gc.obsolete_files.holders() }
     }
 
+    /// Returns the bytes that held values of a store have read past the page cache.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn direct_bytes(store: &Store) -> u64 {
+        store.values.direct_bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns the revision of the write that stored the value.
     #[must_use]
     pub fn revision(&self) -> Seq {
@@ -105,8 +118,8 @@ impl HeldValue {
         hold.store.gc_state.obsolete_files.bytes_of(hold.files.numbers())
     }
 
-    /// Returns the bytes of the value in `range`, cut at the end of the value. Ranges that begin and end at borders of
-    /// chunks are read and verified once, and not copied. The disk reads ahead of ranges that follow each other.
+    /// Returns the bytes of the value in `range`, cut at the end of the value. A range needs one read of the disk for each
+    /// part that it touches. Within one part, it is not copied.
     ///
     /// # Errors
     /// Those of [`Store::read`].
@@ -158,53 +171,88 @@ impl HeldValue {
         let range = joined_range(Some(range), at.value_bytes)?;
         let (record_key, record_seq) = record_name(&self.key, *revision, metadata);
         let own = ValueName::of(&record_key, record_seq);
-        let value = if range.is_empty() {
-            Bytes::new()
-        } else if parts.is_none() && !is_chunked(at.value_bytes) {
-            let read = self.read_cached(hold, own, at, range.clone(), ReadFor::Get);
-            read.or_else(|error| self.after_failure(on_damage, own, at, range, error))?
-        } else {
-            let mut buffer = ReadBuffer::new((range.end - range.start) as usize);
-            let mut rest = buffer.as_mut_slice();
-            let mut append = |name: ValueName<'_>, at: &ValuePointer, range: Range<u64>| {
-                let out = rest.split_off_mut(..(range.end - range.start) as usize).unwrap_or_default();
-                self.fill(hold, name, at, range.clone(), out).or_else(|error| {
-                    copy_exactly(&self.after_failure(on_damage, name, at, range, error)?, out)
-                })
-            };
-            match parts {
-                None => append(own, at, range)?,
-                Some(parts) => parts.within(range).try_for_each(|(part, in_part)| {
-                    append(
-                        ValueName { key: &part.key, revision: part.seq, owner: &self.key },
-                        &part.pointer,
-                        in_part,
-                    )
-                })?,
+        let read_piece = |name: ValueName<'_>, at: &ValuePointer, range: Range<u64>| {
+            let read = self.read_piece(hold, name, at, &range);
+            let bytes =
+                read.or_else(|error| self.after_failure(on_damage, name, at, range.clone(), error))?;
+            if bytes.len() as u64 != range.end - range.start {
+                return Err(StoreError::Damaged("a value has another length than its pointer says".into()));
             }
-            buffer.freeze()
+            Ok(bytes)
+        };
+        let value = match parts {
+            _ if range.is_empty() => Bytes::new(),
+            None if is_chunked(at.value_bytes) => read_piece(own, at, range)?,
+            None => {
+                let read = self.read_cached(hold, own, at, range.clone(), ReadFor::Get);
+                read.or_else(|error| self.after_failure(on_damage, own, at, range, error))?
+            }
+            Some(parts) => {
+                let length = (range.end - range.start) as usize;
+                let mut pieces = parts.within(range).map(|(part, in_part)| {
+                    let name = ValueName { key: &part.key, revision: part.seq, owner: &self.key };
+                    read_piece(name, &part.pointer, in_part)
+                });
+                concatenate(&mut pieces, length)?
+            }
         };
         Ok(Found { value, revision: *revision, value_bytes: at.value_bytes, expires: *expires })
     }
 
-    /// Fills `out` with `range` of one record. Adds nothing to the value cache: a long value would displace many others.
-    fn fill(
+    /// Returns `range` of one record. Adds nothing to the value cache: a long value would displace many others.
+    fn read_piece(
         &self,
         hold: &VersionHold,
         name: ValueName<'_>,
         at: &ValuePointer,
-        range: Range<u64>,
-        out: &mut [u8],
-    ) -> Result<(), StoreError> {
-        if is_chunked(at.value_bytes)
-            && let Some(located) = hold.files.locate(&hold.store.log, pointer(at))?
+        range: &Range<u64>,
+    ) -> Result<Bytes, StoreError> {
+        let from_chunks = if !is_chunked(at.value_bytes) {
+            None
+        } else if let Some(bytes) =
+            hold.store.log.range_from_tail(pointer(at), name.key, name.revision, range)
         {
-            located.fill(name.key, name.revision, range.start, out)?;
+            Some(bytes)
         } else {
-            copy_exactly(&self.read_cached(hold, name, at, range, ReadFor::Scan(CacheUse::Peek))?, out)?;
-        }
+            self.record(hold, name, at)?.map(|record| record.read(range)).transpose()?
+        };
+        let bytes = match from_chunks {
+            Some(bytes) => bytes,
+            None => self.read_cached(hold, name, at, range.clone(), ReadFor::Scan(CacheUse::Peek))?,
+        };
         self.values.count_read_for_get();
-        Ok(())
+        Ok(bytes)
+    }
+
+    /// Returns the reader of a record in chunks; `None` if it is only in memory so far.
+    fn record(
+        &self,
+        hold: &VersionHold,
+        name: ValueName<'_>,
+        at: &ValuePointer,
+    ) -> Result<Option<Arc<ChunkedRecord>>, StoreError> {
+        let find = |records: &VecDeque<(ValuePointer, Arc<ChunkedRecord>)>| {
+            records.iter().find(|(known, _)| known == at).map(|(_, record)| record.clone())
+        };
+        if let Some(record) = find(&hold.records.lock()) {
+            return Ok(Some(record));
+        }
+        let Some(located) = hold.files.locate(&hold.store.log, pointer(at))? else { return Ok(None) };
+        // One thread decides for all: a second one would find the page that the first has touched.
+        let mut records = hold.records.lock();
+        if let Some(record) = find(&records) {
+            return Ok(Some(record));
+        }
+        let mut record = ChunkedRecord::new(located, name.key, name.revision, at.value_bytes);
+        if hold.store.tree.options.direct_reads {
+            record = record.bypass_cache_at_first(&self.values.direct_bytes);
+        }
+        if records.len() == RECORDS_MAX {
+            records.pop_front();
+        }
+        let record = Arc::new(record);
+        records.push_back((*at, record.clone()));
+        Ok(Some(record))
     }
 
     /// Returns `range` of a record that has no chunks, or is only in memory so far.
@@ -235,13 +283,27 @@ impl HeldValue {
     }
 }
 
-/// Fails if a record has fewer bytes than its pointer says: the rest of `out` has bytes of an earlier read.
-fn copy_exactly(bytes: &[u8], out: &mut [u8]) -> Result<(), StoreError> {
-    if bytes.len() != out.len() {
-        return Err(StoreError::Damaged("a value has another length than its pointer says".into()));
+/// Returns pieces that have `length` bytes in all as one. A single piece is not copied.
+fn concatenate(
+    pieces: &mut dyn Iterator<Item = Result<Bytes, StoreError>>,
+    length: usize,
+) -> Result<Bytes, StoreError> {
+    let first = pieces.next().transpose()?.unwrap_or_default();
+    if first.len() == length {
+        return Ok(first);
     }
-    out.copy_from_slice(bytes);
-    Ok(())
+    let other_length = || StoreError::Damaged("the parts have another length than the value".into());
+    let mut buffer = ReadBuffer::new(length);
+    let mut rest = buffer.as_mut_slice();
+    for piece in std::iter::once(Ok(first)).chain(pieces) {
+        let piece = piece?;
+        rest.split_off_mut(..piece.len()).ok_or_else(other_length)?.copy_from_slice(&piece);
+    }
+    // Bytes that no piece has filled are those of an earlier read.
+    if !rest.is_empty() {
+        return Err(other_length());
+    }
+    Ok(buffer.freeze())
 }
 
 impl std::fmt::Debug for HeldValue {
@@ -262,12 +324,14 @@ impl VersionHold {
         if let Some(deletions) = pin.take_if(|_| files.is_complete()).and_then(Pin::release) {
             store.deletion_pacer.drop_later(deletions);
         }
-        Arc::new(Self { store: store.clone(), version, files, pin })
+        Arc::new(Self { store: store.clone(), version, files, records: Mutex::default(), pin })
     }
 }
 
 impl Drop for VersionHold {
     fn drop(&mut self) {
+        // The records have references to the files, too.
+        self.records.get_mut().clear();
         if let Some(unused) = std::mem::take(&mut self.files).release() {
             self.store.deletion_pacer.drop_later(unused);
         }

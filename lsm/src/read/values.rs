@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use kv_vlog::{Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
+use kv_vfs::Tally;
+use kv_vlog::{ChunkedRecord, Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
 
 use super::value_cache::{CachedValues, ValueCacheStats};
 use crate::error::StoreError;
@@ -247,13 +248,21 @@ pub(crate) struct ValueLoader {
     cache: Option<CachedValues>,
     /// Values, or parts of values, read from segments for [`ReadFor::Get`].
     read_for_gets: AtomicU64,
+    /// Bytes that held values have read past the page cache.
+    pub(super) direct_bytes: Tally,
     repairs: Arc<Repairs>,
 }
 
 impl ValueLoader {
     pub(crate) fn new(log: Arc<Vlog>, cache_bytes: u64, repairs: Arc<Repairs>) -> Arc<Self> {
         let cache = (cache_bytes > 0).then(|| CachedValues::new(cache_bytes));
-        Arc::new(Self { log, cache, read_for_gets: AtomicU64::new(0), repairs })
+        Arc::new(Self {
+            log,
+            cache,
+            read_for_gets: AtomicU64::new(0),
+            direct_bytes: Tally::default(),
+            repairs,
+        })
     }
 
     pub(crate) fn cache_stats(&self) -> ValueCacheStats {
@@ -495,7 +504,12 @@ impl ValueLoader {
         let value = match range {
             // Only the requested part is read and checked, so there is no whole value to cache.
             Some(range) if is_chunked(at.value_bytes) => {
-                self.log.value_range(pointer(at), key, revision, range)?
+                match self.log.locate_written(pointer(at), key, revision)? {
+                    Some(located) => {
+                        ChunkedRecord::new(located, key, revision, at.value_bytes).read(&range)?
+                    }
+                    None => self.log.value_range(pointer(at), key, revision, range)?,
+                }
             }
             range => {
                 let value = match located {

@@ -23,21 +23,47 @@ fn content(bytes: u64, compresses: impl Fn(u64) -> bool) -> Bytes {
     (0..).flat_map(word).take(bytes as usize).collect()
 }
 
-/// Stores a value in parts of this length, and holds it.
-fn hold(vfs: Arc<dyn Vfs>, part_bytes: u64, value: &Bytes) -> (Db, HeldValue) {
-    let db =
-        open_with(&vfs, "/data", Options { part_bytes, value_cache_bytes: 64 << 20, ..small() }).unwrap();
+/// Stores a value in parts, and holds it.
+fn hold(vfs: Arc<dyn Vfs>, options: Options, value: &Bytes) -> (Db, HeldValue) {
+    let db = open_with(&vfs, "/data", options).unwrap();
     db.put_from("long", &value[..]).unwrap();
-    let held = HeldValue::new(db.store(), db.store().find(&"long".into()).unwrap().unwrap());
+    let held = hold_again(&db);
     (db, held)
+}
+
+fn hold_again(db: &Db) -> HeldValue {
+    HeldValue::new(db.store(), db.store().find(&"long".into()).unwrap().unwrap())
+}
+
+/// Returns options with which only files have the parts of a value.
+fn in_files(part_bytes: u64) -> Options {
+    Options { part_bytes, value_cache_bytes: 64 << 20, tail_cache_bytes: 0, ..small() }
+}
+
+/// Returns a file system, and a list of its reads: true for each that lets the kernel read ahead.
+fn noting_reads() -> (Arc<dyn Vfs>, Arc<Mutex<Vec<bool>>>) {
+    let vfs = FaultVfs::new(Arc::new(MemVfs::new()));
+    let reads = Arc::new(Mutex::new(Vec::new()));
+    let (noted, reader) = (reads.clone(), std::thread::current().id());
+    vfs.observe(move |op, _| {
+        if op == OpKind::Read && std::thread::current().id() == reader {
+            noted.lock().push(kv_vfs::reads_ahead());
+        }
+    });
+    (Arc::new(vfs), reads)
 }
 
 /// Catches: wrong bytes where a range meets raw and compressed chunks, or parts; long values in the value cache.
 #[test]
 fn pieces_are_right_at_all_borders_and_stay_out_of_the_cache() {
     let value = content(4 * CHUNK + 77, |chunk| chunk == 2);
-    for part_bytes in [CHUNK, 3 * CHUNK / 2, 2 * CHUNK, 8 * CHUNK] {
-        let (db, held) = hold(Arc::new(MemVfs::new()), part_bytes, &value);
+    let sources = [(true, 0), (false, 0), (true, 16 << 20)];
+    let lengths = [CHUNK, 3 * CHUNK / 2, 2 * CHUNK, 8 * CHUNK];
+    for (part_bytes, (direct_reads, tail_cache_bytes)) in
+        lengths.into_iter().flat_map(|bytes| sources.map(|source| (bytes, source)))
+    {
+        let options = Options { direct_reads, tail_cache_bytes, ..in_files(part_bytes) };
+        let (db, held) = hold(Arc::new(MemVfs::new()), options, &value);
         let borders = [0, 1, CHUNK - 1, CHUNK, 3 * CHUNK / 2, 2 * CHUNK + 1, 3 * CHUNK, 4 * CHUNK, 5 * CHUNK];
         for (start, end) in borders.into_iter().flat_map(|start| borders.map(|end| (start, start.max(end)))) {
             let cut = |offset: u64| value.len().min(offset as usize);
@@ -51,18 +77,40 @@ fn pieces_are_right_at_all_borders_and_stay_out_of_the_cache() {
     }
 }
 
-/// Catches: further reads for each piece; reads that keep the kernel from reading ahead.
+/// Catches: a chunk table that is read again for each piece, or apart from the first chunks; buffered reads that keep the
+/// kernel from reading ahead.
 #[test]
-fn a_piece_needs_two_reads_for_each_of_its_parts() {
-    let vfs = FaultVfs::new(Arc::new(MemVfs::new()));
-    let (_db, held) = hold(Arc::new(vfs.clone()), 6 * CHUNK, &content(12 * CHUNK, |_| false));
-    // The first read of a file also checks its header.
-    held.read(0..u64::MAX).unwrap();
-    let reads = Arc::new(Mutex::new(Vec::new()));
-    let noted = reads.clone();
-    vfs.observe(move |op, _| noted.lock().extend((op == OpKind::Read).then(kv_vfs::reads_ahead)));
-    for (piece, parts) in [(0, 1), (1, 2), (2, 1)] {
-        held.read(piece * 4 * CHUNK..(piece + 1) * 4 * CHUNK).unwrap();
-        assert_eq!(std::mem::take(&mut *reads.lock()), vec![true; 2 * parts], "piece {piece}");
+fn a_piece_needs_one_read_for_each_of_its_parts() {
+    for (direct_reads, expected) in [(true, [1, 2, 1]), (false, [2, 3, 1])] {
+        let (vfs, reads) = noting_reads();
+        let (db, held) =
+            hold(vfs, Options { direct_reads, ..in_files(6 * CHUNK) }, &content(12 * CHUNK, |_| false));
+        // The first read of a file also checks its header.
+        held.read(0..u64::MAX).unwrap();
+        let held = hold_again(&db);
+        for (piece, count) in (0..).zip(expected) {
+            reads.lock().clear();
+            held.read(piece * 4 * CHUNK..(piece + 1) * 4 * CHUNK).unwrap();
+            assert_eq!(*reads.lock(), vec![true; count], "piece {piece}");
+        }
     }
+}
+
+/// Catches: a range that reads several times its bytes.
+#[test]
+fn a_short_range_reads_little_else() {
+    let (db, held) = hold(Arc::new(MemVfs::new()), in_files(16 * CHUNK), &content(16 * CHUNK, |_| false));
+    held.read(1_000_000..1_000_000 + (64 << 10)).unwrap();
+    assert_eq!(HeldValue::direct_bytes(db.store()), 80 << 10);
+}
+
+/// Catches: a value that is read back from the disk just after its upload.
+#[test]
+fn a_new_value_needs_no_read() {
+    let (vfs, reads) = noting_reads();
+    let value = content(12 * CHUNK, |_| false);
+    let (_db, held) = hold(vfs, Options { tail_cache_bytes: 16 << 20, ..in_files(6 * CHUNK) }, &value);
+    reads.lock().clear();
+    assert!(held.read(0..u64::MAX).unwrap().value == value);
+    assert_eq!(*reads.lock(), []);
 }

@@ -22,7 +22,7 @@ use crate::web_rules::content_type;
 
 const LOG: &str = "kvnode::gateway::get";
 
-/// Length of a piece of a download: one chunk of a value on disk. Each connection may hold one piece.
+/// Length of a piece of a download: whole chunks of a value on disk. Each connection may hold one piece.
 const PIECE_BYTES: u32 = 256 << 10;
 
 /// Returns the memory of all downloads. `ahead_bytes`: that for pieces which are read ahead.
@@ -37,11 +37,15 @@ pub(crate) enum FirstRead {
     Nothing,
     /// The answer has this range, or the whole value, whatever the version is.
     Asked(Option<AskedRange>),
-    /// The version decides which bytes are needed. None are read at first: they may be in object storage.
-    Undecided,
+    /// The version decides which bytes are needed. None are read at first: they may be in object storage. The
+    /// node reads ahead no further than this range, if there is one.
+    Undecided(Option<AskedRange>),
 }
 
 impl FirstRead {
+    /// [`FirstRead::Undecided`] if even the end of the range is unknown. The node reads only the pieces that are requested.
+    pub(crate) const UNKNOWN_RANGE: Self = Self::Undecided(Some(AskedRange::Between(0, 0)));
+
     pub(crate) async fn open(self, client: &Client, key: Bytes) -> Result<Option<Download>, Error> {
         let (wanted, whole_bytes_max) = self.wanted();
         Download::open(client, key, None, wanted, whole_bytes_max).await
@@ -79,7 +83,9 @@ impl FirstRead {
             Self::Nothing => (0..0, 0),
             Self::Asked(None) => (0..u64::MAX, PIECE_BYTES),
             Self::Asked(Some(range @ AskedRange::Between(..))) => (range.within(u64::MAX), PIECE_BYTES),
-            Self::Asked(Some(AskedRange::Last(_))) | Self::Undecided => (0..u64::MAX, 0),
+            // From the start, so that the node keeps the version also if the range is outside of it.
+            Self::Undecided(Some(AskedRange::Between(_, last))) => (0..last.saturating_add(1), 0),
+            Self::Asked(Some(AskedRange::Last(_))) | Self::Undecided(_) => (0..u64::MAX, 0),
         }
     }
 }
@@ -109,7 +115,7 @@ pub(crate) async fn get(
     let first_read = match [IF_MATCH, IF_NONE_MATCH, IF_RANGE].iter().any(|name| headers.contains_key(name)) {
         _ if !has_body => FirstRead::Nothing,
         false => FirstRead::Asked(asked),
-        true => FirstRead::Undecided,
+        true => FirstRead::Undecided(asked),
     };
     let found = match version {
         Some(id) => Some(first_read.open_by_id(&client, key.clone(), id).await?),

@@ -290,6 +290,9 @@ section! {
     /// Cache size for decompressed values of the value log. Largest cached value: `min(cache size / 64, 1
     /// MiB)`. 0: off; the page cache of the system still holds the files.
     value_cache_bytes: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
+    /// The first download of a value above 256 KiB bypasses the page cache, and only a second one fills it. Turn this off
+    /// if the disk is slow and most values are read twice.
+    direct_reads: bool = true, SettingKind::Switch;
     /// Memory for the newest changes, from which watchers read. A change takes its key and 72 bytes. A watcher that is
     /// further behind gets a gap. 0: watching is off.
     change_list_bytes: u64 = 32 * MIB, SettingKind::bytes(0, 16 * GIB);

@@ -40,6 +40,7 @@ pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal
         table_compression_level: table_compression_level.filter(|_| engine.compression),
         block_cache_bytes: engine.block_cache_bytes,
         value_cache_bytes: engine.value_cache_bytes,
+        direct_reads: engine.direct_reads,
         change_list_bytes: engine.change_list_bytes,
         open_tables_max: usize::try_from(engine.open_tables_max).unwrap_or(usize::MAX),
         open_segments_max: usize::try_from(engine.open_segments_max).unwrap_or(usize::MAX),

@@ -13,9 +13,10 @@ fn assert_goals(figures: &[ScaleFigure]) {
     assert!(counted().count() >= 5 && counted().all(ScaleFigure::meets_goal), "\n{}", table.join("\n"));
 }
 
-/// Catches: a transfer or GC that reads in the order of the keys.
+/// Catches: a transfer or GC that reads in the order of the keys; a get that seeks to the header of a file, its
+/// footer and the value.
 #[test]
-fn transfers_and_gc_rarely_seek() {
+fn transfers_gc_and_gets_rarely_seek() {
     let mut figures = Vec::new();
     slow_disk::run(&shared(&MemVfs::new()), Path::new("/"), 2_000, &mut |figure| figures.push(figure))
         .unwrap();

@@ -341,10 +341,12 @@ pub(crate) fn decode_remap(body: &Bytes) -> Result<Vec<RemapEntry>, &'static str
     Ok(moves)
 }
 
-/// Cache of remap pages of 4 KiB each. If it is full, the page that was added first is removed.
+/// Cache of remap pages. If it is full, the page that was added first is removed.
+///
+/// It is bounded in bytes: a full page has 4 KiB, but a segment with long values fills only a small part of one.
 #[derive(Debug)]
 pub struct RemapCache {
-    pages_max: usize,
+    bytes_max: usize,
     pages: Mutex<CachedPages>,
 }
 
@@ -360,15 +362,20 @@ struct CachedPages {
     pages: BTreeMap<(u64, u64), Bytes>,
     /// Keys of `pages`, oldest first.
     order: VecDeque<(u64, u64)>,
+    bytes: usize,
 }
 
 impl RemapCache {
     const PAGES_MAX_DEFAULT: usize = 2048;
 
-    /// Creates a cache for at most `pages_max` pages.
+    /// Approximate memory of a page besides its entries, in bytes.
+    const PAGE_OVERHEAD: usize = 128;
+
+    /// Creates a cache with the memory of `pages_max` full pages.
     #[must_use]
     pub fn of(pages_max: usize) -> Self {
-        Self { pages_max, pages: Mutex::default() }
+        let page_bytes = REMAP_PAGE_ENTRIES * REMAP_ENTRY_BYTES + Self::PAGE_OVERHEAD;
+        Self { bytes_max: pages_max.saturating_mul(page_bytes), pages: Mutex::default() }
     }
 
     pub(crate) fn get(&self, file: u64, at: u64) -> Option<Bytes> {
@@ -377,13 +384,16 @@ impl RemapCache {
 
     pub(crate) fn put(&self, file: u64, at: u64, entries: Bytes) {
         let mut cache = self.pages.lock();
+        let bytes = entries.len() + Self::PAGE_OVERHEAD;
         if cache.pages.insert((file, at), entries).is_none() {
             cache.order.push_back((file, at));
+            cache.bytes += bytes;
         }
-        if cache.order.len() > self.pages_max
+        while cache.bytes > self.bytes_max
             && let Some(oldest) = cache.order.pop_front()
+            && let Some(removed) = cache.pages.remove(&oldest)
         {
-            cache.pages.remove(&oldest);
+            cache.bytes -= removed.len() + Self::PAGE_OVERHEAD;
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Memory for long reads, which is used again.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
+use kv_vfs::BLOCK;
 use parking_lot::Mutex;
 
 /// Minimum length of a reused buffer. Shorter ones come from the allocator, which reuses them itself.
@@ -68,8 +70,10 @@ impl FreeBuffers {
 #[derive(Debug)]
 pub struct ReadBuffer {
     bytes: Vec<u8>,
-    /// Length of the read.
+    /// Length that was taken from the pool, or allocated.
     len: usize,
+    /// Bytes for the read.
+    used: Range<usize>,
 }
 
 impl ReadBuffer {
@@ -77,19 +81,35 @@ impl ReadBuffer {
     #[must_use]
     pub fn new(len: usize) -> Self {
         let free = if is_reused(len) { FREE_BUFFERS.lock().take(len) } else { None };
-        Self { bytes: free.unwrap_or_else(|| vec![0; len]), len }
+        Self { bytes: free.unwrap_or_else(|| vec![0; len]), len, used: 0..len }
+    }
+
+    /// Returns memory of this length for direct I/O.
+    pub(crate) fn aligned(len: usize) -> Self {
+        let mut buffer = Self::new(len + BLOCK);
+        let address = buffer.bytes.as_ptr().addr();
+        let start = address.next_multiple_of(BLOCK) - address;
+        buffer.used = start..start + len;
+        buffer
+    }
+
+    /// Returns a copy of the bytes, in memory that is used again.
+    pub(crate) fn copy_of(bytes: &[u8]) -> Bytes {
+        let mut buffer = Self::new(bytes.len());
+        buffer.as_mut_slice().copy_from_slice(bytes);
+        buffer.freeze()
     }
 
     /// Returns the memory, to fill it.
     pub fn as_mut_slice(&mut self) -> &mut [u8] {
-        self.bytes.get_mut(..self.len).unwrap_or_default()
+        self.bytes.get_mut(self.used.clone()).unwrap_or_default()
     }
 
     /// Returns the bytes. Their memory is used again after the last reference to them is dropped.
     #[must_use]
     pub fn freeze(mut self) -> Bytes {
         if !is_reused(self.len) {
-            return std::mem::take(&mut self.bytes).into();
+            return Bytes::from(std::mem::take(&mut self.bytes)).slice(self.used.clone());
         }
         Bytes::from_owner(self)
     }
@@ -101,7 +121,7 @@ fn is_reused(len: usize) -> bool {
 
 impl AsRef<[u8]> for ReadBuffer {
     fn as_ref(&self) -> &[u8] {
-        self.bytes.get(..self.len).unwrap_or_default()
+        self.bytes.get(self.used.clone()).unwrap_or_default()
     }
 }
 

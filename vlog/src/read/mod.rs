@@ -1,6 +1,7 @@
 //! Reads entries and values: the newest from memory, the others from segment files.
 
 pub(crate) mod buffer;
+pub(crate) mod chunked;
 pub(crate) mod held;
 pub(crate) mod lost;
 pub(crate) mod recycler;
@@ -18,6 +19,8 @@ use crate::error::VlogError;
 use crate::format::record::entry_bytes;
 use crate::index::{CachedEntry, EntryLocation, LogIndex};
 use crate::log::Vlog;
+use crate::read::buffer::ReadBuffer;
+use crate::read::chunked::ChunkedRecord;
 use crate::read::lost::DamagedEntry;
 use crate::read::segment_file::SegmentFile;
 use crate::read::segment_files::{LocatedValue, share_reads};
@@ -218,8 +221,10 @@ impl Vlog {
     ) -> Result<Bytes, VlogError> {
         if self.unwritten(pointer, key, seq)?.is_none() {
             let (file, at) = self.shared.files.locate(pointer)?;
-            if let Some(part) = file.read_value_range(at, key, seq, range.clone())? {
-                return Ok(part);
+            if let Some(value_bytes) = file.chunked_value_bytes(at, key)? {
+                let end = range.end.min(value_bytes);
+                let record = ChunkedRecord::new(LocatedValue::new(file, at), key, seq, value_bytes);
+                return record.read(&(range.start.min(end)..end));
             }
         }
         // The value is only in memory, or not chunked.
@@ -240,8 +245,11 @@ impl Vlog {
             return Ok(());
         }
         let (file, at) = self.shared.files.locate(pointer)?;
-        match file.verify_range(at, key, seq, range)? {
-            Some(()) => Ok(()),
+        match file.chunked_value_bytes(at, key)? {
+            Some(value_bytes) => {
+                let record = ChunkedRecord::new(LocatedValue::new(file, at), key, seq, value_bytes);
+                record.verify(&(range.start..range.end.min(value_bytes)))
+            }
             // The value is not chunked: its only checksum covers all of it.
             None => file.read_value(at, key, seq).map(drop),
         }
@@ -284,6 +292,38 @@ impl Vlog {
     #[doc(hidden)]
     pub fn locate_on_disk(&self, pointer: Pointer) -> Result<LocatedValue, VlogError> {
         self.shared.files.locate(pointer).map(|(file, at)| LocatedValue::new(file, at))
+    }
+
+    /// Finds one value, and may wait for the disk. `None` if it is only in memory.
+    #[doc(hidden)]
+    pub fn locate_written(
+        &self,
+        pointer: Pointer,
+        key: &[u8],
+        seq: u64,
+    ) -> Result<Option<LocatedValue>, VlogError> {
+        if self.unwritten(pointer, key, seq)?.is_some() {
+            return Ok(None);
+        }
+        self.locate_on_disk(pointer).map(Some)
+    }
+
+    /// Returns a range of a value in chunks from the cache of the newest entries. The log is written past the page cache,
+    /// so only this cache has a new value. `None` if it lacks this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn range_from_tail(
+        &self,
+        pointer: Pointer,
+        key: &[u8],
+        seq: u64,
+        range: &Range<u64>,
+    ) -> Option<Bytes> {
+        let (found_seq, op) = self.shared.inner.lock().tail.find(pointer)?;
+        let Op::Put { key: found_key, value: OpValue::Full(value) } = op else { return None };
+        let bytes = (found_key == key && found_seq == seq).then(|| value.decode_range(range))?.ok()?;
+        // A slice would keep the buffer of a whole request in memory.
+        Some(ReadBuffer::copy_of(&bytes))
     }
 
     /// Returns the same as [`Vlog::read_value`].

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kv_vfs::{OpenFiles, RecordRead, SharedFile, Vfs};
+use kv_vfs::{BLOCK, OpenFiles, RecordRead, SharedFile, Vfs};
 
 use crate::entry::{Entry, Op, OpValue, Pointer, ValueRecord};
 use crate::error::VlogError;
@@ -18,14 +18,12 @@ use crate::format::{GROUP_HEADER_BYTES, OP_HEADER_BYTES, RECORD_HEADER_BYTES, SE
 use crate::read::buffer::ReadBuffer;
 use crate::read::recycler::FileRecycler;
 use crate::scan::SegmentScanner;
-use crate::value::{Chunk, Codec, StoredValue, chunk_head_len, parse_chunks, value_crc};
+use crate::value::{Codec, StoredValue};
 
 /// Length of the first read of a record whose length is not known yet. Most small entries are complete in it.
 const FIRST_READ_BYTES: usize = 4 << 10;
 /// Longest read that gets its memory without a look at the length of the file. The length of a read may be damaged.
 const UNCHECKED_READ_BYTES_MAX: usize = 16 << 20;
-/// Bytes of a chunk table that are read with the header of its record: all of it for a value of up to 16 MiB.
-const FIRST_TABLE_BYTES: usize = 520;
 
 /// A segment file for reading. Its descriptor is opened on use and cached ([`kv_vfs::OpenFiles`]).
 #[derive(Debug)]
@@ -133,8 +131,37 @@ impl SegmentFile {
     }
 
     /// Reads some bytes of the record of a value.
-    fn read_part(&self, pointer: Pointer, offset: u64, len: usize) -> Result<Bytes, VlogError> {
-        self.read_in(Some(&part_of_record(pointer)), offset, len)
+    pub(super) fn read_part(&self, pointer: Pointer, offset: u64, len: usize) -> Result<Bytes, VlogError> {
+        self.read_in(Some(&RecordRead { range: record_range(pointer), is_intact: None }), offset, len)
+    }
+
+    /// Reads bytes of the written groups past the page cache.
+    pub(super) fn read_direct(&self, range: &Range<u64>) -> Result<Bytes, VlogError> {
+        let cut_short = || self.corruption(range.start, format!("the file ends before offset {}", range.end));
+        if range.end > self.written() {
+            return Err(cut_short());
+        }
+        self.identify()?;
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        let skipped = range.start as usize % BLOCK;
+        let end = skipped + (range.end - range.start) as usize;
+        let mut buffer = ReadBuffer::aligned(end.next_multiple_of(BLOCK));
+        if self.file.get_direct()?.read_at(buffer.as_mut_slice(), range.start - skipped as u64)? < end {
+            return Err(cut_short());
+        }
+        Ok(buffer.freeze().slice(skipped..end))
+    }
+
+    /// See [`kv_vfs::File::touch_page`]. The read that follows reports a file that cannot be opened.
+    pub(super) fn touch_page(&self, offset: u64) -> bool {
+        self.file.get().map_or(true, |file| file.touch_page(offset))
+    }
+
+    /// See [`kv_vfs::File::prefetch`].
+    pub(super) fn prefetch(&self, range: Range<u64>) {
+        if let Ok(file) = self.file.get() {
+            file.prefetch(range);
+        }
     }
 
     /// Returns the number of reads since the last call.
@@ -174,11 +201,12 @@ impl SegmentFile {
             Err(VlogError::Io(error)) if error.kind() == ErrorKind::WouldBlock => return Err(error.into()),
             first => first.ok(),
         };
-        let ours = &self.identity;
-        Ok(first.and_then(|()| GroupHeader::decode(&bytes).ok()).is_some_and(|group| {
-            (group.owner, group.segment, group.generation, group.epoch)
-                == (ours.incarnation, ours.segment, ours.generation, ours.epoch)
-        }))
+        Ok(first.and_then(|()| GroupHeader::decode(&bytes).ok()).is_some_and(|group| self.is_own(&group)))
+    }
+
+    /// Returns true if the group was written for this segment of this data directory.
+    fn is_own(&self, group: &GroupHeader) -> bool {
+        group.owner == self.identity.incarnation && self.identity.matches(group)
     }
 
     /// [`SegmentFile::fill`] without the check of the identity.
@@ -316,142 +344,43 @@ impl SegmentFile {
         }
     }
 
+    /// Reads only forward from the start of the footer. So a hard disk needs one seek, also for the page that follows.
     fn load_footer_remap(&self) -> Result<FooterRemap, VlogError> {
+        const HEADER_BYTES: u32 = GROUP_HEADER_BYTES + RECORD_HEADER_BYTES;
         let end = self.written();
         let bad = |why: &str| self.corruption(end, format!("footer: {why}"));
-        let group = GroupHeader::decode(&self.read(end, GROUP_HEADER_BYTES as usize)?).map_err(bad)?;
+        let mut first = [0; HEADER_BYTES as usize + footer::REMAP_FIXED_BYTES];
+        let read = self.fill_unidentified(None, end, &mut first);
+        let group = GroupHeader::decode(&first);
+        // The footer proves whose segment this is, which saves the seek to the header.
+        if read.is_ok() && group.as_ref().is_ok_and(|group| self.is_own(group)) {
+            self.identified.store(true, Ordering::Release);
+        }
+        self.identify()?;
+        read?;
+        let group = group.map_err(bad)?;
         if !self.identity.matches(&group) {
             return Err(bad("it belongs to an earlier use of the file"));
         }
-        let header_bytes = GROUP_HEADER_BYTES + RECORD_HEADER_BYTES;
-        let body_at = end + u64::from(header_bytes);
-        let body_bytes = group.used.saturating_sub(header_bytes) as usize;
-        let head_bytes =
-            footer::remap_head_bytes(&self.read(body_at, footer::REMAP_FIXED_BYTES)?).unwrap_or_default();
+        let body_at = end + u64::from(HEADER_BYTES);
+        let body_bytes = group.used.saturating_sub(HEADER_BYTES) as usize;
+        let fixed = first.split_at(HEADER_BYTES as usize).1;
+        let head_bytes = footer::remap_head_bytes(fixed).unwrap_or_default();
         if head_bytes > body_bytes {
             return Err(bad("the head of the remap is longer than the remap"));
         }
-        let head = Remap::decode(&self.read(body_at, head_bytes)?, body_bytes).map_err(bad)?;
+        let rest = self.read(body_at + fixed.len() as u64, head_bytes.saturating_sub(fixed.len()))?;
+        let head = Remap::decode(&[fixed, &rest].concat(), body_bytes).map_err(bad)?;
         Ok(FooterRemap { body_at, body_bytes, head })
     }
 
-    /// Returns a part of a chunked value. Reads only the chunks with this part. `None` if the value is not
-    /// chunked.
-    pub(crate) fn read_value_range(
-        &self,
-        pointer: Pointer,
-        key: &[u8],
-        seq: u64,
-        range: Range<u64>,
-    ) -> Result<Option<Bytes>, VlogError> {
-        let Some(chunks) = self.chunks(pointer, key, seq, &range)? else { return Ok(None) };
-        let mut buffer = ReadBuffer::new(chunks.iter().map(|(_, chunk)| chunk.part_in(&range).len()).sum());
-        self.fill_from_chunks(pointer, &chunks, range.start, buffer.as_mut_slice())?;
-        Ok(Some(buffer.freeze()))
-    }
-
-    /// Fills `out` with the bytes of a chunked value from offset `start` on. `None` if the value is not chunked.
-    pub(crate) fn fill_from_value(
-        &self,
-        pointer: Pointer,
-        key: &[u8],
-        seq: u64,
-        start: u64,
-        out: &mut [u8],
-    ) -> Result<Option<()>, VlogError> {
-        let chunks = self.chunks(pointer, key, seq, &(start..start + out.len() as u64))?;
-        chunks.map(|chunks| self.fill_from_chunks(pointer, &chunks, start, out)).transpose()
-    }
-
-    /// Fills `out` from the chunks that have its bytes. Whole chunks are read or decompressed directly into it. Only a
-    /// partly needed chunk is copied.
-    fn fill_from_chunks(
-        &self,
-        pointer: Pointer,
-        chunks: &[(u64, Chunk)],
-        start: u64,
-        mut out: &mut [u8],
-    ) -> Result<(), VlogError> {
-        let range = start..start + out.len() as u64;
-        let is_direct = |chunk: &Chunk| chunk.is_raw() && chunk.part_in(&range).len() == chunk.value_bytes;
-        for run in chunks.chunk_by(|(_, before), (_, next)| is_direct(before) && is_direct(next)) {
-            let [(at, first), ..] = run else { continue };
-            let bytes = run.iter().map(|(_, chunk)| chunk.part_in(&range).len()).sum();
-            let Some(mut target) = out.split_off_mut(..bytes) else { break };
-            if !is_direct(first) {
-                let stored = self.read_part(pointer, *at, first.stored)?;
-                let decoded = first.decode_into(&stored, first.part_in(&range).start, target);
-                decoded.map_err(|why| self.corruption(*at, why))?;
-                continue;
-            }
-            self.fill(Some(&part_of_record(pointer)), *at, target)?;
-            for (at, chunk) in run {
-                let stored = target.split_off_mut(..chunk.stored).unwrap_or_default();
-                chunk.verify_stored(stored).map_err(|why| self.corruption(*at, why))?;
-            }
-        }
-        match out.is_empty() {
-            true => Ok(()),
-            false => Err(self.corruption(pointer.offset.into(), format!("the value has no bytes {range:?}"))),
-        }
-    }
-
-    /// Verifies the chunks that contain `range` of a value. `None` if the value is not chunked. Needs memory
-    /// for one chunk.
-    pub(crate) fn verify_range(
-        &self,
-        pointer: Pointer,
-        key: &[u8],
-        seq: u64,
-        range: &Range<u64>,
-    ) -> Result<Option<()>, VlogError> {
-        let Some(chunks) = self.chunks(pointer, key, seq, range)? else { return Ok(None) };
-        for (at, chunk) in chunks {
-            let stored = self.read_part(pointer, at, chunk.stored)?;
-            chunk.verify_stored(&stored).map_err(|why| self.corruption(at, why))?;
-        }
-        Ok(Some(()))
-    }
-
-    /// Returns the chunks that contain `range` of a value, each with its offset in the file. `None` if the
-    /// value is not chunked.
-    fn chunks(
-        &self,
-        pointer: Pointer,
-        key: &[u8],
-        seq: u64,
-        range: &Range<u64>,
-    ) -> Result<Option<Vec<(u64, Chunk)>>, VlogError> {
+    /// Returns the length of the value in a record; `None` if it is not in chunks.
+    pub(crate) fn chunked_value_bytes(&self, pointer: Pointer, key: &[u8]) -> Result<Option<u64>, VlogError> {
         let at = u64::from(pointer.offset);
-        // The stored value follows header and key. A chunked value begins with the chunk table. The first 8
-        // bytes of the table have the number of chunks, and so determine its length.
-        let value_at = OP_HEADER_BYTES as usize + key.len();
         let first =
-            self.read_part(pointer, at, (value_at + FIRST_TABLE_BYTES).min(pointer.length as usize))?;
-        let (header, found) = OpHeader::decode(&first).map_err(|why| self.corruption(at, why))?;
-        if found != key || header.seq != seq || header.record_bytes() != u64::from(pointer.length) {
-            return Err(self.corruption(at, "misdirected read: the record holds another key or version"));
-        }
-        if header.codec != Codec::Chunked as u8 {
-            return Ok(None);
-        }
-        let head_len = first.get(value_at..).and_then(chunk_head_len).unwrap_or_default();
-        if head_len > header.stored_bytes as usize {
-            return Err(self.corruption(at, "chunk table is longer than the value"));
-        }
-        let head = match value_at + head_len <= first.len() {
-            true => first.slice(value_at..value_at + head_len),
-            false => self.read_part(pointer, at + value_at as u64, head_len)?,
-        };
-        if value_crc(key, Codec::Chunked, header.value_bytes, header.expires, &head) != header.value_crc {
-            return Err(self.corruption(at, "checksum of the chunk table does not match"));
-        }
-        let chunks = parse_chunks(&head, header.value_bytes).map_err(|why| self.corruption(at, why))?;
-        let body_at = at + (value_at + head_len) as u64;
-        let in_range = chunks.into_iter().filter(|chunk| {
-            chunk.value_offset < range.end && chunk.value_offset + chunk.value_bytes as u64 > range.start
-        });
-        Ok(Some(in_range.map(|chunk| (body_at + chunk.at as u64, chunk)).collect()))
+            self.read_part(pointer, at, (OP_HEADER_BYTES as usize + key.len()).min(pointer.length as usize))?;
+        let (header, _) = OpHeader::decode(&first).map_err(|why| self.corruption(at, why))?;
+        Ok((header.codec == Codec::Chunked as u8).then_some(header.value_bytes))
     }
 
     /// Returns the offset of entry number `n` of a complete segment, from the footer that begins at `end`.
@@ -481,11 +410,6 @@ impl SegmentFile {
 /// Returns the bytes of a record in its file.
 pub(super) fn record_range(at: Pointer) -> Range<u64> {
     u64::from(at.offset)..u64::from(at.offset) + u64::from(at.length)
-}
-
-/// Describes a read of some bytes of a record.
-fn part_of_record(at: Pointer) -> RecordRead<'static> {
-    RecordRead { range: record_range(at), is_intact: None }
 }
 
 impl Drop for SegmentFile {

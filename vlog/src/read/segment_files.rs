@@ -250,12 +250,8 @@ impl LocatedValue {
         self.file.parse_value(record, self.at, key, seq)
     }
 
-    /// Fills `out` with the bytes of a chunked value from offset `start` on. Fails if the record has another key or
-    /// version.
-    #[doc(hidden)]
-    pub fn fill(&self, key: &[u8], seq: u64, start: u64, out: &mut [u8]) -> Result<(), VlogError> {
-        let filled = self.file.fill_from_value(self.at, key, seq, start, out)?;
-        filled.ok_or_else(|| self.corruption("a value of this length should be in chunks".into()))
+    pub(super) fn into_location(self) -> (Arc<SegmentFile>, Pointer) {
+        (self.file, self.at)
     }
 
     pub(crate) fn corruption(&self, why: String) -> VlogError {

@@ -77,9 +77,14 @@ fn pointers_lead_to_values_as_they_were_stored() {
         assert_eq!(files.read_value(pointer, key, *seq).unwrap(), value.decode().unwrap());
         assert!(file.read_value(pointer, key, seq + 1).is_err());
         assert!(file.read_value(pointer, b"other", *seq).is_err());
-        // `None` if the value is not chunked.
-        if let Some(part) = file.read_value_range(pointer, key, *seq, 10..200_000).unwrap() {
-            assert_eq!(part, value.decode().unwrap().slice(10..200_000));
+        if let Some(value_bytes) = file.chunked_value_bytes(pointer, key).unwrap() {
+            let record = crate::ChunkedRecord::new(
+                crate::LocatedValue::new(file.clone(), pointer),
+                key,
+                *seq,
+                value_bytes,
+            );
+            assert_eq!(record.read(&(10..200_000)).unwrap(), value.decode().unwrap().slice(10..200_000));
         }
     }
 }

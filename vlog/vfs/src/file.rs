@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::LocalKey;
@@ -200,7 +201,7 @@ pub trait Vfs: Send + Sync + Debug + 'static {
 #[doc(hidden)]
 pub struct RecordRead<'a> {
     /// Bytes of the record in the file.
-    pub range: std::ops::Range<u64>,
+    pub range: Range<u64>,
     /// Test of the record, if the read is for all of it.
     pub is_intact: Option<RecordTest<'a>>,
 }
@@ -219,6 +220,17 @@ pub trait File: Send + Sync + Debug {
     fn read_record_at(&self, buf: &mut [u8], offset: u64, _record: &RecordRead<'_>) -> io::Result<usize> {
         self.read_at(buf, offset)
     }
+
+    /// Returns false if the page cache lacks the byte at `offset`, and then starts to load its page. Never waits for the
+    /// disk. True if the file cannot tell.
+    #[doc(hidden)]
+    fn touch_page(&self, _offset: u64) -> bool {
+        true
+    }
+
+    /// Starts to load exactly these bytes into the page cache, if the file has one. Does not wait for them.
+    #[doc(hidden)]
+    fn prefetch(&self, _range: Range<u64>) {}
 
     /// Writes all of `buf` at `offset`, and extends the file if necessary. After an error, any part of `buf`
     /// may have been written.

@@ -12,6 +12,9 @@ use quick_cache::{OptionsBuilder, UnitWeighter};
 use crate::encoding::split_mix64;
 use crate::file::{File, IoMode, Vfs};
 
+/// Bit beside the number of a file, for its descriptor with direct I/O.
+const DIRECT_BIT: u64 = 1 << 63;
+
 /// Hasher for numbers. Its hashes are the same in every run, so that simulations are deterministic.
 #[derive(Default)]
 pub struct NumberHasher(u64);
@@ -94,15 +97,29 @@ impl SharedFile {
     /// # Errors
     /// Those of opening it.
     pub fn get(&self) -> io::Result<Arc<dyn File>> {
-        self.open.files.get_or_insert_with(&self.number, || {
+        self.get_in(IoMode::Buffered, self.number)
+    }
+
+    /// [`SharedFile::get`] for direct I/O, which needs a descriptor of its own. That counts towards the limit.
+    ///
+    /// # Errors
+    /// Those of opening it.
+    #[doc(hidden)]
+    pub fn get_direct(&self) -> io::Result<Arc<dyn File>> {
+        self.get_in(IoMode::Direct, self.number | DIRECT_BIT)
+    }
+
+    fn get_in(&self, mode: IoMode, key: u64) -> io::Result<Arc<dyn File>> {
+        self.open.files.get_or_insert_with(&key, || {
             self.open.opened.fetch_add(1, Ordering::Relaxed);
-            self.vfs.open_read(&self.path, IoMode::Buffered)
+            self.vfs.open_read(&self.path, mode)
         })
     }
 
-    /// Closes the cached descriptor. The next read opens the file again by its name.
+    /// Closes the cached descriptors. The next read opens the file again by its name.
     pub fn close(&self) {
         self.open.files.remove(&self.number);
+        self.open.files.remove(&(self.number | DIRECT_BIT));
     }
 }
 

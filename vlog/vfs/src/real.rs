@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read as _, Seek as _, Write as _};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{
     DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
@@ -487,9 +488,8 @@ impl RealFile {
         }
         let ahead = buf.len().min(2 * PIECE_BYTES);
         let (piece, _) = buf.split_at_mut(buf.len().min(PIECE_BYTES));
-        // Requests these pages now, so that the kernel does not read ahead on its own, in longer requests. If
-        // the advice fails, the read is only slower.
-        let _ = rustix::fs::fadvise(&self.file, offset, NonZeroU64::new(ahead as u64), Advice::WillNeed);
+        // Requests these pages now, so that the kernel does not read ahead on its own, in longer requests.
+        self.prefetch(offset..offset + ahead as u64);
         self.file.read_at(piece, offset)
     }
 
@@ -523,6 +523,19 @@ impl File for RealFile {
             }
         }
         Ok(done)
+    }
+
+    fn touch_page(&self, offset: u64) -> bool {
+        let mut byte = [0];
+        let mut into = [IoSliceMut::new(&mut byte)];
+        rustix::io::preadv2(&self.file, &mut into, offset, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
+    }
+
+    fn prefetch(&self, range: Range<u64>) {
+        // No length would mean the rest of the file. If the advice fails, the read is only slower.
+        if let Some(bytes) = NonZeroU64::new(range.end.saturating_sub(range.start)) {
+            let _ = rustix::fs::fadvise(&self.file, range.start, Some(bytes), Advice::WillNeed);
+        }
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {

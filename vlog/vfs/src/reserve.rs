@@ -350,7 +350,7 @@ impl File for ReserveFile {
 
     // A failed sync is never repeated, not even if the disk was full. `preallocate` does not use the reserve. The later
     // writes do, for the bytes that they really write.
-    forward!(read_at sync_data len preallocate is_direct path read_exact_at);
+    forward!(read_at touch_page prefetch sync_data len preallocate is_direct path read_exact_at);
 }
 
 #[cfg(test)]

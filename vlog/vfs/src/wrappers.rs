@@ -46,6 +46,8 @@ macro_rules! forward {
     (read_all) => { forward!(fn read_all(path: &Path, limit: u64) -> io::Result<Vec<u8>>); };
     (mark_deferrable) => { forward!(fn mark_deferrable()); };
     (read_at) => { forward!(fn read_at(buf: &mut [u8], offset: u64) -> io::Result<usize>); };
+    (touch_page) => { forward!(fn touch_page(offset: u64) -> bool); };
+    (prefetch) => { forward!(fn prefetch(range: std::ops::Range<u64>)); };
     (sync_data) => { forward!(fn sync_data() -> io::Result<()>); };
     (len) => { forward!(fn len() -> io::Result<u64>); };
     (is_empty) => { forward!(fn is_empty() -> io::Result<bool>); };
@@ -142,7 +144,7 @@ impl File for CountingFile {
         self.inner.write_vectored_at(bufs, offset)
     }
 
-    forward!(mark_deferrable read_at sync_data len is_empty set_len preallocate is_direct path
+    forward!(mark_deferrable read_at touch_page prefetch sync_data len is_empty set_len preallocate is_direct path
         read_exact_at);
 }
 

@@ -121,7 +121,7 @@ async fn open_source(call: &S3Call) -> Result<CopySource, S3Error> {
     let (bucket, view) = past::resolve(call, bucket).await?;
     let named =
         NamedObject { bucket: &bucket, key: Bytes::from(format!("{bucket}/{name}")), view: &view, version };
-    let found = match named.open(call, FirstRead::Undecided).await {
+    let found = match named.open(call, FirstRead::UNKNOWN_RANGE).await {
         Err(error) if error.is(S3Code::MethodNotAllowed) => {
             return Err(S3Code::InvalidRequest.because("the source of the copy is a delete marker"));
         }

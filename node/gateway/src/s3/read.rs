@@ -42,8 +42,9 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
     }
     let first_read = match request.is_head {
         true => FirstRead::Nothing,
-        false if conditions.is_empty() && if_range.is_none() && part.is_none() => FirstRead::Asked(asked),
-        false => FirstRead::Undecided,
+        false if part.is_some() => FirstRead::UNKNOWN_RANGE,
+        false if conditions.is_empty() && if_range.is_none() => FirstRead::Asked(asked),
+        false => FirstRead::Undecided(asked),
     };
     let FoundObject { download, facts } = named.open(call, first_read).await?;
     let object = ObjectInfo::new(download.stored_info());

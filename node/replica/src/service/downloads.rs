@@ -1,5 +1,6 @@
 //! Answers the requests of a download: finds a version, keeps it, and reads its pieces.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use kv_lsm::{HeldValue, ScanItem, Store, StoreError};
 
 use super::call::{ClientCall, Threads};
 use super::leases::{LeaseLimits, Leases};
+use super::read_ahead::{ReadAhead, ReadAheadMemory};
 use super::reading::{find, reply_of, shown_attributes};
 use super::shared::Shared;
 use crate::metrics::Metrics;
@@ -27,9 +29,24 @@ pub(super) type DownloadName = (Bytes, u64);
 
 #[derive(Debug)]
 struct HeldDownload {
-    value: HeldValue,
+    value: Arc<HeldValue>,
+    ahead: ReadAhead,
     /// Revision or id by which the client recognises the pieces.
     number: u64,
+}
+
+impl HeldDownload {
+    /// Returns a piece from memory, or from a read that also brings the next ones. `None`: it needs a read of its own.
+    async fn read_quickly(&self, part: &Range<u64>) -> Option<Bytes> {
+        if let Some(piece) = self.ahead.take(part) {
+            return piece.await;
+        }
+        if let Some(piece) = read_at_once(part.end - part.start, &|| Ok(self.value.read(part.clone())?.value))
+        {
+            return Some(piece);
+        }
+        self.ahead.start_at(part)?.await
+    }
 }
 
 /// Versions that clients read piece by piece.
@@ -38,12 +55,17 @@ pub(super) struct OpenDownloads {
     of_users: Leases<DownloadName, Arc<HeldDownload>>,
     /// Apart, so that strangers cannot end the downloads of users.
     of_public: Leases<DownloadName, Arc<HeldDownload>>,
+    ahead: ReadAheadMemory,
 }
 
 impl Default for OpenDownloads {
     fn default() -> Self {
         let public_limits = LeaseLimits { count_max: LIMITS.count_max / 4, ..LIMITS };
-        Self { of_users: Leases::new(LIMITS), of_public: Leases::new(public_limits) }
+        Self {
+            of_users: Leases::new(LIMITS),
+            of_public: Leases::new(public_limits),
+            ahead: ReadAheadMemory::default(),
+        }
     }
 }
 
@@ -96,11 +118,19 @@ pub(super) async fn begin(
     let (written_at, attributes) = (item.written_at().map(u64::from), shown_attributes(&item));
     let bytes = part.end - part.start;
     if bytes > whole_bytes_max.min(PIECE_BYTES_MAX).into() {
-        let held = Arc::new(HeldDownload { value: HeldValue::new(&call.store, item), number });
+        let value = Arc::new(HeldValue::new(&call.store, item));
+        let source = value.clone();
+        let read = Arc::new(move |range| source.read(range).ok().map(|found| found.value));
+        let ahead = ReadAhead::new(read, part.end, &call.downloads.ahead);
+        let held = Arc::new(HeldDownload { value, ahead, number });
         call.downloads.of(call).insert((get.key, download), held, &call.memory);
     } else if bytes > 0 {
         let read = move |store: &Arc<Store>| Ok(store.read(&item, Some(part.clone()))?.value);
-        reply.value = read_bytes(call, bytes, read).await?;
+        call.memory.reserve(bytes + FRAME_BYTES_EXTRA).await;
+        reply.value = match read_at_once(bytes, &|| read(&call.store)) {
+            Some(value) => value,
+            None => Box::pin(call.read_store(read)).await?,
+        };
     }
     Ok(OpenReply { found: reply, written_at, attributes })
 }
@@ -120,29 +150,26 @@ pub(super) async fn piece(
     let (revision, value_bytes, expires_at) =
         (held.number, held.value.value_bytes(), call.raft.expires_at(held.value.expires()));
     let part = range.offsets_in(value_bytes);
-    let value =
-        read_bytes(call, part.end - part.start, move |_| Ok(held.value.read(part.clone())?.value)).await?;
+    call.memory.reserve(part.end - part.start + FRAME_BYTES_EXTRA).await;
+    let value = match held.read_quickly(&part).await {
+        Some(value) => value,
+        None => Box::pin(call.read_store(move |_| Ok(held.value.read(part.clone())?.value))).await?,
+    };
     Ok(Some(GetReply { value, revision, value_bytes, expires_at }))
 }
 
-/// Reserves memory for so many bytes, and reads them.
-async fn read_bytes(
-    call: &ClientCall,
-    bytes: u64,
-    read: impl Fn(&Arc<Store>) -> Result<Bytes, StoreError> + Send + Sync + 'static,
-) -> Result<Bytes, KvError> {
-    call.memory.reserve(bytes + FRAME_BYTES_EXTRA).await;
-    // Passing a read to another thread and back takes longer than such a read does.
-    if let Some(value) =
-        (bytes <= AT_ONCE_BYTES_MAX).then(|| kv_vfs::without_waiting(|| read(&call.store)).ok()).flatten()
-    {
-        return Ok(value);
-    }
-    Box::pin(call.read_store(read)).await
+/// Runs a read of so many bytes on this thread, if they are few and in memory. Passing it to another thread and back
+/// would take longer.
+fn read_at_once(bytes: u64, read: &dyn Fn() -> Result<Bytes, StoreError>) -> Option<Bytes> {
+    (bytes <= AT_ONCE_BYTES_MAX).then(|| kv_vfs::without_waiting(read).ok())?
 }
 
 /// Adds the metrics of downloads.
 pub(crate) fn download_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
     let open = shared.downloads.both().map(Leases::count).sum::<usize>() as u64;
     metrics.gauge("kvnode_downloads_open", "Versions that the node keeps for downloads.", open);
+    let help = "Memory for bytes of downloads that were read ahead, in bytes.";
+    metrics.gauge("kvnode_downloads_read_ahead_bytes", help, shared.downloads.ahead.used_bytes());
+    let help = "Bytes that downloads have read past the page cache.";
+    metrics.counter("kvnode_downloads_direct_read_bytes_total", help, HeldValue::direct_bytes(&shared.store));
 }

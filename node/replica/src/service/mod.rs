@@ -19,6 +19,7 @@ mod lost_keys;
 mod maintenance;
 mod overview;
 mod past;
+mod read_ahead;
 mod reading;
 mod reports;
 mod scans;

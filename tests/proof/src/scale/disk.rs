@@ -143,6 +143,11 @@ impl File for MeteredFile {
         self.inner.read_at(buf, offset).inspect(|read| self.access(offset, *read, false))
     }
 
+    // The model has no page cache.
+    fn touch_page(&self, _: u64) -> bool {
+        false
+    }
+
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.access(offset, buf.len(), true);
         self.inner.write_at(buf, offset)

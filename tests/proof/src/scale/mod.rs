@@ -4,6 +4,7 @@
 //! - [`slow_disk`]: files of their real size, on a disk with one head.
 
 mod disk;
+mod gets;
 pub mod model;
 pub mod slow_disk;
 

@@ -1,4 +1,5 @@
-//! Transfers and GC on a hard disk with 8 ms for a seek and 150 MB/s, for values of 64 KiB with random keys.
+//! Transfers and GC on a hard disk with 8 ms for a seek and 150 MB/s, for values of 64 KiB with random keys. Also the
+//! seeks of gets.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use kv_vfs::Vfs;
 use kv_vlog::Op;
 
 use super::disk::MeteredDisk;
-use super::{Goal, Report, ScaleFigure, random_key};
+use super::{Goal, Report, ScaleFigure, gets, random_key};
 use crate::dice::{Dice, INCOMPRESSIBLE};
 use crate::leader::SoleVoter;
 use crate::node::put;
@@ -67,5 +68,5 @@ pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, values: u64, report: Report<'_>) -> R
     report(ScaleFigure::new("GC: seeks for each value", traffic.seeks as f64 / copied, Goal::AtMost(0.05)));
     let megabytes = copied * VALUE_BYTES as f64 / 1e6;
     report(ScaleFigure::new("GC: copied MB/s", megabytes / traffic.seconds(), Goal::AtLeast(45.0)));
-    Ok(())
+    gets::run(&|| open("gets"), values * VALUE_BYTES as u64 / gets::VALUE_BYTES, report)
 }

@@ -101,14 +101,18 @@ fn wrong_counts_are_refused_even_with_a_valid_checksum() {
     }
 }
 
+/// Catches: a cache without a bound; short pages that count as full ones, so that gets of long values read them again.
 #[test]
-fn the_cache_is_bounded() {
-    let cache = RemapCache::default();
-    for at in 0..3 * RemapCache::PAGES_MAX_DEFAULT as u64 {
-        cache.put(1, at, Bytes::from_static(b"page"));
-        assert!(cache.get(1, at).is_some());
+fn the_cache_is_bounded_in_bytes() {
+    for (page_bytes, kept) in [(4096, 10), (400, 80)] {
+        let cache = RemapCache::of(10);
+        for at in 0..1_000 {
+            cache.put(1, at, vec![0; page_bytes].into());
+            assert!(cache.get(1, at).is_some());
+        }
+        assert!(cache.get(1, 0).is_none());
+        assert_eq!(cache.pages.lock().pages.len(), kept);
     }
-    assert!(cache.get(1, 0).is_none() && cache.pages.lock().pages.len() == RemapCache::PAGES_MAX_DEFAULT);
 }
 
 proptest! {

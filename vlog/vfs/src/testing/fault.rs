@@ -557,7 +557,7 @@ impl FaultFile {
 }
 
 impl File for FaultFile {
-    forward!(mark_deferrable is_direct path);
+    forward!(mark_deferrable touch_page prefetch is_direct path);
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.check(OpKind::Read, "read")?;

@@ -68,6 +68,10 @@ impl File for MemFile {
         Ok(self.file.state.lock().now.read(offset, buf))
     }
 
+    fn touch_page(&self, _offset: u64) -> bool {
+        false
+    }
+
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.check_aligned(offset, buf);
         self.write(offset, buf.to_vec()).map_err(|e| in_context("write", &self.path, e))
