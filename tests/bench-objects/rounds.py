@@ -52,12 +52,17 @@ def run_system(system: System, loads: list[str], options: Namespace, deadline: f
         system.close()
 
 
+def compile_program(folder: Path, name: str, *modules: str) -> None:
+    sources = [Path(__file__).with_name(f"{source}.c") for source in (name, *modules)]
+    compiler = os.environ.get("CC", "cc")
+    subprocess.run([compiler, "-O2", "-pthread", "-o", folder / name, *sources, "-lssl", "-lcrypto"], check=True)
+
+
 @contextlib.contextmanager
 def run_folders(options: Namespace) -> Iterator[Folders]:
     """Makes the folder of a run, with the load generator."""
     with tempfile.TemporaryDirectory(prefix="objects-") as root:
-        compiler, source = os.environ.get("CC", "cc"), Path(__file__).with_name("load.c")
-        subprocess.run([compiler, "-O2", "-pthread", "-o", f"{root}/load", source, "-lcrypto"], check=True)
+        compile_program(Path(root), "load", "connection", "population")
         yield Folders(Path(root), options.programs, options.peers)
 
 

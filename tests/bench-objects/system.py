@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import time
 from collections.abc import Callable
@@ -58,6 +59,11 @@ class Requests:
     keys: int = 1
     # None: all nodes in turn.
     port: int | None = None
+    order: str | None = None
+    first: int | None = None
+    range: int | None = None
+    population: Path | None = None
+    reconnects: bool = False
 
 
 def program(name: str, folder: Path | None = None) -> Path:
@@ -121,6 +127,8 @@ class System:
         self.next_port = PORT_BASE
         # Access key, secret and region, if requests are signed.
         self.key: tuple[str, str, str] | None = None
+        # Set if the servers speak TLS.
+        self.tls: ssl.SSLContext | None = None
         # No proxy and no credentials of the caller reach a server.
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "TMPDIR": str(self.folder)}
 
@@ -240,11 +248,12 @@ class System:
 
     def generate(self, requests: Requests, watch: Callable[[], None] = unwatched) -> Row:
         """Sends the requests, and returns the figures of the client."""
-        path, query = f"{self.prefix}{requests.name}/", self.put_query if requests.op == "put" else ""
+        path, query = f"{self.prefix}{requests.name}/", self.put_query if requests.op in ("put", "mixed") else ""
         if requests.op == "list":
             path, query = self.list_request(requests.name)
         ports = ",".join(map(str, [requests.port] if requests.port else self.ports))
-        options = {name: getattr(requests, name) for name in ("op", "size", "clients", "seconds", "ops_max", "keys")}
+        options = {name: value for name, value in vars(requests).items() if name not in ("name", "port")}
+        options |= {"reconnects": int(requests.reconnects), "tls": int(self.tls is not None)}
         options |= {"path": path, "query": query, "ports": ports, "marker": self.marker} | self.signing()
         arguments = [f"{name}={value}" for name, value in options.items() if value is not None]
         return dict(json.loads(self.call(self.folders.root / "load", *arguments, watch=watch)))
