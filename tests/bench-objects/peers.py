@@ -169,11 +169,12 @@ class Seaweed(System):
     put_query = "fsync=true"
     marker = '"FullPath"'
 
-    def start(self) -> None:
+    def start_early(self) -> None:
+        # A new master delays PUTs for 15 s.
         weed, master, filer = (program("weed", self.folders.peers), "-logtostderr"), self.port(), self.port()
         self.ports, common = [filer], (f"-ip={HOST}", f"-ip.bind={HOST}", "-rack=one", "-dataCenter=one")
         for number in range(self.nodes):
-            self.path(number).mkdir()
+            self.path(number).mkdir(parents=True)
         self.spawn(
             *weed,
             "server",
@@ -193,8 +194,13 @@ class Seaweed(System):
         for number in range(1, self.nodes):
             volume = (f"-dir={self.path(number)}", f"-port={self.port()}", "-max=16", f"-master={HOST}:{master}")
             self.spawn(*weed, "volume", *common, *volume)
-        # As many volumes as the master creates on its own. This waits for the 15 s in which a new master delays PUTs.
-        until("volumes", send, master, "GET", f"/vol/grow?count={7 if self.nodes == 1 else 3}")
+        self.master_port = master
+
+    def start(self) -> None:
+        if not self.processes:
+            self.start_early()
+        # As many volumes as the master creates on its own.
+        until("volumes", send, self.master_port, "GET", f"/vol/grow?count={7 if self.nodes == 1 else 3}")
 
     def close(self) -> None:
         # `weed server` also listens on Unix sockets outside its folder, and leaves them behind.

@@ -3,6 +3,7 @@
 import ctypes
 import hmac
 import http.client
+import itertools
 import json
 import os
 import re
@@ -22,11 +23,15 @@ HOST = "127.0.0.1"
 PORT_BASE = int(os.environ.get("PORT_BASE", 26000))
 # SeaweedFS also listens this far above each of its ports.
 SECOND_PORT_DISTANCE = 10000
+PORT_COUNT = 100
 LIST_KEYS = 1000
 START_SECONDS = 45
 LOAD_SECONDS_MAX = 90
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
+# All systems draw from these, so that several can run side by side.
+PORTS = itertools.cycle(range(PORT_BASE, PORT_BASE + PORT_COUNT))
+FOLDER_NUMBERS = itertools.count()
 
 # One line of JSON in the results.
 Row = dict[str, Any]
@@ -119,12 +124,11 @@ class System:
     settings: ClassVar[dict[str, str]] = {}
 
     def __init__(self, nodes: int, folders: Folders) -> None:
-        self.nodes, self.folders, self.folder = nodes, folders, folders.root / "data"
+        self.nodes, self.folders, self.folder = nodes, folders, folders.root / f"data{next(FOLDER_NUMBERS)}"
         self.processes: list[subprocess.Popen[bytes]] = []
         # Command line and environment of each process.
         self.commands: list[tuple[list[str], dict[str, str]]] = []
         self.ports: list[int] = []
-        self.next_port = PORT_BASE
         # Access key, secret and region, if requests are signed.
         self.key: tuple[str, str, str] | None = None
         # Set if the servers speak TLS.
@@ -135,10 +139,12 @@ class System:
     def start(self) -> None:
         raise NotImplementedError
 
+    def start_early(self) -> None:
+        """Starts servers that only wait at first, so that other systems can use that time. `open` does the rest."""
+
     def port(self) -> int:
         """Returns a port that no other program listens on, so that no request reaches a stranger."""
-        while self.next_port < PORT_BASE + 100:
-            port, self.next_port = self.next_port, self.next_port + 1
+        for port in itertools.islice(PORTS, PORT_COUNT):
             try:
                 for number in (port, port + SECOND_PORT_DISTANCE):
                     socket.create_server((HOST, number)).close()
@@ -214,7 +220,7 @@ class System:
         return [process.pid for process in self.processes]
 
     def open(self) -> None:
-        self.folder.mkdir()
+        self.folder.mkdir(exist_ok=True)
         self.start()
         for port in self.ports:
             until("first PUT", self.first_put, port)
@@ -225,7 +231,7 @@ class System:
     def close(self) -> None:
         for number in range(len(self.processes)):
             self.kill(number)
-        self.processes, self.commands, self.next_port = [], [], PORT_BASE
+        self.processes, self.commands = [], []
         shutil.rmtree(self.folder, ignore_errors=True)
         sync_file_system(self.folders.root)
 
