@@ -13,9 +13,9 @@ from pathlib import Path
 from kvnode import KvnodeS3
 from meter import memory_kib
 from objects import DIST
-from report import print_table, text
 from rounds import run_folders
 from system import KIB, Failure, Requests, Row
+from table import print_table, text
 
 FILL_OBJECTS = 100_000
 SAMPLE_SECONDS = 2

@@ -17,9 +17,9 @@ from kvnode import Kvnode
 from meter import wait_until_idle
 from objects import DIST, some_of
 from peers import Garage, Minio
-from report import print_table, text
 from rounds import run_folders
 from system import HOST, KIB, MIB, Failure, Requests, System, program, sync_file_system, until
+from table import print_table, text
 
 SIZES = {"64k": 64 * KIB, "4m": 4 * MIB}
 LOAD_BYTES = 64 * MIB

@@ -14,9 +14,9 @@ from kvnode import KvnodeS3
 from meter import measure, wait_until_idle
 from objects import DIST
 from peers import Minio
-from report import print_table, text
 from rounds import run_folders
 from system import KIB, MIB, Folders, Requests, Row, System
+from table import print_table, text
 
 # Length of the values, and number of keys.
 OVERWRITES = {"4k": (4 * KIB, 12000), "64k": (64 * KIB, 5000), "1m": (MIB, 256), "16m": (16 * MIB, 32)}
