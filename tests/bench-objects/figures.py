@@ -4,7 +4,9 @@ import statistics
 from collections.abc import Callable
 from typing import NamedTuple
 
+from stages import STAGE_TITLES
 from system import GIB, LIST_KEYS, MIB, Row
+from table import size_text
 
 PEERS = ("minio", "garage", "seaweedfs")
 
@@ -22,28 +24,40 @@ class Work(NamedTuple):
     def title(self) -> str:
         if self.op == "list":
             return f"list of {LIST_KEYS:,} keys, 1 client"
-        shift, unit = next(pair for pair in ((30, "GiB"), (20, "MiB"), (10, "KiB")) if self.size % (1 << pair[0]) == 0)
-        return f"{self.op.upper()} {self.size >> shift} {unit}" + (", 1 client" if self.clients == 1 else "")
+        if self.load in STAGE_TITLES:
+            # --stream-mib changes the length of the stream.
+            return STAGE_TITLES[self.load].replace(size_text(GIB), size_text(self.size))
+        return f"{self.op.upper()} {size_text(self.size)}" + (", 1 client" if self.clients == 1 else "")
 
     def unit(self) -> str:
-        return "MB/s" if self.size >= MIB else "/s"
+        return "MB/s" if counts_bytes(self.op, self.size) else "/s"
 
 
 # The rounds of each work, by number of nodes and system.
 Results = dict[Work, dict[tuple[int, str], list[Row]]]
 
 
+def counts_bytes(op: str, size: int) -> bool:
+    """Returns true if rate and cost refer to bytes, not to calls."""
+    return size >= MIB and op != "mixed"
+
+
 def rate(row: Row) -> float:
-    return float(row["ops"] / row["seconds"] * (row["size"] / 1e6 if row["size"] >= MIB else 1))
+    return float(row["ops"] / row["seconds"] * (row["size"] / 1e6 if counts_bytes(row["op"], row["size"]) else 1))
 
 
 def cost(row: Row, name: str = "cpu_s") -> float:
     """Returns seconds for each GiB of long values, or milliseconds for each call."""
-    return float(row[name] / row["ops"] * (GIB / row["size"] if row["size"] >= MIB else 1e3))
+    return float(row[name] / row["ops"] * (GIB / row["size"] if counts_bytes(row["op"], row["size"]) else 1e3))
 
 
-def per_byte(name: str) -> Figure:
-    return lambda row: row[name] / row["ops"] / row["size"]
+def per_byte(name: str, calls: str = "ops") -> Figure:
+    """Returns the counter `name` for each user byte. A mixed load names the calls that count: `gets` or `puts`."""
+    return lambda row: row[name] / (row.get(calls) or row["ops"]) / row["size"]
+
+
+READ_PER_BYTE = per_byte("disk_read_bytes", "gets")
+WRITTEN_PER_BYTE = per_byte("disk_write_bytes", "puts")
 
 
 def median(runs: list[Row], figure: Figure) -> float | None:

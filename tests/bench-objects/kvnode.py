@@ -1,11 +1,15 @@
 """kvnode, over HTTP, over S3, and with its own client."""
 
+import contextlib
+import http.client
 import json
 import os
+import re
 import time
 from collections.abc import Callable
 
-from system import HOST, MIB, Failure, Requests, Row, System, program, until, unwatched
+from disk import write_random_file
+from system import HOST, START_SECONDS, Failure, Requests, Row, System, program, until, unwatched
 
 
 class Kvnode(System):
@@ -16,12 +20,14 @@ class Kvnode(System):
 
     def start(self) -> None:
         self.ports = [self.port() for _ in range(self.nodes)]
+        self.metrics_ports = [self.port() for _ in range(self.nodes)]
         members = ",".join(f"{number}={HOST}:{port}" for number, port in enumerate(self.ports, 1))
         settings = {name: value for name, value in os.environ.items() if name.startswith("KVNODE_")}
         kvnode = program("kvnode", self.folders.programs)
         for number, port in enumerate(self.ports, 1):
             node = ("--node-id", number, "--data-dir", self.path(number), "--initial-cluster", members)
-            self.spawn(kvnode, *node, "--listen", f"{HOST}:{port}", "--http", f"{HOST}:{self.port()}", **settings)
+            addresses = ("--listen", f"{HOST}:{port}", "--http", f"{HOST}:{self.metrics_ports[number - 1]}")
+            self.spawn(kvnode, *node, *addresses, **settings)
         until("election", self.call, *self.kvadmin("--timeout", 2, "put", "ready", "yes"))
         status = json.loads(until("status", self.call, *self.kvadmin("cluster", "status")))
         # The leader comes last.
@@ -31,6 +37,16 @@ class Kvnode(System):
         """Returns a command line of kvadmin."""
         endpoints = ",".join(f"{HOST}:{port}" for port in reversed(self.ports))
         return [program("kvadmin", self.folders.programs), "--endpoints", endpoints, "-o", output, *arguments]
+
+    def gc_written_bytes(self) -> int:
+        """Returns the bytes that GC has written on the first node since its start."""
+        connection = http.client.HTTPConnection(HOST, self.metrics_ports[0], timeout=START_SECONDS)
+        with contextlib.closing(connection):
+            connection.request("GET", "/metrics")
+            page = connection.getresponse().read().decode()
+        if not (found := re.search(r"^kvnode_gc_written_bytes_total\S* (\S+)", page, re.M)):
+            raise Failure("/metrics has no kvnode_gc_written_bytes_total")
+        return int(float(found[1]))
 
     def list_request(self, name: str) -> tuple[str, str]:
         return f"/{name}/", "list"
@@ -68,10 +84,7 @@ class KvnodeNative(Kvnode):
             self.open()
         self.is_used = True
         if name == "stream":
-            block = os.urandom(32 * MIB)
-            with self.path(name).open("wb") as file:
-                for at in range(0, size, len(block)):
-                    file.write(block[: size - at])
+            write_random_file(self.path(name), size)
 
     def generate(self, requests: Requests, watch: Callable[[], None] = unwatched) -> Row:
         before = os.times()

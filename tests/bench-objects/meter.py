@@ -2,9 +2,10 @@
 
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 
-from system import Requests, Row, System, proc_fields, sync_file_system
+from system import MIB, Requests, Row, System, proc_fields, sync_file_system, unwatched
 
 SECTOR_BYTES = 512
 
@@ -40,8 +41,21 @@ def wait_until_idle(pids: list[int]) -> None:
             return
 
 
-def measure(system: System, requests: Requests) -> Row:
-    """Sends the requests, and returns the figures of client and servers.
+def wait_until_written(pids: list[int]) -> None:
+    """Waits for the end of GC, which is throttled, and so looks idle to `wait_until_idle`."""
+
+    def written_bytes() -> int:
+        return sum(proc_fields(pid, "io")["write_bytes"] for pid in pids)
+
+    for _ in range(50):
+        before = written_bytes()
+        time.sleep(0.3)
+        if written_bytes() - before < MIB:
+            return
+
+
+def measure(system: System, requests: Requests, meanwhile: Callable[[], None] = unwatched) -> Row:
+    """Sends the requests, and returns the figures of client and servers. Calls `meanwhile` ten times a second.
 
     `other_cpu_s` is the processor time of all else, with kernel threads. `rss_mib` includes mapped files, `anon_mib`
     does not.
@@ -50,15 +64,18 @@ def measure(system: System, requests: Requests) -> Row:
 
     def watch() -> None:
         anon_kib.append(memory_kib(pids, "RssAnon"))
+        meanwhile()
 
     sync_file_system(root)
     for pid in pids:
         Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak of the resident memory
     before = counters(pids, root)
     result = system.generate(requests, watch)
-    watch()
+    anon_kib.append(memory_kib(pids, "RssAnon"))
     start = time.monotonic()
-    if requests.op == "put":
+    if requests.op == "mixed":
+        wait_until_written(pids)
+    if requests.op in ("put", "mixed"):
         wait_until_idle(pids)
         sync_file_system(root)
     used = {name: round(value - before[name], 4) for name, value in counters(pids, root).items()}

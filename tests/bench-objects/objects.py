@@ -9,11 +9,14 @@ import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+from lineup import SYSTEMS
 from loads import LOADS
 from report import show
-from rounds import SYSTEMS, run
+from rounds import run
+from stages import STAGE_TITLES
 
 DIST = Path(__file__).resolve().parents[2] / "target" / "dist"
+ALL_LOADS = [*LOADS, *STAGE_TITLES]
 
 
 def some_of(names: Iterable[str]) -> Callable[[str], list[str]]:
@@ -27,27 +30,46 @@ def some_of(names: Iterable[str]) -> Callable[[str], list[str]]:
     return parse
 
 
+def loads_named(word: str) -> list[str]:
+    """Returns the load with this name, or the loads of a group: `memory`, or the start of names, such as `disk-1m`."""
+    if word == "memory":
+        return list(LOADS)
+    if word in ALL_LOADS:
+        return [word]
+    return [load for load in STAGE_TITLES if load.startswith(f"{word}-")] or [word]
+
+
+def parse_loads(text: str) -> list[str]:
+    return some_of(ALL_LOADS)(",".join(load for word in text.split(",") for load in loads_named(word)))
+
+
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("--programs", type=Path, default=DIST, help="folder with kvnode and kvadmin; default: target/dist")
+    add("--before", type=Path, help="folder with another build of both, which runs beside the first")
     add("--peers", type=Path, help="folder with minio, garage and weed; default: PATH")
     add("--systems", type=some_of(SYSTEMS), help=f"of {','.join(SYSTEMS)}; default: all but the last two")
     add("--nodes", type=some_of(("1", "3")), default="1,3", help="default: %(default)s")
-    add("--loads", type=some_of(LOADS), help=f"of {','.join(LOADS)}; default: all. 64k-1 has one client")
+    groups = "a group is `memory`, or the start of names: disk, disk-1m, mixed, tls"
+    add("--loads", type=parse_loads, help=f"of {', '.join(ALL_LOADS)}; {groups}; default: all. 64k-1 has one client")
     add("--rounds", type=int, help="default: 2")
     add("--seconds", type=float, default=1, help="length of each load; default: %(default)s")
-    add("--scale", type=float, default=1, help="factor for the most that a PUT load writes")
+    add("--scale", type=float, default=1, help="factor for data sets, and for the most that a PUT load writes")
     add("--stream-mib", type=int, default=1024, help="length of the stream; default: %(default)s")
-    add("--minutes", type=float, default=14, help="time after which other loads are left out; default: %(default)s")
+    add("--minutes", type=float, default=30, help="time after which other loads are left out; default: %(default)s")
     add("--syncs", action="store_true", help="counts the syncs of each PUT instead")
     add("--out", type=Path, default=os.devnull, help="file to which the results are appended as lines of JSON")
     add("--show", type=Path, help="prints the tables of such a file, and measures nothing")
     options = parser.parse_args()
     options.rounds = options.rounds or (1 if options.syncs else 2)
-    options.loads = options.loads or (["64k", "1m"] if options.syncs else list(LOADS))
+    options.loads = options.loads or (["64k", "1m"] if options.syncs else ALL_LOADS)
     traced = ["kvnode", "minio", "garage", "seaweedfs"]
     options.systems = options.systems or (traced if options.syncs else list(SYSTEMS)[:-2])
+    if options.syncs and not LOADS.keys() >= set(options.loads):
+        parser.error("--syncs takes only loads of the group `memory`")
+    if "1" not in options.nodes and LOADS.keys().isdisjoint(options.loads):
+        parser.error("these loads run only on one node")
     return options
 
 

@@ -8,6 +8,8 @@ import json
 import os
 import secrets
 import socket
+import ssl
+from functools import partial
 from pathlib import Path
 
 from system import (
@@ -25,9 +27,21 @@ from system import (
 )
 
 
-def send(port: int, method: str, target: str, body: str = "", headers: dict[str, str] | None = None) -> None:
+def send(
+    port: int,
+    method: str,
+    target: str,
+    body: str = "",
+    headers: dict[str, str] | None = None,
+    tls: ssl.SSLContext | None = None,
+) -> None:
     """Sends a request of a start. A conflict counts as success: an earlier attempt has taken effect."""
-    with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=START_SECONDS)) as connection:
+    connection = (
+        http.client.HTTPSConnection(HOST, port, timeout=START_SECONDS, context=tls)
+        if tls
+        else http.client.HTTPConnection(HOST, port, timeout=START_SECONDS)
+    )
+    with contextlib.closing(connection):
         connection.request(method, target, body or None, headers or {})
         answer = connection.getresponse()
         if answer.status not in (200, 204, 409):
@@ -68,11 +82,11 @@ class Minio(System):
                 _MINIO_SERVER_LOCAL=f"{HOST}:{port}",
             )
         for port in self.ports:
-            until("health", send, port, "GET", "/minio/health/cluster")
+            until("health", partial(send, tls=self.tls), port, "GET", "/minio/health/cluster")
         statement = {
             "Effect": "Allow",
             "Principal": "*",
-            "Action": ["s3:GetObject", "s3:PutObject", "s3:ListBucket"],
+            "Action": ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:ListBucket"],
             "Resource": ["arn:aws:s3:::bench", "arn:aws:s3:::bench/*"],
         }
         self.key = ("bench", password, "us-east-1")
@@ -101,7 +115,7 @@ class Minio(System):
         signature = hmac.digest(bytes.fromhex(sign["signing_key"]), text.encode(), "sha256").hex()
         credential = f"Credential={sign['access']}/{scope}"
         headers["authorization"] = f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={signature}"
-        send(port, "PUT", f"/bench?{query}" if query else "/bench", body, headers)
+        send(port, "PUT", f"/bench?{query}" if query else "/bench", body, headers, self.tls)
 
 
 class MinioNoMd5(Minio):

@@ -1,10 +1,14 @@
-"""Prints results as tables in Markdown. All figures are medians of the rounds."""
+"""Prints results as tables in Markdown. The figures are medians of the rounds."""
 
 import statistics
 from collections.abc import Callable
 
-from figures import PEERS, Results, Work, cost, median, per_byte, rate, ratio
+from disk import PLAIN_READERS
+from figures import PEERS, READ_PER_BYTE, WRITTEN_PER_BYTE, Results, Work, cost, counts_bytes, median, rate, ratio
+from lineup import BEFORE
 from loads import LOADS
+from report_stages import DISK_LOADS, print_stages
+from stages import STAGE_TITLES
 from system import MIB, Row
 from table import print_table, text
 
@@ -21,7 +25,11 @@ def details(work: Work, runs: list[Row]) -> list[str]:
     rates, remarks = sorted(map(rate, runs)), []
     if (median(runs, lambda row: row["other_cpu_s"] / (row["seconds"] + row["settle_s"])) or 0) > OTHER_CPU_MAX:
         remarks.append("busy machine")
-    if work.op == "get" and (median(runs, per_byte("disk_read_bytes")) or 0) > 0.05:
+    read_per_byte = median(runs, READ_PER_BYTE) or 0
+    if work.load in DISK_LOADS:
+        if read_per_byte < 0.95:
+            remarks.append("partly from memory")
+    elif work.op == "get" and read_per_byte > 0.05:
         remarks.append("read from disk")
     if first := first_read(runs):
         remarks.append(f"first read {text(first)} MB/s")
@@ -29,7 +37,8 @@ def details(work: Work, runs: list[Row]) -> list[str]:
         *(statistics.median(row[name] for row in runs) for name in ("p50_ms", "p99_ms")),
         median(runs, cost),
         median(runs, lambda row: cost(row, "client_cpu_s")),
-        median(runs, per_byte("disk_write_bytes")) if work.op == "put" else None,
+        median(runs, WRITTEN_PER_BYTE) if work.op in ("put", "mixed") else None,
+        median(runs, READ_PER_BYTE) if work.op in ("get", "mixed") else None,
         *(statistics.median(row[name] for row in runs) for name in ("rss_mib", "anon_mib", "ops")),
     ]
     return [text(median(runs, rate)), f"{text(rates[0])}-{text(rates[-1])}", *map(text, figures), ", ".join(remarks)]
@@ -37,10 +46,25 @@ def details(work: Work, runs: list[Row]) -> list[str]:
 
 def print_details(results: Results) -> None:
     for work, systems in results.items():
-        cpu = "CPU s/GiB" if work.size >= MIB else "CPU ms/op"
-        head = ["system", "nodes", work.unit(), "range", "p50 ms", "p99 ms", cpu, "client CPU", "disk B/B"]
-        lines = [[name, str(nodes), *details(work, runs)] for (nodes, name), runs in sorted(systems.items())]
-        print_table(work.title(), [[*head, "RSS MiB", "anon MiB", "ops", ""], *lines])
+        cpu = "CPU s/GiB" if counts_bytes(work.op, work.size) else "CPU ms/op"
+        head = [
+            "system",
+            "nodes",
+            work.unit(),
+            "range",
+            "p50 ms",
+            "p99 ms",
+            cpu,
+            "client CPU",
+            "written B/B",
+            "read B/B",
+        ]
+        stores = sorted((key, runs) for key, runs in systems.items() if key[1] not in PLAIN_READERS)
+        lines = [[name, str(nodes), *details(work, runs)] for (nodes, name), runs in stores]
+        print_table(
+            work.title() + (", from the disk" if work.load in DISK_LOADS else ""),
+            [[*head, "RSS MiB", "anon MiB", "ops", ""], *lines],
+        )
 
 
 def print_ratios(results: Results, system: str, protocol: str) -> None:
@@ -72,6 +96,18 @@ def print_multiples(results: Results, dear: str, cheap: str) -> None:
     print_table("Processor time of all nodes of kvnode, in seconds for each GiB:", lines)
 
 
+def print_builds(results: Results) -> None:
+    lines = [["load", "system", "nodes", "before", "now", "ratio", "CPU, now / before"]]
+    for work, systems in results.items():
+        for (nodes, name), runs in sorted(systems.items()):
+            if earlier := systems.get((nodes, name + BEFORE)):
+                before, now = median(earlier, rate), median(runs, rate)
+                figures = (before, now, ratio(now, before), ratio(median(runs, cost), median(earlier, cost)))
+                source = " from the disk" if work.load in DISK_LOADS else ""
+                lines.append([f"{work.title()}{source}, {work.unit()}", name, str(nodes), *map(text, figures)])
+    print_table("The programs of --programs / those of --before:", lines)
+
+
 def print_notes(rows: list[Row]) -> None:
     notes = set()
     for row in rows:
@@ -88,12 +124,15 @@ def print_notes(rows: list[Row]) -> None:
 def show(rows: list[Row]) -> None:
     results: Results = {}
     measured = [row for row in rows if "ops" in row]
-    for row in sorted(measured, key=lambda row: (list(LOADS).index(row["load"]), row["op"] != "put")):
+    for row in sorted(measured, key=lambda row: ([*LOADS, *STAGE_TITLES].index(row["load"]), row["op"] != "put")):
         work = Work(row["load"], row["op"], row["size"], row["clients"])
         results.setdefault(work, {}).setdefault((row["nodes"], row["system"]), []).append(row)
     print_details(results)
     print_notes(rows)
-    print_ratios(results, "kvnode-s3", "S3")
-    print_ratios(results, "kvnode", "HTTP")
-    print_multiples(results, "kvnode-s3", "kvnode")
-    print_multiples(results, "kvnode", "kvnode-native")
+    from_memory = {work: systems for work, systems in results.items() if work.load in LOADS}
+    print_ratios(from_memory, "kvnode-s3", "S3")
+    print_ratios(from_memory, "kvnode", "HTTP")
+    print_multiples(from_memory, "kvnode-s3", "kvnode")
+    print_multiples(from_memory, "kvnode", "kvnode-native")
+    print_stages(results)
+    print_builds(results)

@@ -8,6 +8,11 @@ def text(number: float | None) -> str:
     return f"{float(f'{number:.3g}'):,.0f}" if number >= 99.95 else f"{number:.3g}"
 
 
+def size_text(size: int) -> str:
+    shift, unit = next(pair for pair in ((30, "GiB"), (20, "MiB"), (10, "KiB")) if size % (1 << pair[0]) == 0)
+    return f"{size >> shift} {unit}"
+
+
 def print_table(title: str, lines: list[list[str]]) -> None:
     """Prints the head in `lines[0]` and the other lines, if there are any."""
     if len(lines) < 2:
