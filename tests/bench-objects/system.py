@@ -1,5 +1,6 @@
 """The server processes of one system, and how to talk to them."""
 
+import contextlib
 import ctypes
 import hmac
 import http.client
@@ -14,6 +15,7 @@ import ssl
 import subprocess
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, TypeVar
@@ -27,6 +29,7 @@ PORT_COUNT = 100
 LIST_KEYS = 1000
 START_SECONDS = 45
 LOAD_SECONDS_MAX = 90
+DELETING_THREADS = 64
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
 # All systems draw from these, so that several can run side by side.
@@ -86,6 +89,23 @@ def sync_file_system(folder: Path) -> None:
     fd = os.open(folder, os.O_RDONLY)
     LIBC.syncfs(fd)
     os.close(fd)
+
+
+def remove_tree(folder: Path) -> None:
+    """Deletes a folder in parallel. With the mount option `discard`, each deletion can wait for the disk."""
+
+    def remove(path: Path) -> None:
+        with contextlib.suppress(OSError):
+            if path.is_dir():
+                path.rmdir()
+            else:
+                path.unlink()
+
+    deepest_first = sorted(folder.rglob("*"), key=lambda path: -len(path.parts))
+    with ThreadPoolExecutor(DELETING_THREADS) as pool:
+        pool.map(remove, deepest_first)
+    # Takes the folders that were not yet empty at their turn.
+    shutil.rmtree(folder, ignore_errors=True)
 
 
 def proc_fields(pid: int, name: str) -> dict[str, int]:
@@ -232,7 +252,7 @@ class System:
         for number in range(len(self.processes)):
             self.kill(number)
         self.processes, self.commands = [], []
-        shutil.rmtree(self.folder, ignore_errors=True)
+        remove_tree(self.folder)
         sync_file_system(self.folders.root)
 
     def log_tails(self) -> list[str]:
