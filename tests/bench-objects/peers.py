@@ -91,7 +91,10 @@ class Minio(System):
         }
         self.key = ("bench", password, "us-east-1")
         until("bucket", self.put_bucket, "", "")
-        until("policy", self.put_bucket, "policy=", json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+        # A node that is still starting can miss the policy that another one announces, and would refuse all PUTs.
+        for port in self.ports:
+            until("policy", self.put_bucket, "policy=", policy, port)
         self.configure_bucket()
         self.key = None
 
@@ -105,8 +108,8 @@ class Minio(System):
         if not all(self.path(drive, "bench", name).exists() for drive in self.ports):
             raise Failure("a drive is offline")
 
-    def put_bucket(self, query: str, body: str) -> None:
-        sign, port = self.signing(), self.ports[0]
+    def put_bucket(self, query: str, body: str, port: int | None = None) -> None:
+        sign, port = self.signing(), port or self.ports[0]
         headers = {"host": f"{HOST}:{port}", "x-amz-content-sha256": sha256(body), "x-amz-date": sign["date"]}
         names, scope = ";".join(headers), f"{sign['date'][:8]}/{sign['region']}/s3/aws4_request"
         lines = [f"{name}:{value}" for name, value in headers.items()]
