@@ -14,6 +14,7 @@ mod downloads;
 mod elections;
 mod expiry;
 mod first_start;
+mod follower_reads;
 mod http;
 mod library;
 mod members;

@@ -32,7 +32,8 @@ use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
 use crate::raft::features::{
-    BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PREFIX, PROVISIONING, TRANSFER,
+    BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PAIRED_READS, PREFIX, PROVISIONING,
+    TRANSFER,
 };
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
@@ -194,10 +195,13 @@ impl SwitchedOn {
         Ok(Self { names, changes })
     }
 
-    /// Tells the network of Raft, which exists before the facts do, whether it may send transfers.
+    /// Tells Raft, which exists before the facts do, which messages it may send.
     fn announce(&self, core: &Core) {
         if self.names.contains(TRANSFER.name) {
             core.peers().transfers.switch_on();
+        }
+        if self.names.contains(PAIRED_READS.name) {
+            core.paired_reads().switch_on();
         }
     }
 }

@@ -119,7 +119,7 @@ replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset St
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
-    RangeEnd VersionsWithMetadata BeginTransfer TransferStep EndTransfer Distrust CanRead);
+    RangeEnd VersionsWithMetadata BeginTransfer TransferStep EndTransfer Distrust CanRead PairedReadIndex);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

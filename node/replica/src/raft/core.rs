@@ -23,6 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::admission::Admission;
 use super::health::Health;
 use super::joint::JointChange;
+use super::paired_reads::{self, PairedReads};
+use super::peer::wire::WireVote;
 use super::peer::{Peers, peer_call};
 use super::restored::Comparison;
 use super::start::NodeConfig;
@@ -71,6 +73,7 @@ pub(crate) struct Core {
     read_indexes: ReadIndexes,
     /// Rounds that ask another node, which leads, for the read index.
     read_indexes_of_leader: ReadIndexes,
+    paired_reads: PairedReads,
     /// Shared by the writes in progress; exclusive during [`Self::pause_writes`].
     writing: RwLock<()>,
     /// Held while a timestamp entry is in progress.
@@ -94,6 +97,7 @@ impl Core {
             read_lease: read_lease(config),
             read_indexes: Combiner::one_at_a_time(),
             read_indexes_of_leader: Combiner::one_at_a_time(),
+            paired_reads: PairedReads::default(),
             writing: RwLock::default(),
             timestamp_in_progress: Arc::default(),
         }
@@ -105,6 +109,10 @@ impl Core {
 
     pub(crate) fn store(&self) -> &Arc<Store> {
         &self.peers.store
+    }
+
+    pub(crate) fn paired_reads(&self) -> &PairedReads {
+        &self.paired_reads
     }
 
     pub(crate) fn peers(&self) -> &Peers {
@@ -278,7 +286,12 @@ impl Core {
     /// Returns once this node has applied everything that was acknowledged before the call. A follower asks
     /// the leader for the position up to which it must apply the log.
     pub(crate) async fn read_barrier(self: &Arc<Self>) -> Result<(), KvError> {
-        let index = match self.read_index().await {
+        let own_index = match self.not_leading() {
+            // Saves the way to openraft and back.
+            following @ KvError::NotLeader { leader: Some(_) } => Err(following),
+            _ => self.read_index().await,
+        };
+        let index = match own_index {
             Err(KvError::NotLeader { leader: Some((id, _)) }) if id != self.node_id => {
                 let ask = || {
                     let core = self.clone();
@@ -327,9 +340,28 @@ impl Core {
     pub(crate) async fn read_index(self: &Arc<Self>) -> Result<Option<Position>, KvError> {
         let confirm = || {
             let core = self.clone();
-            move |reads: Vec<()>| async move { vec![core.confirm_read_index().await; reads.len()] }
+            move |reads: Vec<()>| async move {
+                vec![core.confirm_read_index(Some(core.read_lease)).await; reads.len()]
+            }
         };
         self.read_indexes.join((), |_, ()| true, confirm).await.ok_or_else(stopping)?
+    }
+
+    /// [`Self::read_index`] for a follower that had this vote after its reads began.
+    pub(crate) async fn paired_read_index(
+        self: &Arc<Self>,
+        follower: u64,
+        vote: WireVote,
+    ) -> Result<Option<Position>, KvError> {
+        // In the common rounds, each read waits for the timestamp entry by which a key expires.
+        if !self.is_expiry_due() && paired_reads::is_confirmed_by(self, follower, vote).await {
+            let index = self.confirm_read_index(None).await?;
+            // The vote proves nothing for a later term of this node.
+            if index.is_some_and(|at| at.term == vote.term) {
+                return Ok(index);
+            }
+        }
+        self.read_index().await
     }
 
     /// Asks the leader that this node knows when the round begins: there may have been an election since the
@@ -337,7 +369,11 @@ impl Core {
     async fn ask_read_index_of_leader(&self) -> Result<Option<Position>, KvError> {
         match self.not_leading() {
             KvError::NotLeader { leader: Some((id, _)) } if id != self.node_id => {
-                let answer = self.peers.control(id).call(READ_DEADLINE, peer_call!(read_index())).await;
+                let leader = self.peers.control(id);
+                let answer = match self.paired_reads.vote(self) {
+                    Some(vote) => leader.call(READ_DEADLINE, peer_call!(paired_read_index(vote))).await,
+                    None => leader.call(READ_DEADLINE, peer_call!(read_index())).await,
+                };
                 let silent = |why| KvError::Unavailable(format!("the leader does not answer: {why}"));
                 // The inner error is the answer of the leader.
                 let index = answer.map_err(silent)??.map(Position::from);
@@ -348,13 +384,17 @@ impl Core {
         }
     }
 
-    /// Makes a majority confirm that this node leads, and returns its read index.
-    async fn confirm_read_index(self: &Arc<Self>) -> Result<Option<Position>, KvError> {
+    /// Makes a majority confirm that this node leads, and returns its read index. An earlier confirmation counts for the
+    /// time `lease`; `None`: for as long as followers refuse other candidates.
+    async fn confirm_read_index(
+        self: &Arc<Self>,
+        lease: Option<Duration>,
+    ) -> Result<Option<Position>, KvError> {
         if planted_bug::is("lease outlives its leader") && self.is_leader() {
             return Ok(self.store().applied());
         }
         let heartbeat_if_outdated = true;
-        let confirmation = LinearizerOption::new(Some(self.read_lease), heartbeat_if_outdated);
+        let confirmation = LinearizerOption::new(lease, heartbeat_if_outdated);
         let confirmed = self.health.watchdog().answer(self.raft.get_read_log_id(confirmation)).await;
         match confirmed.map_err(KvError::Unavailable)? {
             Ok((id, _)) => {
@@ -377,14 +417,11 @@ impl Core {
     /// nothing on a follower. One caller appends a timestamp entry and waits for it. Concurrent callers use
     /// the current log time if it is recent enough; else they wait for the same entry.
     pub(crate) async fn advance_log_time(self: &Arc<Self>) {
-        if !self.store().has_expiring_values() {
+        if !self.is_expiry_due() {
             return;
         }
         let Some(term) = self.leading_term() else { return };
         let now = self.time.stamp(Some(term));
-        if !self.store().expires_until(now) {
-            return;
-        }
         let (now, log_time) = (u64::from(now), u64::from(self.store().log_time()));
         // If the entry is not written by the deadline, it stays in progress, and later reads start no other
         // one.
@@ -393,6 +430,12 @@ impl Core {
         } else if now > log_time + BEHIND_MAX {
             let _ = timeout(TIMESTAMP_DEADLINE, self.timestamp_in_progress.lock()).await;
         }
+    }
+
+    /// Returns true if this node leads, and a key has expired by its clock but not by log time.
+    fn is_expiry_due(&self) -> bool {
+        self.store().has_expiring_values()
+            && self.leading_term().is_some_and(|term| self.store().expires_until(self.time.stamp(Some(term))))
     }
 
     /// Proposes a timestamp entry, unless one is in progress. Returns the task that waits until it is

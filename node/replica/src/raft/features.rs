@@ -36,6 +36,7 @@ pub const FEATURES: &[Feature] = &[
     PROVISIONING,
     MENDING,
     SHARED_PARTS,
+    PAIRED_READS,
 ];
 
 /// Features that only their first use switches on.
@@ -85,6 +86,9 @@ pub const MENDING: Feature = Feature { name: "mending", title: "the exact restor
 /// Joins that take the parts of any version of their object. Only their first use switches it on, in that group.
 pub const SHARED_PARTS: Feature =
     Feature { name: "shared-parts", title: "the sharing of parts with an old version" };
+
+/// Requests for the read index that carry the vote of the follower, and so save a round of heartbeats.
+pub const PAIRED_READS: Feature = Feature { name: "paired-reads", title: "the faster reading on followers" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

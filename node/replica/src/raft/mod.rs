@@ -39,6 +39,7 @@ mod joint;
 mod log_holds;
 mod membership;
 mod node;
+mod paired_reads;
 pub mod peer;
 mod restored;
 pub(crate) mod retention;

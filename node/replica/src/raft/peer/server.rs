@@ -339,6 +339,20 @@ impl Peer for PeerService {
         self.answer(envelope, reading).await
     }
 
+    async fn paired_read_index(
+        self,
+        _: Context,
+        envelope: Envelope,
+        vote: WireVote,
+    ) -> Answer<Result<Option<WirePosition>, KvError>> {
+        let reading = async {
+            self.parts.core.peers().deferral.note_follower_read();
+            let index = self.parts.core.paired_read_index(envelope.from.node, vote).await;
+            Ok(index.map(|at| at.map(WirePosition::from)))
+        };
+        self.answer(envelope, reading).await
+    }
+
     async fn space_for_snapshot(self, _: Context, envelope: Envelope, bytes: u64) -> Answer<()> {
         let (disk, store) = (self.parts.core.peers().disk.clone(), self.parts.core.store().clone());
         // A snapshot does not wait for GC.

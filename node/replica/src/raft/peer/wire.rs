@@ -197,6 +197,12 @@ pub trait Peer {
     /// Returns true if this node has the version of an object with this id, and can read these bytes of its value.
     /// Nodes of commit fe6043cd do not support this call.
     async fn can_read(envelope: Envelope, key: Bytes, id: u64, start: u64, end: u64) -> Answer<bool>;
+    /// Returns what `read_index` does. `vote` is that of the sender after its reads began. Needs the feature
+    /// `paired-reads`.
+    async fn paired_read_index(
+        envelope: Envelope,
+        vote: WireVote,
+    ) -> Answer<Result<Option<WirePosition>, kv_api::KvError>>;
 }
 
 /// Reason why a message of a peer is invalid.

@@ -359,6 +359,14 @@ fn states() -> Vec<Sample> {
             &PeerRequest::CanRead { envelope, key: "k".into(), id: 300, start: 1, end: 2 },
         ),
         reply_of("can read", &PeerResponse::CanRead(answer(true))),
+        request_of(
+            "paired read index",
+            &PeerRequest::PairedReadIndex {
+                envelope,
+                vote: WireVote { term: 300, node: 2, committed: true },
+            },
+        ),
+        reply_of("paired read index", &PeerResponse::PairedReadIndex(answer(Ok(Some(at(2, 200)))))),
         reply_of("range end", &PeerResponse::RangeEnd(answer(Some("k".into())))),
         reply_of("entry", &PeerResponse::Entry(answer(None))),
         reply_of("compare", &PeerResponse::Compare(answer(70_000))),

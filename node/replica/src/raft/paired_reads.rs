@@ -1,0 +1,78 @@
+//! Linearizable reads on a follower with one round trip instead of two.
+//!
+//! A read needs proof that no other leader was elected before it began. Usually the leader gets that from a round of
+//! heartbeats. But among three voters, the asking follower and the leader are a majority already:
+//!
+//! ```text
+//! the read begins -> the follower's log has vote V -> the leader's state has vote V -> its commit index is the read index
+//! ```
+//! Each election needs one of the two, and a vote is in the log before it is answered. So the proof needs no clock.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use openraft::ServerState;
+
+use super::Core;
+use super::peer::wire::{WireVote, from_wire_vote, to_wire_vote};
+use super::types::from_vlog_vote;
+
+/// The follower's side of these reads.
+#[derive(Debug, Default)]
+pub(crate) struct PairedReads {
+    is_switched_on: AtomicBool,
+}
+
+impl PairedReads {
+    /// Notes that the feature [`PAIRED_READS`](super::features::PAIRED_READS) is on.
+    pub(crate) fn switch_on(&self) {
+        self.is_switched_on.store(true, Ordering::Release);
+    }
+
+    /// Returns the vote to send for reads that began before this call; `None` if the leader may not know the message.
+    pub(super) fn vote(&self, core: &Core) -> Option<WireVote> {
+        // Not from the metrics, which may lag behind a vote that is already granted.
+        let vote = self.is_switched_on.load(Ordering::Acquire).then(|| core.store().log().vote())??;
+        from_vlog_vote(vote).ok().map(|vote| to_wire_vote(&vote))
+    }
+}
+
+/// Returns true if this node leads under the vote of `follower`, and the two are a majority.
+pub(super) async fn is_confirmed_by(core: &Core, follower: u64, vote: WireVote) -> bool {
+    let leader = core.id();
+    let checking = core.raft().with_raft_state(move |state| {
+        let voters = state.membership_state.effective().membership().get_joint_config();
+        state.server_state == ServerState::Leader
+            && *state.vote_ref() == from_wire_vote(vote)
+            && are_majority([leader, follower].into(), voters)
+    });
+    matches!(core.health().watchdog().answer(checking).await, Ok(Ok(true)))
+}
+
+/// `voters` has two sets during a change of the members.
+fn are_majority(nodes: BTreeSet<u64>, voters: &[BTreeSet<u64>]) -> bool {
+    voters.iter().all(|set| 2 * set.intersection(&nodes).count() > set.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a stale read on a learner, or on one of five voters, that is cut off together with the old leader.
+    #[test]
+    fn two_nodes_are_a_majority_of_at_most_three_voters() {
+        let cases: [(&[&[u64]], bool); 7] = [
+            (&[&[1, 2]], true),
+            (&[&[1, 2, 3]], true),
+            (&[&[1, 3, 4]], false),
+            (&[&[1, 2, 3, 4]], false),
+            (&[&[1, 2, 3, 4, 5]], false),
+            (&[&[1, 2, 3], &[1, 2, 4]], true),
+            (&[&[1, 2, 3], &[1, 3, 4]], false),
+        ];
+        for (voters, expected) in cases {
+            let sets: Vec<BTreeSet<u64>> = voters.iter().map(|set| set.iter().copied().collect()).collect();
+            assert_eq!(are_majority([1, 2].into(), &sets), expected, "{voters:?}");
+        }
+    }
+}

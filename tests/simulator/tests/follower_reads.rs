@@ -1,0 +1,41 @@
+//! Round trips of a linearizable read on a follower.
+
+use std::time::Duration;
+
+use kv_simulator::{World, simulate};
+use kv_tests::next_node;
+use kvnode::raft::features::PAIRED_READS;
+use tokio::time::Instant;
+
+/// Time from one machine to another.
+const DELAY: Duration = Duration::from_millis(20);
+
+/// Returns the round trips of the fastest of some reads, without that of the client.
+async fn round_trips_among(world: &World, voters: usize) -> u32 {
+    let cluster = world.nodes(voters).start().await;
+    cluster.client().put("key", "value").await.unwrap();
+    let follower = next_node(cluster.leader().await);
+    cluster.wait_for_feature(follower, PAIRED_READS).await;
+    let reader = cluster.client_of(follower).reading_nearby();
+    world.net().set_latency(Duration::from_micros(100));
+    world.net().set_delay(DELAY);
+    let mut fastest = Duration::MAX;
+    for _ in 0..10 {
+        let began = Instant::now();
+        assert_eq!(reader.get("key").await.unwrap().unwrap().bytes, "value");
+        fastest = fastest.min(began.elapsed());
+    }
+    fastest.div_duration_f64(2 * DELAY) as u32 - 1
+}
+
+/// Catches: a round of heartbeats for each read.
+#[test]
+fn follower_and_leader_confirm_a_read_among_three_voters() {
+    simulate(async |world| assert_eq!(round_trips_among(&world, 3).await, 1));
+}
+
+/// Catches: a read that only a minority has confirmed.
+#[test]
+fn leader_asks_the_others_among_five_voters() {
+    simulate(async |world| assert_eq!(round_trips_among(&world, 5).await, 2));
+}
