@@ -54,6 +54,8 @@ def run_load(system: System, name: str, options: Namespace) -> Iterator[Row]:
         once = Requests("get", name, size, ops_max=1)
         get = measure(system, once)
         if get["disk_read_bytes"] > size / 20:
+            # kvnode fills the page cache only with the second read.
+            system.generate(once)
             get = measure(system, once) | {"first_read_s": get["seconds"]}
     else:
         system.warm(name, size, keys)

@@ -289,6 +289,6 @@ class System:
 
     def warm(self, name: str, size: int, keys: int) -> None:
         """Compares all bytes, and so brings them into the page cache."""
-        # After direct I/O, the first read on each node needs the disk.
-        for port in self.ports if self.writes_direct else [None]:
+        # After direct writes, no node has the values in its page cache. kvnode fills it only with the second read.
+        for port in 2 * self.ports if self.writes_direct else [None]:
             self.generate(Requests("verify", name, size, min(16, keys), ops_max=keys, port=port))
