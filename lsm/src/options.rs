@@ -166,7 +166,7 @@ pub struct Options {
     /// `IterOptions::fill_cache` add the values that they read. Values longer than 1/64 of this size, or than
     /// 1 MiB, are not cached. 0: no cache. Default 64 MiB.
     pub value_cache_bytes: u64,
-    /// If true, the first download of a value above 256 KiB from a node bypasses the page cache, and only a second one
+    /// If true, the first download of a long value from a node bypasses the page cache, and only a second one
     /// fills it. Default true.
     pub direct_reads: bool,
     /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
 use kv_lsm::{Db, HeldValue, Options};
-use kv_vfs::{FaultVfs, MemVfs, OpKind, Vfs};
+use kv_vfs::{AlignedBuf, BLOCK, FaultVfs, IoMode, MemVfs, OpKind, RealVfs, Vfs};
 use parking_lot::Mutex;
 
 use super::world::{open_with, small};
@@ -113,4 +113,29 @@ fn a_new_value_needs_no_read() {
     reads.lock().clear();
     assert!(held.read(0..u64::MAX).unwrap().value == value);
     assert_eq!(*reads.lock(), []);
+}
+
+/// Catches: a first download that fills the page cache; a value that never gets there, however often it is read.
+#[test]
+fn only_the_second_download_fills_the_page_cache() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let probe = dir.path().join("probe");
+    let mut block = AlignedBuf::with_capacity(BLOCK);
+    block.resize(BLOCK);
+    RealVfs.create(&probe, IoMode::Direct).unwrap().write_at(&block, 0).unwrap();
+    if RealVfs.open_read(&probe, IoMode::Buffered).unwrap().touch_page(0) {
+        return eprintln!("skipped: only_the_second_download_fills_the_page_cache: no direct I/O here");
+    }
+    let value = content(32 * CHUNK, |_| false);
+    let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
+    let db = open_with(&vfs, dir.path().join("data").to_str().unwrap(), in_files(4 * CHUNK)).unwrap();
+    db.put_from("long", &value[..]).unwrap();
+    let direct_bytes_after_download = || {
+        assert!(hold_again(&db).read(0..u64::MAX).unwrap().value == value);
+        HeldValue::direct_bytes(db.store())
+    };
+    // Not all parts: the disk may answer the test of a page at once.
+    let after_first = direct_bytes_after_download();
+    assert!(after_first > 0);
+    assert_eq!(direct_bytes_after_download(), after_first);
 }

@@ -8,7 +8,7 @@ use crate::{KvError, Limit};
 #[doc(hidden)]
 pub const USERS_MAX: usize = 1000;
 
-/// Length of the chunks in which nodes store and verify a value, in bytes.
+/// Maximum length of the chunks in which nodes store and verify a value, in bytes.
 #[doc(hidden)]
 pub const VALUE_CHUNK_BYTES: usize = 256 << 10;
 

@@ -290,15 +290,16 @@ section! {
     /// Cache size for decompressed values of the value log. Largest cached value: `min(cache size / 64, 1
     /// MiB)`. 0: off; the page cache of the system still holds the files.
     value_cache_bytes: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
-    /// The first download of a value above 256 KiB bypasses the page cache, and only a second one fills it. Turn this off
-    /// if the disk is slow and most values are read twice.
+    /// The first download of a value above 256 KiB (Rust client: 1 MiB) bypasses the page cache, and only a second one
+    /// fills it. Turn this off if the disk is slow and most values are read twice. A file system without direct I/O
+    /// always uses the page cache.
     direct_reads: bool = true, SettingKind::Switch;
     /// Memory for the newest changes, from which watchers read. A change takes its key and 72 bytes. A watcher that is
     /// further behind gets a gap. 0: watching is off.
     change_list_bytes: u64 = 32 * MIB, SettingKind::bytes(0, 16 * GIB);
     /// Maximum number of open table files.
     open_tables_max: u64 = 512, SettingKind::count(1, 1 << 20);
-    /// Maximum number of segment files that are open for reading.
+    /// Maximum number of segment files that are open for reading. A file with direct reads counts twice.
     open_segments_max: u64 = 512, SettingKind::count(1, 1 << 20);
     /// Maximum number of parallel compactions, each on its own thread.
     compactions_max: u64 = 2, SettingKind::count(1, 64);

@@ -197,10 +197,10 @@ impl Site {
     }
 }
 
-/// Returns true for the length of all values, with the headers of their records.
+/// Returns true for the length of all values, with the headers and chunk tables of their records.
 fn is_size_of_values(bytes: u64) -> bool {
     let contents: u64 = values().iter().map(|(_, content)| content.len() as u64).sum();
-    (contents..contents + 8192).contains(&bytes)
+    (contents..contents + contents / 2_000 + 8192).contains(&bytes)
 }
 
 /// Catches: parts that no tool finds; the offset from before GC; a cold value without a location.

@@ -152,7 +152,8 @@ async fn damaged_value_is_fetched_from_another_node() {
     let dir = tempfile::tempdir().unwrap();
     // A short log, so that value GC may soon write the damaged file anew.
     let cluster = Cluster::new(dir.path(), &programs().kvnode).setting("raft.retained_log_bytes", "64KiB");
-    let mut cluster = cluster.start();
+    // Otherwise a download of the new value would not read the file.
+    let mut cluster = cluster.setting("engine.tail_cache_bytes", "0").start();
     let client = cluster.client();
     // It does not compress, and is too long for the cache of values.
     let mut value = vec![0; LONG_VALUE_BYTES];

@@ -73,6 +73,10 @@ impl ChunkedRecord {
 
     /// Returns a range of the value, uncompressed and verified.
     pub fn read(&self, range: &Range<u64>) -> Result<Bytes, VlogError> {
+        // A buffered attempt would make the kernel read the bytes, too.
+        if self.direct.is_some() && refuses_to_wait() {
+            return Err(std::io::Error::from(std::io::ErrorKind::WouldBlock).into());
+        }
         let early = self.read_early(range);
         let table = self.table(&early).inspect_err(|_| self.prefetch(range))?;
         let stored = self.read_chunks(table, range, &early)?;
@@ -124,18 +128,16 @@ impl ChunkedRecord {
     /// Requests the chunks while the table is on its way from the disk, for the caller's next attempt.
     fn prefetch(&self, range: &Range<u64>) {
         if refuses_to_wait()
-            && self.direct.is_none()
             && let Some(expected) = self.expected(range)
         {
             self.file.prefetch(expected);
         }
     }
 
-    /// Reads bytes of the file past the page cache. `None` if this record does not, or the read fails: a buffered read
-    /// then succeeds, or reports the error.
+    /// Reads bytes of the file past the page cache. `None` if they need a buffered read.
     fn read_direct(&self, range: &Range<u64>) -> Option<Bytes> {
-        let tally = self.direct.as_ref().filter(|_| !refuses_to_wait())?;
-        let bytes = self.file.read_direct(range).ok()?;
+        let tally = self.direct.as_ref()?;
+        let bytes = self.file.read_direct(range)?;
         tally.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Some(bytes)
     }
@@ -151,10 +153,6 @@ impl ChunkedRecord {
         range: &Range<u64>,
         early: &EarlyRead,
     ) -> Result<Bytes, VlogError> {
-        // A buffered attempt would make the kernel read the bytes, too.
-        if self.direct.is_some() && refuses_to_wait() {
-            return Err(std::io::Error::from(std::io::ErrorKind::WouldBlock).into());
-        }
         let stored = table.stored_range(range);
         let in_file = self.value_at() + stored.start..self.value_at() + stored.end;
         let bytes = match early.get(&in_file).or_else(|| self.read_direct(&in_file)) {
@@ -183,6 +181,9 @@ impl ChunkedRecord {
         let (header, key) = OpHeader::decode(&first).map_err(|why| self.corruption(why))?;
         if key != self.key || header.seq != self.seq || header.record_bytes() != u64::from(self.at.length) {
             return Err(self.corruption("misdirected read: the record holds another key or version"));
+        }
+        if header.value_bytes != self.value_bytes {
+            return Err(self.corruption("the value has another length than its pointer says"));
         }
         if header.codec != Codec::Chunked as u8 {
             return Err(self.corruption("a value of this length should be in chunks"));

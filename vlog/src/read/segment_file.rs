@@ -135,21 +135,18 @@ impl SegmentFile {
         self.read_in(Some(&RecordRead { range: record_range(pointer), is_intact: None }), offset, len)
     }
 
-    /// Reads bytes of the written groups past the page cache.
-    pub(super) fn read_direct(&self, range: &Range<u64>) -> Result<Bytes, VlogError> {
-        let cut_short = || self.corruption(range.start, format!("the file ends before offset {}", range.end));
-        if range.end > self.written() {
-            return Err(cut_short());
-        }
-        self.identify()?;
+    /// Reads bytes of the written groups past the page cache. `None` if the file allows no such read, or it fails: a
+    /// buffered read then succeeds, or reports the error.
+    pub(super) fn read_direct(&self, range: &Range<u64>) -> Option<Bytes> {
+        let file =
+            self.file.get_direct().ok().filter(|file| file.is_direct() && range.end <= self.written())?;
+        self.identify().ok()?;
         self.reads.fetch_add(1, Ordering::Relaxed);
         let skipped = range.start as usize % BLOCK;
         let end = skipped + (range.end - range.start) as usize;
         let mut buffer = ReadBuffer::aligned(end.next_multiple_of(BLOCK));
-        if self.file.get_direct()?.read_at(buffer.as_mut_slice(), range.start - skipped as u64)? < end {
-            return Err(cut_short());
-        }
-        Ok(buffer.freeze().slice(skipped..end))
+        let read = file.read_at(buffer.as_mut_slice(), range.start - skipped as u64).ok()?;
+        (read >= end).then(|| buffer.freeze().slice(skipped..end))
     }
 
     /// See [`kv_vfs::File::touch_page`]. The read that follows reports a file that cannot be opened.

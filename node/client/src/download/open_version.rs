@@ -31,7 +31,7 @@ use tokio::{
 
 use crate::{
     Cause, Client, Error, Value,
-    download::pieces::{PieceMemory, PieceStream},
+    download::pieces::{PieceMemory, PieceSource, PieceStream},
     error::{AttemptFailure, mismatch},
     group::connection::{KvRpc, NodeConnection},
     group::endpoints::{Endpoint, Route, Size},
@@ -62,6 +62,8 @@ pub(crate) struct OpenVersion {
     client: Client,
     key: Bytes,
     number: u64,
+    /// End of the range that is opened. A node reads ahead up to it.
+    end: u64,
     /// Past revision that the caller reads.
     at: Option<Revision>,
     /// True if the version is found by its id, which it keeps when it is replaced.
@@ -89,6 +91,7 @@ impl OpenVersion {
             client: client.clone(),
             key: get.key.clone(),
             number: client.inner.random(),
+            end: get.offsets_in(u64::MAX).end,
             at: get.at_revision,
             revision: 0,
             is_by_id: false,
@@ -276,11 +279,14 @@ impl OpenVersion {
     pub(crate) fn pieces(self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
         let group = self.group.lock().clone();
         // The node of a gateway may have been too slow to open the version. If it keeps it, too, no other node can cut the download.
-        if group.own_node.is_some() {
+        let source = if group.own_node.is_some() {
             self.record(&group, &group.first_endpoint(), true);
-        }
+            PieceSource::OwnNode
+        } else {
+            PieceSource::Distant
+        };
         let kept = Arc::new(self);
-        memory.read(range, move |piece| Arc::clone(&kept).read(piece))
+        memory.read(range, source, move |piece| Arc::clone(&kept).read(piece))
     }
 
     #[inline(never)]
@@ -438,12 +444,14 @@ impl OpenVersion {
         Box::pin(async move {
             let (key, consistency) = (self.key.clone(), self.client.consistency);
             let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
+            let length = self.end.saturating_sub(range.offset).max(range.length);
+            let rest = GetRequest { range: Some(ByteRange { length, ..range }), ..get.clone() };
             let opened = if self.is_by_id {
-                let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max: 0 };
+                let request = OpenRequest { get: rest, download: self.number, whole_bytes_max: 0 };
                 let same = VersionChoice::Id(self.revision);
                 self.choose_at(group, endpoint, connection, &request, same, until).await.map(drop)
             } else {
-                let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..get.clone() };
+                let same = GetRequest { at_revision: self.at.or(Some(self.revision)), ..rest };
                 self.open_at(group, endpoint, connection, same, 0, until).await.map(drop)
             };
             match opened {

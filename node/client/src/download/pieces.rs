@@ -28,6 +28,15 @@ type PieceRead = BoxFuture<'static, Result<Bytes, Error>>;
 /// Starts the read of the piece with these offsets.
 type StartRead = Box<dyn Fn(Range<u64>) -> PieceRead + Send>;
 
+/// Source of pieces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PieceSource {
+    /// Each request takes a round trip.
+    Distant,
+    /// The node in this process. It reads ahead on its own, so the pieces after one that had to wait are usually ready.
+    OwnNode,
+}
+
 /// Length of pieces, and the memory for them.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
@@ -62,14 +71,23 @@ impl PieceMemory {
     pub(crate) fn read(
         &self,
         range: Range<u64>,
+        source: PieceSource,
         read: impl Fn(Range<u64>) -> PieceRead + Send + 'static,
     ) -> PieceStream {
-        self.read_with(range, Box::new(read))
+        self.read_with(range, source, Box::new(read))
     }
 
-    fn read_with(&self, range: Range<u64>, read: StartRead) -> PieceStream {
+    fn read_with(&self, range: Range<u64>, source: PieceSource, read: StartRead) -> PieceStream {
         let own = self.shared.as_ref().map(|_| Arc::new(Semaphore::new(1)));
-        let reader = PieceReader { read, rest: range, memory: self.clone(), own, ahead: VecDeque::new() };
+        let reader = PieceReader {
+            read,
+            source,
+            has_waited: false,
+            rest: range,
+            memory: self.clone(),
+            own,
+            ahead: VecDeque::new(),
+        };
         let next = async |mut reader: PieceReader| Ok(reader.next().await?.map(|piece| (piece, reader)));
         stream::try_unfold(reader, next).boxed()
     }
@@ -77,6 +95,9 @@ impl PieceMemory {
 
 struct PieceReader {
     read: StartRead,
+    source: PieceSource,
+    /// True if the last piece was not ready at once.
+    has_waited: bool,
     /// Bytes that are not requested yet.
     rest: Range<u64>,
     memory: PieceMemory,
@@ -102,12 +123,14 @@ impl PieceReader {
             // The own node may have the piece in memory. It is then sent while the processor still has it in its cache.
             let mut piece = self.request(permit);
             if let Poll::Ready(piece) = futures::poll!(&mut piece) {
+                self.has_waited = false;
                 return piece.map(Some);
             }
             self.ahead.push_back(tokio::spawn(piece));
         }
+        let is_slow = std::mem::replace(&mut self.has_waited, true) || self.source == PieceSource::Distant;
         // If all pieces have arrived, the caller is the slower side, and more of them would only take memory.
-        if self.ahead.back().is_some_and(|last| !last.is_finished()) {
+        if is_slow && self.ahead.back().is_some_and(|last| !last.is_finished()) {
             self.request_ahead();
         }
         let Some(first) = self.ahead.front_mut() else { return Ok(None) };
@@ -174,7 +197,7 @@ mod tests {
             count.fetch_add(1, Ordering::Relaxed);
             sleep(ROUND_TRIP).map(move |()| Ok(format!("{piece:?}").into())).boxed()
         };
-        (memory.read(range, read), requests)
+        (memory.read(range, PieceSource::Distant, read), requests)
     }
 
     /// Catches: pieces that cross the border of a chunk; one round trip for each piece.
@@ -184,6 +207,15 @@ mod tests {
         let pieces: Vec<_> = distant(&memory, 7..35).0.try_collect().await.unwrap();
         assert_eq!(pieces, ["7..10", "10..20", "20..30", "30..35"]);
         assert_eq!(began.elapsed(), ROUND_TRIP);
+    }
+
+    /// Catches: one wait after the other if the own node does not read ahead, as for a cold value.
+    #[tokio::test(start_paused = true)]
+    async fn own_node_gets_several_requests_after_the_second_wait() {
+        let (memory, began) = (PieceMemory { piece_bytes: 10, shared: None }, Instant::now());
+        let read = |_| sleep(ROUND_TRIP).map(|()| Ok(Bytes::new())).boxed();
+        assert_eq!(memory.read(0..90, PieceSource::OwnNode, read).count().await, 9);
+        assert_eq!(began.elapsed(), 2 * ROUND_TRIP);
     }
 
     /// Catches: a stalled reader that blocks the others, or that takes more than the shared memory.

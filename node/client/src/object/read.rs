@@ -14,7 +14,7 @@ use super::parts::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_par
 use crate::{
     Cause, Client, Error, Scan, Value,
     client::{NEWEST, NO_BYTES},
-    download::pieces::{PieceMemory, PieceStream},
+    download::pieces::{PieceMemory, PieceSource, PieceStream},
 };
 
 /// Error message if a value was replaced while it was read.
@@ -273,7 +273,10 @@ impl Object {
     pub(crate) fn read_in(&self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
         let expected_crc = (range == (0..self.bytes())).then_some(self.header.content_crc);
         let (object, range) = (self.clone(), range.start..range.end.min(self.bytes()));
-        verified(memory.read(range, move |piece| object.clone().read_piece(piece)), expected_crc)
+        verified(
+            memory.read(range, PieceSource::Distant, move |piece| object.clone().read_piece(piece)),
+            expected_crc,
+        )
     }
 
     #[inline(never)]

@@ -13,7 +13,7 @@ use crate::Error;
 
 /// Usual length of a part in bytes.
 pub(crate) const PART_BYTES: u64 = 4 << 20;
-/// Length of the chunks in which nodes store and verify a value, in bytes. Downloads are fastest if parts end with a chunk.
+/// Maximum length of the chunks in which nodes store and verify a value, in bytes. Downloads are fastest if parts end with a chunk.
 pub(crate) const CHUNK_BYTES: u64 = kv_api::limits::VALUE_CHUNK_BYTES as u64;
 /// Number of parts from which on they get longer, if the length of the content is known.
 pub(crate) const PARTS_USUAL: u32 = 32_768;

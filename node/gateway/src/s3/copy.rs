@@ -33,6 +33,8 @@ use crate::get::{FirstRead, as_body};
 use crate::reply::set;
 use crate::request::AskedRange;
 
+const SOURCE_RANGE: &str = "x-amz-copy-source-range";
+
 const LOG: &str = "kvnode::gateway::s3::copy";
 
 /// Time after which the answer to a copy begins.
@@ -121,7 +123,8 @@ async fn open_source(call: &S3Call) -> Result<CopySource, S3Error> {
     let (bucket, view) = past::resolve(call, bucket).await?;
     let named =
         NamedObject { bucket: &bucket, key: Bytes::from(format!("{bucket}/{name}")), view: &view, version };
-    let found = match named.open(call, FirstRead::UNKNOWN_RANGE).await {
+    let range = call.request.header(SOURCE_RANGE).and_then(AskedRange::parse);
+    let found = match named.open(call, FirstRead::Undecided(range)).await {
         Err(error) if error.is(S3Code::MethodNotAllowed) => {
             return Err(S3Code::InvalidRequest.because("the source of the copy is a delete marker"));
         }
@@ -249,11 +252,11 @@ pub(super) async fn upload_part_copy(
 ) -> Result<Response, S3Error> {
     let (upload, part) = (named_upload(&call)?, required_part_number(&call)?);
     let CopySource { id: source_id, object, download, .. } = open_source(&call).await?;
-    let range = match call.request.header("x-amz-copy-source-range").map(AskedRange::parse) {
+    let range = match call.request.header(SOURCE_RANGE).map(AskedRange::parse) {
         None => 0..object.bytes,
         Some(Some(AskedRange::Between(first, last))) if last < object.bytes => first..last + 1,
         Some(Some(AskedRange::Between(_, last))) if last < u64::MAX => {
-            return Err(S3Error::outside_of(object.bytes, call.request.header("x-amz-copy-source-range")));
+            return Err(S3Error::outside_of(object.bytes, call.request.header(SOURCE_RANGE)));
         }
         Some(_) => {
             return Err(S3Code::InvalidArgument.because("x-amz-copy-source-range must be bytes=FIRST-LAST"));

@@ -24,6 +24,9 @@ const AT_ONCE_BYTES_MAX: u64 = 256 << 10;
 const LIMITS: LeaseLimits =
     LeaseLimits { count_max: 4_096, idle_max: Duration::from_secs(600), lost_max: Duration::from_secs(10) };
 
+/// Time without a request after which the bytes that were read ahead make space for those of other downloads.
+const READ_AHEAD_IDLE_MAX: Duration = Duration::from_secs(2);
+
 /// Key of a download, and the number that its client has chosen. So the right to read the key protects the download.
 pub(super) type DownloadName = (Bytes, u64);
 
@@ -76,6 +79,8 @@ impl OpenDownloads {
 
     pub(super) fn expire(&self, now: Instant) {
         self.both().for_each(|leases| leases.expire(now));
+        let stalled = self.both().flat_map(|leases| leases.idle_for(READ_AHEAD_IDLE_MAX, now));
+        stalled.for_each(|held| held.ahead.give_back());
     }
 
     /// Ends the downloads that keep files which the store no longer needs.

@@ -85,6 +85,13 @@ impl<K: Ord + Clone, V: Clone> Leases<K, V> {
         self.open.lock().len()
     }
 
+    /// Returns the values that have had no request for this time.
+    pub(super) fn idle_for(&self, time: Duration, now: Instant) -> Vec<V> {
+        let open = self.open.lock();
+        let idle = open.values().filter(|(_, used)| now.saturating_duration_since(used.time) >= time);
+        idle.map(|(value, _)| value.clone()).collect()
+    }
+
     /// Ends the leases of clients that probably do not return. Call this at short intervals.
     pub(super) fn expire(&self, now: Instant) {
         let is_over = |_: &K, (_, used): &mut (V, LastUse)| used.is_over(now, self.limits);

@@ -12,14 +12,13 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use kv_api::blocking::run_blocking;
-use kv_api::erased::spawn;
 use kv_api::limits::VALUE_CHUNK_BYTES;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const WINDOW_BYTES: u64 = 1 << 20;
 /// Maximum number of windows of one download with bytes that are not requested yet.
-const WINDOWS_MAX: usize = 2;
+const WINDOWS_MAX: usize = 3;
 /// Maximum number of windows of a node. Without a window, each piece has a read of its own.
 const NODE_WINDOWS_MAX: usize = 64;
 
@@ -67,7 +66,15 @@ struct State {
     windows: VecDeque<Window>,
     /// End of the bytes that a piece or a window has asked for.
     requested_end: u64,
-    has_failed: bool,
+    /// True if no further window is read.
+    has_ended: bool,
+}
+
+impl State {
+    fn end(&mut self) {
+        self.windows.clear();
+        self.has_ended = true;
+    }
 }
 
 struct Window {
@@ -106,13 +113,21 @@ impl ReadAhead {
         // A client with long pieces needs no help. A piece that ends within a chunk is the last one of its range.
         let is_short = piece.end - piece.start <= chunk_bytes;
         let has_next = piece.end.is_multiple_of(chunk_bytes) && piece.end < self.end;
-        if !is_short || !has_next || state.requested_end != piece.end || state.has_failed {
+        if !is_short || !has_next || state.requested_end != piece.end || state.has_ended {
             return None;
         }
         let permit = self.memory.try_reserve(true)?;
         state.requested_end = piece.start;
         self.start_window(state, permit);
         self.take_from(state, piece)
+    }
+
+    /// Frees the windows of a client that has stalled. It gets no others, because it might leave them unused, too.
+    pub(super) fn give_back(&self) {
+        let mut state = self.state.lock();
+        if !state.windows.is_empty() {
+            state.end();
+        }
     }
 
     fn take_from(&self, state: &mut State, piece: &Range<u64>) -> Option<BoxFuture<'_, Option<Bytes>>> {
@@ -137,7 +152,7 @@ impl ReadAhead {
         Some(Box::pin(async move {
             let piece = bytes.await.and_then(|bytes| Some(bytes.slice_ref(bytes.get(part)?)));
             if piece.is_none() {
-                *self.state.lock() = State { has_failed: true, ..State::default() };
+                self.state.lock().end();
             }
             piece
         }))
@@ -148,10 +163,11 @@ impl ReadAhead {
         let range = start..(start + 1).next_multiple_of(WINDOW_BYTES).min(self.end);
         state.requested_end = range.end;
         let (read, wanted) = (self.read.clone(), range.clone());
-        let reading = spawn(run_blocking(move || {
-            Some(Bytes::from_owner(WindowBytes { bytes: read(wanted)?, _permit }))
-        }));
-        let bytes = async move { reading.await.ok()?.ok()? }.boxed().shared();
+        let reading =
+            run_blocking(move || Some(Bytes::from_owner(WindowBytes { bytes: read(wanted)?, _permit })));
+        let bytes = async move { reading.await.ok()? }.boxed().shared();
+        // The first poll passes the read to its thread.
+        bytes.clone().now_or_never();
         state.windows.push_back(Window { unclaimed_bytes: range.end - range.start, range, bytes });
     }
 }

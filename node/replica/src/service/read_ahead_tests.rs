@@ -31,9 +31,7 @@ impl TestDownload {
         Some(piece)
     }
 
-    async fn reads(&self) -> Vec<Range<u64>> {
-        // The tasks of the windows run on this thread.
-        tokio::task::yield_now().await;
+    fn reads(&self) -> Vec<Range<u64>> {
         self.reads.lock().clone()
     }
 }
@@ -45,11 +43,11 @@ async fn download_is_read_once_in_windows_and_ahead_of_its_pieces() {
     let end = 3 * MIB + 5;
     let download = TestDownload::new(end, end, &memory);
     download.piece(7..PIECE).await.unwrap();
-    assert_eq!(download.reads().await, [7..MIB, MIB..2 * MIB]);
+    assert_eq!(download.reads(), [7..MIB, MIB..2 * MIB, 2 * MIB..3 * MIB]);
     for start in (PIECE..end).step_by(PIECE as usize) {
         download.piece(start..end.min(start + PIECE)).await.unwrap();
     }
-    assert_eq!(download.reads().await, [7..MIB, MIB..2 * MIB, 2 * MIB..3 * MIB, 3 * MIB..end]);
+    assert_eq!(download.reads(), [7..MIB, MIB..2 * MIB, 2 * MIB..3 * MIB, 3 * MIB..end]);
     assert_eq!(memory.used_bytes(), 0);
 }
 
@@ -60,7 +58,7 @@ async fn single_pieces_and_long_ones_start_no_window() {
     for (piece, end) in [(0..PIECE, PIECE), (10..20, 9 * MIB), (0..MIB, 9 * MIB)] {
         let download = TestDownload::new(end, end, &memory);
         assert_eq!(download.piece(piece).await, None);
-        assert_eq!(download.reads().await, []);
+        assert_eq!(download.reads(), []);
     }
 }
 
@@ -85,5 +83,19 @@ async fn failed_window_ends_the_reads_ahead() {
     for number in 0..12 {
         assert_eq!(download.piece(number * PIECE..(number + 1) * PIECE).await, None);
     }
-    assert_eq!(download.reads().await.len(), WINDOWS_MAX);
+    assert_eq!(download.reads().len(), WINDOWS_MAX);
+}
+
+/// Catches: a few stalled clients that keep all windows of the node; bytes that are read again after each stall.
+#[tokio::test]
+async fn stalled_download_gives_its_windows_back() {
+    let memory = ReadAheadMemory::default();
+    let download = TestDownload::new(9 * MIB, 9 * MIB, &memory);
+    download.piece(0..PIECE).await.unwrap();
+    assert_eq!(memory.used_bytes(), WINDOWS_MAX as u64 * MIB);
+    download.ahead.give_back();
+    assert_eq!(memory.used_bytes(), 0);
+    for number in 1..36 {
+        assert_eq!(download.piece(number * PIECE..(number + 1) * PIECE).await, None);
+    }
 }

@@ -76,26 +76,26 @@ impl MeteredDisk {
         (result, self.head.lock().traffic - before)
     }
 
-    fn metered(&self, inner: Arc<dyn File>) -> Arc<dyn File> {
+    fn metered(&self, inner: Arc<dyn File>, is_direct: bool) -> Arc<dyn File> {
         let kind = inner.path().file_name().and_then(|name| names::parse(name.to_str()?));
         let is_table = matches!(kind, Some(FileName::Table(_)));
         let is_segment = !is_table && !matches!(kind, Some(FileName::Manifest(_)));
-        Arc::new(MeteredFile { inner, head: self.head.clone(), is_table, is_segment })
+        Arc::new(MeteredFile { inner, head: self.head.clone(), is_table, is_segment, is_direct })
     }
 }
 
 // Without direct I/O, the model is loaded in a fraction of the time.
 impl Vfs for MeteredDisk {
     fn create(&self, path: &Path, _: IoMode) -> io::Result<Arc<dyn File>> {
-        Ok(self.metered(self.inner.create(path, IoMode::Buffered)?))
+        Ok(self.metered(self.inner.create(path, IoMode::Buffered)?, false))
     }
 
     fn open(&self, path: &Path, _: IoMode) -> io::Result<Arc<dyn File>> {
-        Ok(self.metered(self.inner.open(path, IoMode::Buffered)?))
+        Ok(self.metered(self.inner.open(path, IoMode::Buffered)?, false))
     }
 
-    fn open_read(&self, path: &Path, _: IoMode) -> io::Result<Arc<dyn File>> {
-        Ok(self.metered(self.inner.open_read(path, IoMode::Buffered)?))
+    fn open_read(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
+        Ok(self.metered(self.inner.open_read(path, IoMode::Buffered)?, mode == IoMode::Direct))
     }
 
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
@@ -112,6 +112,8 @@ struct MeteredFile {
     head: Arc<Mutex<DiskHead>>,
     is_table: bool,
     is_segment: bool,
+    /// True if the reader believes that it uses direct I/O.
+    is_direct: bool,
 }
 
 impl MeteredFile {
@@ -162,5 +164,9 @@ impl File for MeteredFile {
         Ok(())
     }
 
-    forward!(mark_deferrable len is_empty set_len preallocate is_direct path);
+    fn is_direct(&self) -> bool {
+        self.is_direct
+    }
+
+    forward!(mark_deferrable len is_empty set_len preallocate path);
 }
