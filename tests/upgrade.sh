@@ -11,6 +11,9 @@
 # differ, a leader of each hands over to the other. A node of each loses its disk, later misses purged entries, and both
 # times gets the data from a leader of the other. At the end, one more node loses its disk.
 #
+# A new leader stores a value in short chunks, and a node of each version serves it from its files. If the old programs
+# repair damage, a bit of this value flips on both nodes, and each must repair it.
+#
 # If the old programs keep versions, the clients also overwrite an object in such a bucket, and change the metadata of a
 # long one. Its versions share their parts.
 set -euo pipefail
@@ -21,10 +24,13 @@ port=${UPGRADE_PORT:-7510}
 dir=$(mktemp -d)
 declare -A process programs
 writers=()
+chunked_bytes=$((3 * 1024 * 1024 + 1234))
 end() {
     code=$?
     touch "$dir/stop"
-    for started in "${writers[@]}" "${process[@]}"; do kill "$started" 2>/dev/null && wait "$started" || true; done
+    for started in "${writers[@]}" "${process[@]}"; do
+        if kill "$started" 2>/dev/null; then wait "$started" || true; fi
+    done
     [ "$code" = 0 ] || tail -n 20 "$dir"/*.log
     rm -rf "$dir"
 }
@@ -178,6 +184,78 @@ stay_away() {
     wait_for is_healthy
 }
 
+# admin NODE ARGUMENT...: runs the `kvadmin` of the version of NODE, with only this node as its endpoint.
+admin() { "${programs[$1]}/kvadmin" --endpoints "$(address "$1")" "${@:2}"; }
+
+# Stores the key `chunked` through the leader NODE. The value does not compress, and ends within a chunk.
+put_chunked() {
+    transfer "$1"
+    head -c "$chunked_bytes" /dev/urandom >"$dir/chunked"
+    admin "$1" put chunked --file "$dir/chunked" >/dev/null
+}
+
+# check_chunked NODE: reads the value whole, and in ranges at the borders of chunks of 16 KiB and of 256 KiB.
+check_chunked() {
+    admin "$1" get chunked --out "$dir/read" >/dev/null || fail "node $1 does not return the value in chunks"
+    cmp "$dir/read" "$dir/chunked" || fail "the value in chunks has another content on node $1"
+    local range offset length
+    for range in 0:1 16383:2 16384:16384 100000:65536 262143:2 1000000:1100000 $((chunked_bytes - 5000)):5000; do
+        IFS=: read -r offset length <<<"$range"
+        admin "$1" get chunked --offset "$offset" --length "$length" --out "$dir/read" >/dev/null ||
+            fail "node $1 does not return $length bytes at offset $offset"
+        dd if="$dir/chunked" iflag=skip_bytes,count_bytes skip="$offset" count="$length" status=none | cmp "$dir/read" - ||
+            fail "node $1 returns other bytes at offset $offset"
+    done
+}
+
+# Restarts NODE so that it reads the value from its segment, and writes its location to the file `location`.
+# GC is off until the next start, because it could move the value.
+restart_uncached() {
+    stop "$1"
+    "$new/kvadmin" -o json find chunked "$dir/node$1" >"$dir/location"
+    KVNODE_ENGINE_TAIL_CACHE_BYTES=0 KVNODE_ENGINE_GC=false start "$1" "${programs[$1]}"
+    wait_for is_healthy
+}
+
+# serve_chunked NODE LEADER: the follower NODE has the value in short chunks, and serves it.
+serve_chunked() {
+    transfer "$2"
+    wait_for is_at_least "$1" applied "$(status "$2" applied)"
+    admin "$1" flush >/dev/null
+    restart_uncached "$1"
+    # The table of chunks has 8 bytes for each one.
+    jq -e '.stored_bytes - .value_bytes > .value_bytes / 16384 * 8' "$dir/location" >/dev/null ||
+        fail "node $1 does not store the value in short chunks: $(cat "$dir/location")"
+    check_chunked "$1"
+}
+
+# flip_bit FILE OFFSET
+flip_bit() {
+    local byte
+    byte=$(od --address-radix=n --format=u1 --skip-bytes="$2" --read-bytes=1 "$1")
+    printf '%b' "\\x$(printf %02x $((byte ^ 1)))" | dd of="$1" bs=1 seek="$2" conv=notrunc status=none
+}
+
+# True if NODE has replaced a damaged value by a copy since its start.
+has_repaired_value() {
+    local http
+    http=$(sed -n 's/^ready .* http=\([^ ]*\).*/\1/p' "$dir/$1.out")
+    curl --silent --show-error --fail --max-time 60 --noproxy '*' "http://$http/metrics" |
+        grep '^kvnode_repairs_total{of="value"} [1-9]'
+}
+
+# heal_chunked NODE: flips a bit of the value on NODE. A read must find the damage, and return the right bytes.
+# The node runs meanwhile, because damage in its last segment would keep it from starting.
+heal_chunked() {
+    restart_uncached "$1"
+    flip_bit "$dir/node$1/$(jq -r .file "$dir/location")" $(($(jq .offset "$dir/location") + chunked_bytes / 2))
+    check_chunked "$1"
+    wait_for has_repaired_value "$1"
+    admin "$1" scrub run >/dev/null || fail "node $1 has not repaired its segment"
+    admin "$1" verify >/dev/null || fail "damage remains on node $1"
+    check_chunked "$1"
+}
+
 # under_load COMMAND NODE ...: runs the command while clients of both versions write. The clients name this node last:
 # nodes of commit 9768bfed drop requests that arrive while they stop, and a client begins with the first address.
 under_load() {
@@ -222,6 +300,8 @@ check_members() {
 
 for node in 1 2 3; do start "$node" "$old"; done
 wait_for is_healthy
+can_heal=false
+if "$old/kvadmin" scrub --help >/dev/null 2>&1; then can_heal=true; fi
 has_versions=false
 if [[ $("$old/kvadmin" bucket set --help 2>&1) == *--keep-versions* ]]; then
     has_versions=true
@@ -237,6 +317,12 @@ for step in "1 $new" "2 $new" "2 $old" "1 $old" "3 $new" "1 $new" "2 $new"; do
     under_load replace "$node" "$to"
     check_members "node $node with $to"
     if [ "$node" = 3 ]; then
+        put_chunked 3
+        serve_chunked 1 3
+        if $can_heal; then heal_chunked 1; fi
+        serve_chunked 3 1
+        if $can_heal; then heal_chunked 3; fi
+        echo "short chunks on both versions: done after $SECONDS s"
         under_load hand_over 1 3
         under_load hand_over 3 2
         under_load lose_disk 3 1
@@ -258,6 +344,7 @@ for node in 1 2 3; do
             [ "$(cat "$dir/exported/$number")" = "$number" ] || fail "node $node lacks $name/$number"
         done
     done
+    check_chunked "$node"
     if $has_versions; then
         check_versions "$node" short
         check_versions "$node" long
