@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kv_simulator::{World, simulate};
+use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::next_node;
 use kvnode::raft::features::PAIRED_READS;
 use tokio::time::Instant;
@@ -11,11 +11,9 @@ use tokio::time::Instant;
 const DELAY: Duration = Duration::from_millis(20);
 
 /// Returns the round trips of the fastest of some reads, without that of the client.
-async fn round_trips_among(world: &World, voters: usize) -> u32 {
-    let cluster = world.nodes(voters).start().await;
+async fn round_trips(world: &World, cluster: &SimulatedCluster) -> u32 {
     cluster.client().put("key", "value").await.unwrap();
     let follower = next_node(cluster.leader().await);
-    cluster.wait_for_feature(follower, PAIRED_READS).await;
     let reader = cluster.client_of(follower).reading_nearby();
     world.net().set_latency(Duration::from_micros(100));
     world.net().set_delay(DELAY);
@@ -31,11 +29,21 @@ async fn round_trips_among(world: &World, voters: usize) -> u32 {
 /// Catches: a round of heartbeats for each read.
 #[test]
 fn follower_and_leader_confirm_a_read_among_three_voters() {
-    simulate(async |world| assert_eq!(round_trips_among(&world, 3).await, 1));
+    simulate(async |world| {
+        let cluster = world.nodes(3).start().await;
+        cluster.client().put("first", "write").await.unwrap();
+        for id in cluster.ids() {
+            cluster.wait_for_feature(id, PAIRED_READS).await;
+        }
+        assert_eq!(round_trips(&world, &cluster).await, 1);
+    });
 }
 
-/// Catches: a read that only a minority has confirmed.
+/// Catches: a call that the leader may not know.
 #[test]
-fn leader_asks_the_others_among_five_voters() {
-    simulate(async |world| assert_eq!(round_trips_among(&world, 5).await, 2));
+fn leader_asks_the_others_while_a_member_is_outdated() {
+    simulate(async |world| {
+        let cluster = world.nodes(3).outdated(1).start().await;
+        assert_eq!(round_trips(&world, &cluster).await, 2);
+    });
 }
