@@ -16,6 +16,7 @@ use crate::format::header::{GroupHeader, SegmentHeader, SegmentIdentity};
 use crate::format::record::{self, OpHeader, Parsed};
 use crate::format::{GROUP_HEADER_BYTES, OP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use crate::read::buffer::ReadBuffer;
+use crate::read::huge_page::HugePage;
 use crate::read::recycler::FileRecycler;
 use crate::scan::SegmentScanner;
 use crate::value::{Codec, StoredValue};
@@ -144,9 +145,16 @@ impl SegmentFile {
         self.reads.fetch_add(1, Ordering::Relaxed);
         let skipped = range.start as usize % BLOCK;
         let end = skipped + (range.end - range.start) as usize;
-        let mut buffer = ReadBuffer::aligned(end.next_multiple_of(BLOCK));
-        let read = file.read_at(buffer.as_mut_slice(), range.start - skipped as u64).ok()?;
-        (read >= end).then(|| buffer.freeze().slice(skipped..end))
+        let fill =
+            |out: &mut [u8]| file.read_at(out, range.start - skipped as u64).is_ok_and(|read| read >= end);
+        let len = end.next_multiple_of(BLOCK);
+        let blocks = if let Some(mut page) = HugePage::new(len) {
+            fill(page.as_mut_slice()).then(|| Bytes::from_owner(page))
+        } else {
+            let mut buffer = ReadBuffer::aligned(len);
+            fill(buffer.as_mut_slice()).then(|| buffer.freeze())
+        };
+        Some(blocks?.slice(skipped..end))
     }
 
     /// See [`kv_vfs::File::touch_page`]. The read that follows reports a file that cannot be opened.
