@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
 use kv_lsm::{Db, HeldValue, Options};
+use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{AlignedBuf, BLOCK, FaultVfs, IoMode, MemVfs, OpKind, RealVfs, Vfs};
 use parking_lot::Mutex;
 
@@ -94,6 +95,24 @@ fn a_piece_needs_one_read_for_each_of_its_parts() {
             assert_eq!(*reads.lock(), vec![true; count], "piece {piece}");
         }
     }
+}
+
+/// Catches: the bytes of an earlier read in place of those that a direct read has failed to get.
+#[test]
+fn a_failed_direct_read_is_repeated_through_the_page_cache() {
+    let vfs = FaultVfs::new(Arc::new(MemVfs::new()));
+    let value = content(8 * CHUNK, |_| false);
+    let (db, held) = hold(Arc::new(vfs.clone()), in_files(8 * CHUNK), &value);
+    held.read(0..4 * CHUNK).unwrap();
+    let direct_bytes = HeldValue::direct_bytes(db.store());
+    let fail = |times| {
+        vfs.fail(Rule { op: OpKind::Read, path_contains: ".seg".into(), nth: 1, times, error: Fault::Eio })
+    };
+    fail(Times::Once);
+    assert!(held.read(4 * CHUNK..8 * CHUNK).unwrap().value == value[4 * CHUNK as usize..]);
+    assert_eq!((vfs.failed(), HeldValue::direct_bytes(db.store())), (1, direct_bytes));
+    fail(Times::Forever);
+    held.read(0..4 * CHUNK).unwrap_err();
 }
 
 /// Catches: a range that reads several times its bytes.

@@ -384,8 +384,9 @@ impl Run {
     }
 
     fn check_stats(&mut self) {
-        let stats = self.db().stats().unwrap();
-        assert!(stats.live_bytes <= stats.segment_bytes);
+        // After a flush, a part counts once for each pointer to it, until the thread of GC has read the new table.
+        let stats = kv_testkit::wait()
+            .block_until(|| self.db().stats().unwrap(), |stats| stats.live_bytes <= stats.segment_bytes);
         assert!(stats.caches.open_files <= self.options.open_tables_max as u64);
         assert_eq!(self.db().store().gc_audit().unwrap(), []);
         let verified = self.db().verify().unwrap();

@@ -49,7 +49,9 @@ const NOT_SEARCHED: [&str; 10] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 42] = [
+const EXPLAINED: [(&str, &str); 43] = [
+    // A direct read of a value above 256 KiB. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs`.
+    ("vlog/src/read/segment_file.rs", "file.read_at(out, range.start - skipped as u64)"),
     // `stopped_at`, which only repair calls.
     ("lsm/src/store/changes.rs", "vfs.open_read(&dir.join(CHANGES)"),
     ("lsm/src/store/changes.rs", ".read_exact_at(head.as_flattened_mut()"),
