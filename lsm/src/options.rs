@@ -168,6 +168,7 @@ pub struct Options {
     pub value_cache_bytes: u64,
     /// If true, the first download of a long value from a node bypasses the page cache, and only a second one
     /// fills it. Default true.
+    #[doc(hidden)]
     pub direct_reads: bool,
     /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its
     /// key and 72 bytes. Default 0: none are kept.
