@@ -205,6 +205,8 @@ mod fork;
 pub mod gc;
 mod input;
 #[doc(hidden)]
+pub mod journal;
+#[doc(hidden)]
 pub mod keeping;
 #[doc(hidden)]
 pub mod key;

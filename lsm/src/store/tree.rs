@@ -23,6 +23,7 @@ use super::view::{ImmutableMemtable, Levels, Pin, Table, TableAge, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
+use crate::journal::Journals;
 use crate::keeping::KeepRules;
 use crate::keeping::keeper::Keeper;
 use crate::key::{ReadPoint, Seq};
@@ -96,6 +97,7 @@ pub(crate) struct LsmTree {
     /// Only the applier changes it. Other threads take no lock while they hold it.
     pub(super) ownership: RwLock<Option<Arc<Ownership>>>,
     pub keeper: Keeper,
+    pub journals: Journals,
     /// Lock order: after `progress`, `flushed` and `read_points`.
     pub(super) changes: Mutex<ChangeList>,
     /// The last flushed entry.
@@ -155,6 +157,7 @@ impl LsmTree {
             sessions: Mutex::new(sessions),
             ownership: RwLock::new(ownership),
             keeper: Keeper::default(),
+            journals: Journals::default(),
             flushed: Mutex::new(applied),
             read_points: Mutex::new(read_points),
         };
@@ -312,6 +315,8 @@ impl LsmTree {
             view.frozen.clear();
             view.tables = Arc::new(tables);
         });
+        drop((read_points, flushed, progress));
+        self.journals.lose_all();
     }
 
     pub(crate) fn unpin_snapshot(&self, read_point: ReadPoint) {
@@ -592,6 +597,7 @@ impl LsmTree {
                     Ownership::shift_of(ownership, entry.at.index),
                     parts,
                 )?;
+                self.journals.note(&view, entry, time, None);
             }
             if let Some(next) = Ownership::set_by(entry) {
                 *self.ownership.write() = Some(next);
@@ -608,7 +614,7 @@ impl LsmTree {
     #[inline(never)]
     fn write_planned(
         &self,
-        view: &TreeView,
+        view: &Arc<TreeView>,
         ownership: Option<&Ownership>,
         entry: &Entry,
         time: LogTime,
@@ -618,8 +624,11 @@ impl LsmTree {
             Some(known) => (known.evaluation, known.rows),
             None => self.keeper.decide(view, ownership, entry, time)?,
         };
-        if matches!(evaluation.outcome, WriteOutcome::Done { .. }) && self.keeper.insert(view, entry, &rows) {
-            self.sessions.lock().mark_changed();
+        if matches!(evaluation.outcome, WriteOutcome::Done { .. }) {
+            if self.keeper.insert(view, entry, &rows) {
+                self.sessions.lock().mark_changed();
+            }
+            self.journals.note(view, entry, time, Some(&rows));
         }
         if self.options.change_list_bytes > 0 {
             self.changes.lock().add_rows(entry, &rows, time);

@@ -9,6 +9,7 @@ mod durability;
 mod expiry;
 mod full_disk;
 mod handles;
+mod journal;
 mod key_space_files;
 mod key_spaces;
 mod limits;

@@ -1,13 +1,15 @@
 //! Calls for the settings of buckets and the tags of objects. The gateway and `kvadmin` make them.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use kv_api::{
-    buckets::{BucketEdit, BucketSettings, ListedBucket, ObjectLabels, Tags},
+    buckets::{
+        BucketEdit, BucketSettings, BucketSize, ListedBucket, ObjectLabels, SIZES_MAX, Tags, prefix_of,
+    },
     kv::{KvRequest, KvResponse},
-    ranges::FIRST_GROUP,
+    ranges::{FIRST_GROUP, KeySpan},
 };
 
 use crate::{
@@ -56,6 +58,33 @@ impl<'a> BucketCalls<'a> {
             Ok(BucketStatus { name, settings, used_bytes })
         };
         listed.into_iter().map(decode).collect()
+    }
+
+    /// Returns the size of each of these buckets; `None` while a group still counts it: ask again later. A node counts a bucket
+    /// without a quota when it is first asked, and then keeps its size current. A range that moves may count twice, or not at all.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn sizes(self, names: &[&str]) -> Result<Vec<Option<BucketSize>>, Error> {
+        let router = &self.client.router;
+        router.fresh_table(self.client.until()).await?;
+        let mut sizes = Vec::new();
+        for names in names.chunks(SIZES_MAX) {
+            let prefixes = Vec::from_iter(names.iter().map(|name| prefix_of(name)));
+            let ranges = prefixes.iter().flat_map(|prefix| router.divide(&KeySpan::prefix(prefix)));
+            let groups = BTreeSet::from_iter(ranges.map(|(_, owner)| owner.id()));
+            let request = || KvRequest::BucketSizes { prefixes: prefixes.clone() };
+            let mut asking = Vec::new();
+            for id in groups {
+                asking.push(self.ask(Sought::Group(id), Repeat::Read, &request, reply_of!(BucketSizes)));
+            }
+            let shares = try_join_all(asking).await?;
+            let sum = |at: usize| {
+                shares.iter().try_fold(BucketSize::default(), |sum, share| Some(sum.plus((*share.get(at)?)?)))
+            };
+            sizes.extend((0..names.len()).map(sum));
+        }
+        Ok(sizes)
     }
 
     /// Changes settings of a bucket in all groups.

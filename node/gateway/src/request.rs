@@ -64,6 +64,7 @@ pub(crate) enum Question {
     Stat,
     Usage,
     Buckets,
+    Sizes,
     /// A link that is valid for this time.
     Share(Duration),
 }
@@ -109,6 +110,7 @@ impl Resource {
             Method::GET if query.flag("stat")? => Action::Ask(Question::Stat),
             Method::GET if query.flag("usage")? => Action::Ask(Question::Usage),
             Method::GET if query.flag("buckets")? => Action::Ask(Question::Buckets),
+            Method::GET if query.flag("sizes")? => Action::Ask(Question::Sizes),
             Method::GET if query.flag("share")? => {
                 Action::Ask(Question::Share(match query.text("ttl", ttl)? {
                     None => SHARED_TIME,

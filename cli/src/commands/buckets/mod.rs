@@ -19,6 +19,7 @@ use kv_client::{
 };
 
 use self::prune::VersionSum;
+use self::view::SizedBucket;
 use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
@@ -37,10 +38,11 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
         }
         args::Bucket::List => {
             let buckets = BucketCalls::new(&client).list(None).await.map_err(failure_of_new_call)?;
-            return view::list(&buckets, &mut context.out).map(|()| Exit::Ok);
+            return view::list(&with_sizes(&client, buckets).await, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::Show(bucket) => {
-            return view::show(&find(&client, &bucket.name).await?, &mut context.out).map(|()| Exit::Ok);
+            let found = with_sizes(&client, vec![find(&client, &bucket.name).await?]).await;
+            return found.iter().try_for_each(|it| view::show(it, &mut context.out)).map(|()| Exit::Ok);
         }
         args::Bucket::Set(args) => {
             let before = find(&client, &args.bucket.name).await?;
@@ -72,7 +74,27 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             bucket.name
         }
     };
-    view::show(&settings_of(&client, &name).await?, &mut context.out).map(|()| Exit::Ok)
+    let changed = SizedBucket { status: settings_of(&client, &name).await?, size: None };
+    view::show(&changed, &mut context.out).map(|()| Exit::Ok)
+}
+
+/// Adds the sizes. The settings need only the first group, so they are shown even if the sizes are not known.
+async fn with_sizes(client: &Client, buckets: Vec<BucketStatus>) -> Vec<SizedBucket> {
+    let names = Vec::from_iter(buckets.iter().map(|bucket| bucket.name.as_str()));
+    let sizes = match BucketCalls::new(client).sizes(&names).await {
+        Ok(sizes) => sizes,
+        // An older node.
+        Err(Error::Protocol { .. }) => Vec::new(),
+        Err(error) => {
+            message(&format!("warning: the sizes are not known: {error}"));
+            Vec::new()
+        }
+    };
+    if sizes.contains(&None) {
+        message("a bucket without a size is being counted: repeat the command later");
+    }
+    let sizes = sizes.into_iter().chain(std::iter::repeat(None));
+    buckets.into_iter().zip(sizes).map(|(status, size)| SizedBucket { status, size }).collect()
 }
 
 /// Returns the settings of a bucket, which need not exist.

@@ -1,6 +1,9 @@
 //! Prints the settings of buckets.
 
-use kv_api::buckets::{CorsRule, Expiration, LifecycleRule, ObjectFilter, PublicGrant, PublicPolicy, Tags};
+use kv_api::buckets::{
+    BucketSize, CorsRule, Expiration, LifecycleRule, ObjectFilter, PublicGrant, PublicPolicy, Tags,
+};
+use kv_api::overview::short_size;
 use kv_client::BucketStatus;
 use serde::Serialize;
 use serde_json::json;
@@ -8,6 +11,13 @@ use serde_json::json;
 use crate::bucket_text::{bucket_lines, public, quota, versions};
 use crate::exit::Failure;
 use crate::output::{Align, Output, TextTable};
+use crate::views::count;
+
+/// A bucket with its size; `None` while it is counted, and if a group cannot tell it.
+pub(super) struct SizedBucket {
+    pub status: BucketStatus,
+    pub size: Option<BucketSize>,
+}
 
 /// The document of `-o json`.
 #[derive(Serialize)]
@@ -23,6 +33,7 @@ struct BucketJson<'a> {
     tags: &'a Tags,
     quota_bytes: Option<u64>,
     used_bytes: Option<u64>,
+    size: Option<BucketSize>,
     /// `enabled` or `suspended`.
     versioning: Option<&'static str>,
     object_lock: bool,
@@ -44,7 +55,8 @@ struct RuleJson<'a> {
 }
 
 impl<'a> BucketJson<'a> {
-    fn new(BucketStatus { name, settings, used_bytes }: &'a BucketStatus) -> Self {
+    fn new(SizedBucket { status, size }: &'a SizedBucket) -> Self {
+        let BucketStatus { name, settings, used_bytes } = status;
         let mut public_reads = Vec::new();
         let mut public_lists = Vec::new();
         for grant in settings.policy.iter().flat_map(PublicPolicy::grants) {
@@ -75,6 +87,7 @@ impl<'a> BucketJson<'a> {
             tags: &settings.tags,
             quota_bytes: settings.quota_bytes,
             used_bytes: *used_bytes,
+            size: *size,
             versioning: settings.versioning.map(|it| if it.is_suspended { "suspended" } else { "enabled" }),
             object_lock: settings.versioning.is_some_and(|it| it.has_locks),
             default_retention: settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
@@ -88,7 +101,7 @@ pub(super) fn created(name: &str, is_new: bool, out: &mut Output) -> Result<(), 
     out.result(&json!({ "name": name, "created": is_new }), &text)
 }
 
-pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Failure> {
+pub(super) fn list(buckets: &[SizedBucket], out: &mut Output) -> Result<(), Failure> {
     if out.is_json() {
         return out.json(&buckets.iter().map(BucketJson::new).collect::<Vec<_>>());
     }
@@ -98,9 +111,11 @@ pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Fai
         ("LIFECYCLE RULES", Align::Right),
         ("QUOTA", Align::Left),
         ("VERSIONS", Align::Left),
+        ("KEYS", Align::Right),
+        ("SIZE", Align::Right),
         ("PUBLIC", Align::Left),
     ]);
-    for bucket in buckets {
+    for SizedBucket { status: bucket, size } in buckets {
         let settings = &bucket.settings;
         let rules =
             format!("{}{}", settings.lifecycle.len(), if settings.is_paused { ", paused" } else { "" });
@@ -112,6 +127,8 @@ pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Fai
                 rules,
                 quota(bucket),
                 versions(bucket),
+                size.map_or("-".into(), |size| size.keys.to_string()),
+                size.map_or("-".into(), |size| short_size(size.value_bytes.saturating_add(size.old_bytes))),
                 public(bucket),
             ],
         )?;
@@ -119,9 +136,19 @@ pub(super) fn list(buckets: &[BucketStatus], out: &mut Output) -> Result<(), Fai
     table.end(out)
 }
 
-pub(super) fn show(bucket: &BucketStatus, out: &mut Output) -> Result<(), Failure> {
+pub(super) fn show(bucket: &SizedBucket, out: &mut Output) -> Result<(), Failure> {
     if out.is_json() {
         return out.json(&BucketJson::new(bucket));
     }
-    bucket_lines(bucket).iter().try_for_each(|(name, text)| out.line(&format!("{name:<11}{text}")))
+    let mut lines = bucket_lines(&bucket.status);
+    lines.extend(bucket.size.map(|size| ("size", size_in_words(size))));
+    lines.iter().try_for_each(|(name, text)| out.line(&format!("{name:<11}{text}")))
+}
+
+fn size_in_words(size: BucketSize) -> String {
+    let current = format!("{} in {}", short_size(size.value_bytes), count(size.keys, "key"));
+    match size.old_versions {
+        0 => current,
+        old => format!("{current}, and {} in {}", short_size(size.old_bytes), count(old, "old version")),
+    }
 }

@@ -6,6 +6,7 @@ mod labels;
 mod lifecycle;
 mod old_versions;
 mod policy;
+mod size;
 mod versioning;
 
 use std::fmt;
@@ -23,6 +24,7 @@ pub use self::lifecycle::{
 };
 pub use self::old_versions::{AgedVersion, VersionAges};
 pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};
+pub use self::size::{BucketSize, SIZES_MAX};
 pub use self::versioning::{DefaultRetention, RetentionPeriod, Versioning};
 use crate::KvError;
 

@@ -104,4 +104,7 @@ pub trait Kv {
     ) -> Result<Option<OpenedVersion>, KvError>;
     /// Sums up old versions by key and folder. The cursor of the first page is empty.
     async fn kept_usage(request: ListRequest, cursor: Bytes) -> Result<KeptUsagePage, KvError>;
+    /// Returns the share of this group in each of these buckets, which are named with their slash; `None` while the node
+    /// counts one. Older nodes do not know this call, nor the following ones.
+    async fn bucket_sizes(prefixes: Vec<Bytes>) -> Result<Vec<Option<crate::buckets::BucketSize>>, KvError>;
 }

@@ -6,11 +6,12 @@ use axum::http::header::HOST;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
-use kv_api::buckets::{PublicGrant, PublicPolicy, split_key};
+use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::buckets::{PublicGrant, PublicPolicy, SIZES_MAX, check_name, split_key};
 use kv_api::overview::{KeyGroup, ROWS_MAX};
 use kv_api::presign::{PresignError, Presigner};
 use kv_api::users::OwnUser;
-use kv_client::{BucketCalls, BucketStatus, Client, KeyDetails, RuleExpiry, own_user};
+use kv_client::{Browse, BucketCalls, BucketStatus, Client, KeyDetails, RuleExpiry, own_user};
 use serde_json::{Map, Value, json};
 
 use crate::connection::answer_memory::AnswerMemory;
@@ -38,6 +39,7 @@ impl Asker<'_> {
             Question::Stat => self.stat(key).await?,
             Question::Usage => self.usage(&key).await?,
             Question::Buckets => self.buckets(&key).await?,
+            Question::Sizes => self.sizes(key).await?,
             Question::Share(lifetime) => self.share(key, lifetime).await?,
         };
         Ok(json_body(memory.finish(format!("{document}\n"))?.into()))
@@ -104,6 +106,23 @@ impl Asker<'_> {
         };
         let buckets = BucketCalls::new(self.client).list(name).await?;
         Ok(json!({ "buckets": Value::from_iter(buckets.iter().map(settings_of)) }))
+    }
+
+    /// Returns the sizes of the first buckets whose names begin with `prefix`, or of one that is named with its slash.
+    async fn sizes(&self, prefix: Bytes) -> Result<Value, HttpError> {
+        let folders: Vec<Bytes> = match split_key(&prefix) {
+            Some((_, [])) => vec![prefix],
+            Some(_) => return Err(HttpError::invalid("only buckets have sizes: use ?usage for a folder")),
+            None => {
+                let entries = self.client.browse_stored(Browse::prefix(prefix).delimiter("/"));
+                entries.take(SIZES_MAX).map_ok(|entry| entry.key).try_collect().await?
+            }
+        };
+        let names = folders.iter().filter_map(|folder| Some(split_key(folder)?.0));
+        let names = Vec::from_iter(names.filter(|name| check_name(name).is_ok()));
+        let sizes = BucketCalls::new(self.client).sizes(&names).await?;
+        let buckets = names.iter().zip(sizes).map(|(name, size)| json!({ "name": name, "size": size }));
+        Ok(json!({ "buckets": Value::from_iter(buckets) }))
     }
 
     async fn share(&self, key: Bytes, lifetime: Duration) -> Result<Value, HttpError> {

@@ -460,10 +460,14 @@ impl BucketSharing {
         Ok(())
     }
 
-    /// Publishes the bytes of this group in the buckets with a quota. Returns those of all other groups.
-    pub(crate) fn exchange_bytes(&self, own: BucketBytes) -> BucketBytes {
+    /// Publishes the bytes of this group in the buckets with a quota.
+    pub(crate) fn publish_bytes(&self, own: BucketBytes) {
         *self.own_bytes.lock() = own;
-        self.other_bytes.lock().clone()
+    }
+
+    /// Returns the bytes of all other groups in a bucket with a quota.
+    pub(crate) fn other_bytes(&self, bucket: &str) -> u64 {
+        self.other_bytes.lock().get(bucket).copied().unwrap_or(0)
     }
 
     /// Answers the round of the first group.

@@ -56,7 +56,7 @@ pub use self::provisioner::Provisioner;
 use self::receiver::RangeReceiver;
 use self::responder::GroupResponder;
 use self::space::GroupSpace;
-pub(crate) use self::state::{GroupState, PastState};
+pub(crate) use self::state::{GroupState, PastState, kept_span};
 use self::survey::Surveyor;
 use self::watch::StoreWatch;
 use self::wire::GroupTerms;

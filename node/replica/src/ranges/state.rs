@@ -74,7 +74,7 @@ fn decode(ownership: &Ownership) -> postcard::Result<GroupRecord> {
 }
 
 /// Returns the hidden keys that have the kept versions of the objects in an interval.
-pub(super) fn kept_span(span: &KeySpan) -> KeySpan {
+pub(crate) fn kept_span(span: &KeySpan) -> KeySpan {
     let ScanRange { from, to } = kv_lsm::keeping::kept_range(&scan_range(span));
     KeySpan { from, to }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::BucketSize;
 use kv_api::buckets::ListedBucket;
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
@@ -268,6 +269,15 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         call.limits.check_list(&request)?;
         call.barrier(request.consistency).await?;
         Box::pin(versions::usage_page(&call, request, cursor)).await
+    }
+
+    async fn bucket_sizes(
+        self,
+        _: Context,
+        prefixes: Vec<Bytes>,
+    ) -> Result<Vec<Option<BucketSize>>, KvError> {
+        let call: ClientCall = self.0.into();
+        Box::pin(call.buckets.uses.sizes(&call, prefixes)).await
     }
 }
 

@@ -5,6 +5,7 @@ mod groups;
 mod lifecycle;
 mod public;
 mod quotas;
+mod sizes;
 mod tags;
 mod versions;
 

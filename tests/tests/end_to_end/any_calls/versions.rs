@@ -35,6 +35,10 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
                 },
             }
         }
+        3 if p.one_in(2) => {
+            let prefixes = (0..p.below(3)).map(|_| if p.one_in(4) { p.key() } else { "v/".into() }).collect();
+            KvRequest::BucketSizes { prefixes }
+        }
         3 => {
             KvRequest::KeptUsage { request: list(p, key), cursor: p.rarely(2, self::key).unwrap_or_default() }
         }

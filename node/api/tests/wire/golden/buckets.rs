@@ -1,7 +1,7 @@
 //! Calls for the settings of buckets, and for tags.
 
 use kv_api::buckets::{
-    BucketChange, BucketEdit, BucketSettings, CorsRule, Expiration, LifecycleRule, ListedBucket,
+    BucketChange, BucketEdit, BucketSettings, BucketSize, CorsRule, Expiration, LifecycleRule, ListedBucket,
     ObjectLabels, Tags,
 };
 use kv_api::kv::{KvRequest, KvResponse};
@@ -62,4 +62,13 @@ pub fn of_kv() -> Vec<Sample> {
         reply_of("own user", &KvResponse::OwnUser(Ok(Some(OwnUser { user, has_secret_key: true })))),
     ]);
     samples
+}
+
+pub fn sizes() -> Vec<Sample> {
+    let mut size = BucketSize::default();
+    [size.keys, size.value_bytes, size.old_versions, size.old_bytes] = [1, 300, 3, 4];
+    vec![
+        request_of("bucket sizes", &KvRequest::BucketSizes { prefixes: vec!["a/".into(), "b/".into()] }),
+        reply_of("bucket sizes", &KvResponse::BucketSizes(Ok(vec![Some(size), None]))),
+    ]
 }

@@ -1,4 +1,4 @@
-// Sizes and settings of buckets. They follow the list, because the node reads all keys for the sizes.
+// Sizes and settings of buckets. They follow the list, because a node may have to count a bucket first.
 
 import { getJson, pathOf } from "./api.js";
 import { count, element, fill, size } from "./dom.js";
@@ -6,6 +6,7 @@ import { keyOf, keyOfText } from "./keys.js";
 
 /**
  * @typedef {import("./api.js").Usage} Usage
+ * @typedef {{ keys: number, value_bytes: number }} Size
  * @typedef {{ name: string, public_reads: string[], public_lists: string[], origins: string[], lifecycle: string[],
  *   paused: boolean, quota_bytes: number | null, versioning?: "enabled" | "suspended" | null, object_lock?: boolean }} Settings
  */
@@ -24,33 +25,67 @@ const inWords = ({ public_reads, public_lists, origins, lifecycle, paused, quota
     .filter(Boolean)
     .join(" · ");
 
+/** Pause before the page asks again for the size of a bucket that is being counted, in milliseconds. */
+const COUNTING_MS = 2000;
+
+/**
+ * Returns the sizes of the first buckets that begin with a prefix; null for those that are being counted.
+ * @param {string} prefix @param {AbortSignal} signal
+ */
+async function sizesOf(prefix, signal) {
+  /** @type {{ buckets: { name: string, size: Size | null }[] }} */
+  const { buckets } = await getJson(pathOf(prefix, "sizes"), signal);
+  return new Map(buckets.map(bucket => [keyOfText(`${bucket.name}/`), bucket.size]));
+}
+
+/**
+ * Returns the size of one row. The node reads all keys of a prefix that is no bucket.
+ * @param {string} name @param {AbortSignal} signal @returns {Promise<Size | null>}
+ */
+async function sizeOf(name, signal) {
+  const known = name.indexOf("/") === name.length - 1 ? await sizesOf(name, signal) : null;
+  const size = known?.get(name);
+  return size === undefined ? /** @type {Usage} */ (await getJson(pathOf(name, "usage"), signal)).total : size;
+}
+
 /**
  * Begins the requests. Returns a function that completes the row of a bucket, or of a prefix of the user.
  * @param {import("./main.js").View} view
  */
 export function describeBuckets({ user, signal }) {
   const prefixes = user.prefixes.map(keyOf);
-  /** Asks for the whole store, or for each prefix. Leaves out what the user may not know. @param {string} query */
-  const ask = async query => {
-    const answers = (prefixes.length ? prefixes : [""]).map(prefix => getJson(pathOf(prefix, query), signal));
-    return (await Promise.allSettled(answers)).flatMap(answer => (answer.status === "fulfilled" ? [answer.value] : []));
+  /** @type {Promise<Map<string, Size | null>>} */
+  const first = prefixes.length ? Promise.resolve(new Map()) : sizesOf("", signal).catch(() => new Map());
+  // Of the whole store, or of each prefix. Leaves out what the user may not know.
+  const asking = (prefixes.length ? prefixes : [""]).map(prefix => getJson(pathOf(prefix, "buckets"), signal));
+  const settings = Promise.allSettled(asking).then(answers => {
+    /** @type {Settings[]} */
+    const buckets = answers.flatMap(answer => (answer.status === "fulfilled" ? answer.value.buckets : []));
+    return new Map(buckets.map(bucket => [keyOfText(`${bucket.name}/`), bucket]));
+  });
+  /** @param {string} name @param {HTMLTableRowElement} row */
+  const showSize = async (name, row) => {
+    const [, bytes, keys] = row.cells;
+    try {
+      let sum = (await first).get(name) ?? (await sizeOf(name, signal));
+      while (!sum) {
+        fill(bytes, "counting");
+        await new Promise(resolve => setTimeout(resolve, COUNTING_MS));
+        if (!row.isConnected) return;
+        sum = await sizeOf(name, signal);
+      }
+      fill(bytes, size(sum.value_bytes));
+      fill(keys, count(sum.keys, "key"));
+    } catch {
+      fill(bytes, "not counted");
+    }
   };
-  const sums = ask("usage").then((/** @type {Usage[]} */ answers) => {
-    return new Map(answers.flatMap(({ folders, total }) => [total, ...folders]).map(sum => [keyOf(sum), sum]));
-  });
-  const settings = ask("buckets").then((/** @type {{ buckets: Settings[] }[]} */ answers) => {
-    return new Map(answers.flatMap(({ buckets }) => buckets).map(bucket => [keyOfText(`${bucket.name}/`), bucket]));
-  });
-  return (/** @type {string} */ name, /** @type {HTMLTableRowElement} */ { cells: [first, bytes, keys] }) => {
+  return (/** @type {string} */ name, /** @type {HTMLTableRowElement} */ row) => {
     settings.then(known => {
       const bucket = known.get(name);
-      if (bucket) first.append(element("small", {}, inWords(bucket)));
+      if (bucket) row.cells[0].append(element("small", {}, inWords(bucket)));
     });
-    sums.then(known => {
-      const sum = known.get(name);
-      fill(bytes, sum ? size(sum.value_bytes) : "not counted");
-      fill(keys, sum && count(sum.keys, "key"));
-    });
+    showSize(name, row);
   };
 }
 

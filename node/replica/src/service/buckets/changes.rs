@@ -38,6 +38,9 @@ pub(in crate::service) async fn list(
     let wanted = records.filter(|(bucket, _)| name.as_ref().is_none_or(|name| name == *bucket));
     let bytes: usize = wanted.clone().map(|(bucket, record)| bucket.len() + record.len()).sum();
     call.memory.reserve(bytes as u64 + FRAME_BYTES_EXTRA).await;
+    let has_quota = |name: &&str| table.get(name).is_some_and(|settings| settings.quota_bytes.is_some());
+    let limited = wanted.clone().map(|(name, _)| name.as_str()).filter(has_quota).collect();
+    call.buckets.quotas.refresh(call, limited).await;
     let listed = |(name, settings): (&String, &Bytes)| ListedBucket {
         name: name.clone(),
         settings: settings.clone(),

@@ -5,7 +5,8 @@
 //! closing     it deletes a bucket that keeps versions only while no group can store one
 //! table       each node has all settings in memory, and reads them again after a system key has changed
 //! lifecycle   the leader of each group deletes what is due
-//! quota       the leader of each group counts its share of the buckets, and refuses puts
+//! usage       each node keeps the sizes of its share of the buckets current
+//! quota       the leader of each group refuses the puts that do not fit
 //! ```
 
 pub(super) mod changes;
@@ -16,6 +17,7 @@ mod pages;
 mod quota;
 pub(super) mod replacements;
 mod table;
+mod usage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,11 +28,12 @@ use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning};
 use kv_api::host::BucketLookup as _;
 use kv_lsm::keeping::KeepRules;
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::lifecycle::Lifecycle;
 use self::quota::Quotas;
 pub(crate) use self::table::BucketTable;
+use self::usage::BucketUses;
 use super::access::is_settled;
 use super::call::ClientCall;
 use super::shared::Shared;
@@ -72,6 +75,7 @@ pub(crate) struct Buckets {
     changing: tokio::sync::Mutex<()>,
     /// Held while a long value is in memory to get other tags.
     pub(super) retagging: tokio::sync::Mutex<()>,
+    pub(super) uses: BucketUses,
     pub(super) quotas: Quotas,
     lifecycle: Lifecycle,
 }
@@ -160,7 +164,6 @@ impl Buckets {
                 if let Err(error) = buckets.current(&call).await {
                     tracing::debug!(target: LOG, %error, "cannot read the settings of buckets");
                 }
-                buckets.quotas.exchange(&call);
                 sleep(ROUND_INTERVAL).await;
             }
         };
@@ -172,12 +175,15 @@ impl Buckets {
                 }
             }
         };
-        futures::join!(
-            refresh,
-            Box::pin(mend),
-            Box::pin(buckets.quotas.run(&call)),
-            Box::pin(buckets.lifecycle.run(&call))
-        );
+        let count = async {
+            loop {
+                let end = Instant::now() + ROUND_INTERVAL;
+                buckets.uses.round(&call, end).await;
+                buckets.quotas.exchange(&call);
+                sleep_until(end).await;
+            }
+        };
+        futures::join!(refresh, Box::pin(mend), Box::pin(count), Box::pin(buckets.lifecycle.run(&call)));
     }
 
     /// Returns what an operator should know: lost settings, public buckets, paused or idle rules, and quotas that are used up.
@@ -242,6 +248,7 @@ impl Buckets {
         let help = "Buckets that have a keep rule, but have lost their settings in a repair.";
         metrics.gauge("kvnode_bucket_settings_lost", help, table.stored().lost().len() as u64);
         self.lifecycle.metrics(metrics);
+        self.uses.metrics(metrics);
         self.quotas.metrics(&table, metrics);
     }
 }

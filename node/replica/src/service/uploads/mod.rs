@@ -3,6 +3,7 @@
 //! The keys of an upload are hidden. After its parts comes its *record*, which names key and user. The revision of the
 //! record is the token of the upload.
 
+mod index;
 mod maintenance;
 mod quota;
 mod receipt_hashes;
@@ -19,7 +20,7 @@ use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::ranges::KeySpan;
 use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
-use kv_vlog::{LogTime, Op, PART_PREFIX, UploadId};
+use kv_vlog::{LogTime, Op, UploadId};
 
 pub(crate) use maintenance::maintain_uploads;
 pub use quota::UploadLimits;
@@ -137,22 +138,12 @@ pub(super) async fn list_some(
 ) -> Result<Vec<OpenMultipart>, KvError> {
     let UploadsRequest { from, to, after } = request;
     let span = KeySpan { from: from.clone(), to: to.clone() };
-    // The uploads of one key are neighbours.
-    let mut hidden = match to.as_ref().and_then(|to| to.strip_suffix(b"\0")).is_some_and(|key| *key == from) {
-        true => {
-            let [first, last] =
-                [0, u64::MAX].map(|number| UploadId(UploadName { key: from.clone(), number }.id()));
-            ScanRange { to: ScanRange::of_upload(last).to, ..ScanRange::of_upload(first) }
-        }
-        false => ScanRange::prefix(PART_PREFIX),
-    };
-    hidden.from = hidden
-        .from
-        .max(after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default());
+    let first = after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default();
     let ttl = call.uploads.ttl().as_secs();
-    let read = move |store: &Arc<Store>| {
+    let read = move |store: &Arc<Store>, places: &[ScanRange]| {
         let (mut listed, mut key_bytes) = (Vec::new(), 0);
-        let each = |found| {
+        let mut is_full = false;
+        let mut each = |found| {
             let FoundUpload { upload, expires: [ends, newest], ttl_seconds, record: (token, begun_at) } =
                 found;
             let key = &upload.name.key;
@@ -171,10 +162,39 @@ pub(super) async fn list_some(
             }
             listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
         };
-        each_upload(store, hidden.clone(), each)?;
+        for place in places.iter().filter(|place| place.to.as_ref().is_none_or(|to| *to > first)) {
+            let from = place.from.clone().max(first.clone());
+            each_upload(store, ScanRange { from, to: place.to.clone() }, |found| {
+                is_full = !each(found);
+                !is_full
+            })?;
+            if is_full {
+                break;
+            }
+        }
         Ok(listed)
     };
-    call.while_served(span, call.read_store(read)).await
+    let listing = async {
+        let places = places_of(call, &span).await?;
+        call.read_store(move |store| read(store, &places)).await
+    };
+    call.while_served(span.clone(), listing).await
+}
+
+/// Returns the hidden keys among which the uploads of these keys are, in ascending order.
+async fn places_of(call: &ClientCall, span: &KeySpan) -> Result<Vec<ScanRange>, KvError> {
+    // The uploads of one key are neighbours.
+    if *span == KeySpan::of_key(&span.from) {
+        let [first, last] =
+            [0, u64::MAX].map(|number| UploadId(UploadName { key: span.from.clone(), number }.id()));
+        return Ok(vec![ScanRange { to: ScanRange::of_upload(last).to, ..ScanRange::of_upload(first) }]);
+    }
+    let span = span.clone();
+    let find = move |Shared { uploads, store, .. }: &Shared, _: &Attempt| {
+        uploads.index().update(store)?;
+        Ok(uploads.index().candidates(&span).into_iter().map(ScanRange::of_upload).collect())
+    };
+    call.read(Threads::Blocking, find).await
 }
 
 /// Returns the next parts of an upload, from the number `first` on; none at the end.

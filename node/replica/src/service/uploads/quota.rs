@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use super::index::UploadIndex;
 use super::receipt_hashes::ReceiptHashes;
 use super::tally::{UploadBounds, UploadExcess, UploadKind, UploadState, UploadStep, UploadTally};
 use crate::raft::problem_of;
@@ -127,6 +128,7 @@ pub(crate) struct Uploads {
     /// Held during a reading. Otherwise a slow one could bring back an upload that a later one has removed.
     reading: tokio::sync::Mutex<()>,
     receipt_hashes: ReceiptHashes,
+    index: UploadIndex,
 }
 
 impl Uploads {
@@ -137,6 +139,10 @@ impl Uploads {
     /// Returns the time to live of parts.
     pub(in crate::service) fn ttl(&self) -> Duration {
         self.limits.ttl
+    }
+
+    pub(in crate::service) fn index(&self) -> &UploadIndex {
+        &self.index
     }
 
     pub(super) fn receipt_hashes(&self) -> &ReceiptHashes {

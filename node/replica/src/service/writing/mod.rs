@@ -287,6 +287,7 @@ async fn propose(
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
         call.raft.log_time().await?;
     }
+    let mut within_quotas = Vec::new();
     // Otherwise the write fails below, and names the leader.
     if has_sums || keeps_ttl || call.raft.is_leader() {
         if has_sums || keeps_ttl || !write.conditions.is_empty() {
@@ -294,7 +295,7 @@ async fn propose(
         }
         admit(&call, &write).await.map_err(|error| call.ranges.gate().with_advice_to_grow(error))?;
         if write_time == WriteTime::Now {
-            call.buckets.quotas.admit(&buckets, &write).await?;
+            within_quotas = call.buckets.quotas.admit(&call, &buckets, &write).await?;
         }
     }
     if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
@@ -303,7 +304,7 @@ async fn propose(
     // The write begins here: up to now, it ends with its caller. Run to the end even if the caller stops waiting: a write
     // must not be abandoned halfway.
     run_to_end(async move {
-        let (_counted, compression) = (counted, call.store.options().compression);
+        let (_counted, compression) = ((counted, within_quotas), call.store.options().compression);
         if let WriteTime::Kept(written_at) = write_time {
             context.written_at = written_at;
         } else if has_versions

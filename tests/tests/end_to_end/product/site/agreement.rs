@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kv_client::BucketCalls;
+use kv_tests::wait;
+
 use super::Site;
 use crate::product::content::LONG_BYTES;
 use crate::product::doors::{DOORS, Door, ListedVersion};
@@ -84,6 +87,7 @@ impl Site {
         self.check_prediction();
         for bucket in BUCKETS {
             self.check_lists(bucket);
+            self.check_size(bucket);
         }
         for key in self.model.contents.0.keys() {
             self.check_current(key);
@@ -131,6 +135,23 @@ impl Site {
             read.revision,
             expected.revision
         );
+    }
+
+    /// A node follows the changes of a bucket from its first question on.
+    fn check_size(&self, bucket: &str) {
+        let mut expected = [0; 4];
+        for (_, version) in self.model.contents.versions(&format!("{bucket}/")) {
+            let Some(bytes) = version.bytes() else { continue };
+            let first = if version.is_current { 0 } else { 2 };
+            expected[first] += 1;
+            expected[first + 1] += bytes;
+        }
+        let doors = self.doors();
+        let ask = async || BucketCalls::new(&doors.client).sizes(&[bucket]).await.unwrap()[0];
+        let size = doors.runtime.block_on(wait().until(ask, Option::is_some)).unwrap();
+        let marker = doors.call(doors.client.exists(format!("{bucket}/"))).unwrap();
+        let found = [size.keys - u64::from(marker), size.value_bytes, size.old_versions, size.old_bytes];
+        ensure!(Rule::Agreement, found == expected, "{bucket} has the size {found:?}, not {expected:?}");
     }
 
     fn check_lists(&self, bucket: &str) {
