@@ -1,5 +1,6 @@
 //! `cluster`: shows nodes and problems, and changes the leader and the members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -175,11 +176,29 @@ async fn health(context: &mut Context) -> Result<Exit, Failure> {
         if healthy {
             context.out.line("healthy")?;
         }
-        for notice in &notices {
-            context.out.text(&format!("note: {}", notice.message))?;
+        for note in notes(&notices) {
+            context.out.text(&format!("note: {note}"))?;
         }
     }
     Ok(if healthy { Exit::Ok } else { Exit::Unhealthy })
+}
+
+/// Returns the lines for these notices. Each bucket can have some, so only the first ones of each such kind get a line.
+fn notes(notices: &[Problem]) -> Vec<String> {
+    const SHOWN_MAX: usize = 3;
+    let mut counts = BTreeMap::<&str, usize>::new();
+    let mut lines = Vec::new();
+    for Problem { node, kind, message, .. } in notices {
+        let count = counts.entry(kind).or_default();
+        *count += usize::from(node.is_none());
+        if *count <= SHOWN_MAX {
+            lines.push(message.clone());
+        }
+    }
+    for (kind, count) in counts.into_iter().filter(|(_, count)| *count > SHOWN_MAX) {
+        lines.push(format!("{} more of the kind {kind}: `-o json` lists all", count - SHOWN_MAX));
+    }
+    lines
 }
 
 /// Returns true if there is a leader, and most nodes answer. The leader alone proves nothing: a node that was just
@@ -453,6 +472,18 @@ fn member_role_name(role: MemberRole) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: a line for each of 1,000 buckets; a kind that is left out; a node that is.
+    #[test]
+    fn notes_of_many_buckets_are_summed_up() {
+        let notice =
+            |node, kind: &str| Problem { node, kind: kind.into(), message: kind.into(), command: None };
+        let of_buckets = (0..1_000).flat_map(|_| ["public-bucket", "quota"].map(|kind| notice(None, kind)));
+        let of_nodes = (1..=5).map(|id| notice(Some(id), "gc-paused"));
+        let lines = notes(&Vec::from_iter(of_buckets.chain(of_nodes).chain([notice(None, "settings-lost")])));
+        assert_eq!(lines.len(), 2 * (3 + 1) + 5 + 1, "{lines:?}");
+        assert_eq!(lines.last().expect("a line"), "997 more of the kind quota: `-o json` lists all");
+    }
 
     #[test]
     fn names_of_roles_are_those_of_the_json_form() {
