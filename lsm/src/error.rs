@@ -86,6 +86,8 @@ pub enum StoreError {
 
 /// Start of the error for a directory that is open already. It precedes the path, which may contain any text.
 const LOCK_IS_HELD: &str = "cannot take the lock: ";
+/// Text after the description of damage.
+const CHECK_ADVICE: &str = "; with the node stopped, `kvadmin check --data-dir D` lists all damage";
 /// Text after the name of an object that the object store does not have.
 pub(crate) const IS_MISSING: &str = "is missing";
 /// Text between the description of a [`Problem`](crate::offline::Problem) and the key whose value is damaged.
@@ -188,7 +190,13 @@ fn advised(error: &dyn Display, is_damage: bool) -> String {
 
 /// Returns the description of damage, and the command that helps.
 fn with_advice(damage: &dyn Display) -> String {
-    format!("{damage}; with the node stopped, `kvadmin check --data-dir D` lists all damage")
+    format!("{damage}{CHECK_ADVICE}")
+}
+
+/// Returns the description of damage without the advice to stop the node. It is wrong while a repair is under way.
+#[must_use]
+pub fn without_check_advice(damage: &dyn Display) -> String {
+    damage.to_string().replace(CHECK_ADVICE, "")
 }
 
 impl From<VlogError> for StoreError {

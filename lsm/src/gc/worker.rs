@@ -288,7 +288,8 @@ impl Collector {
         if error.is_damage() || has_bad_sector {
             match files {
                 [file] => {
-                    tracing::warn!(%error, file, "a file of values cannot be collected: it is damaged");
+                    let damage = crate::error::without_check_advice(error);
+                    tracing::warn!(error = %damage, file, "a file of values cannot be collected: it is damaged");
                     self.suspects.remove(file);
                     self.shared.gc_state.damaged.lock().insert(*file, error.to_string());
                 }

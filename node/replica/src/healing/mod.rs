@@ -11,6 +11,7 @@ pub(crate) mod losses;
 pub(crate) mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +23,10 @@ use futures::stream::FuturesUnordered;
 use kv_api::blocking::run_blocking;
 use kv_lsm::compaction::KeyRange;
 use kv_lsm::keeping::EntryResult;
-use kv_lsm::{DamagedValue, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList};
+use kv_lsm::{
+    DamagedValue, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList,
+    without_check_advice,
+};
 use kv_vlog::DamagedEntry;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -365,6 +369,14 @@ impl Repairer {
     pub(crate) async fn heal(&self) -> Healing {
         let is_alone = self.core.others().next().is_none();
         if is_alone { Healing::Alone } else { self.core.peers().healer.round().await }
+    }
+
+    /// Returns the description of damage, with what happens next. Only a node without other members needs its operator.
+    pub(crate) fn describe_damage(&self, damage: &dyn Display) -> String {
+        if self.core.others().next().is_none() {
+            return damage.to_string();
+        }
+        format!("{}; a repair with copies from other nodes is under way", without_check_advice(damage))
     }
 
     /// Returns the numbers of repairs since the start, each with the name of what was repaired.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::reports;
 use super::shared::Shared;
 use crate::disk::Keeps;
-use crate::raft::problem_of;
+use crate::raft::{RaftNode, problem_of};
 use crate::tasks::OwnThread;
 
 const LOG: &str = "kvnode::service::housekeeping";
@@ -80,7 +80,7 @@ impl Housekeeping {
 
     /// Reports damage that the store has found, and updates the cached statistics.
     fn check_store(&self, Shared { raft, store, cold, .. }: &Shared) {
-        raft.set_problems("storage", damage(raft.id(), store));
+        report_damage(raft, store);
         cold.update(raft, store);
         match store.stats() {
             Ok(stats) => *self.stats.lock() = Some(reports::stats(raft.id(), &stats)),
@@ -109,10 +109,20 @@ fn release_disk_space(Shared { store, disk, scans, downloads, backups, .. }: &Sh
     store.keep_past_revisions(!disk.gives_up(Keeps::PastRevisions));
 }
 
-fn damage(id: u64, store: &Store) -> Vec<Problem> {
+/// Reports the damage that the store knows, and logs its end.
+fn report_damage(raft: &RaftNode, store: &Store) {
+    const KIND: &str = "damaged";
+    let id = raft.id();
     let tables = store.damaged_tables();
     let in_tables = tables.first().map(|(_, why)| format!("in {} of its tables: {why}", tables.len()));
     let in_values = store.damaged_values().map(|why| format!("in its segments: {why}"));
-    let message = |what| format!("node {id} serves all that it can read, but has damage {what}");
-    in_tables.into_iter().chain(in_values).map(|what| problem_of(id, "damaged", message(what))).collect()
+    let problem = |what| {
+        let what = raft.repairer().describe_damage(&what);
+        problem_of(id, KIND, format!("node {id} serves all that it can read, but has damage {what}"))
+    };
+    let problems: Vec<Problem> = in_tables.into_iter().chain(in_values).map(problem).collect();
+    if problems.is_empty() && raft.problems().iter().any(|known| known.kind == KIND) {
+        tracing::info!(target: LOG, "node {id} has repaired all damage that it has found");
+    }
+    raft.set_problems("storage", problems);
 }

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::maintenance::run_job;
 use super::shared::Shared;
+use crate::healing::Repairer;
 use crate::healing::losses::with_advice;
 use crate::raft::Healing;
 
@@ -42,7 +43,12 @@ impl Scrubs {
     }
 
     /// Counts a verified file. Returns true if it is damaged.
-    fn note_verified(&self, file: VerifiableFile, verified: Result<u64, StoreError>) -> bool {
+    fn note_verified(
+        &self,
+        repairer: &Repairer,
+        file: VerifiableFile,
+        verified: Result<u64, StoreError>,
+    ) -> bool {
         let mut scrubbed = self.0.lock();
         match verified {
             Ok(bytes) => {
@@ -51,6 +57,7 @@ impl Scrubs {
                 false
             }
             Err(error) if error.is_damage() || is_unreadable(&error) => {
+                let error = repairer.describe_damage(&error);
                 tracing::warn!(target: LOG, %error, ?file, "a scrub has found damage");
                 scrubbed.files += 1;
                 scrubbed.damaged += 1;
@@ -81,7 +88,7 @@ pub async fn scrub_in_background(shared: Arc<Shared>, clock: Arc<dyn Clock>, day
         for file in shared.store.files().into_iter().filter(|file| is_due(*file, now, elapsed, period)) {
             let store = shared.store.clone();
             match run_blocking(move || store.verify_file(file)).await {
-                Ok(verified) => _ = shared.scrubs.note_verified(file, verified),
+                Ok(verified) => _ = shared.scrubs.note_verified(shared.raft.repairer(), file, verified),
                 Err(panic) => tracing::warn!(target: LOG, %panic, ?file, "a file was not verified"),
             }
         }
@@ -117,7 +124,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
                 // The store does not list this failure, but the file must not count as intact.
                 report.damages.push(error.to_string());
             }
-            report.damaged += u64::from(shared.scrubs.note_verified(file, verified));
+            report.damaged += u64::from(shared.scrubs.note_verified(shared.raft.repairer(), file, verified));
         }
         Ok(report)
     });
