@@ -137,6 +137,7 @@ spec:
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
+          # Fails until a restarted node has caught up. So an update or a drain stops the next pod only then.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5

@@ -46,7 +46,18 @@ tests:
           - {labels: '{alertname="KvnodeDown",instance="b"}', value: 1}
           - {labels: '{alertname="KvnodeUnreachable",instance="a",node="2"}', value: 1}
 
-  # `a` has stopped at entry 100. `ok` is 5 minutes behind the leader, but not more.
+  - name: KvnodeBehind fires after 15 minutes
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_behind{job="kvnode",instance="a"}', values: '1x20'}
+      - {series: 'kvnode_behind{job="kvnode",instance="ok"}', values: '1x13 0 1x5'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - expr: *firing
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="KvnodeBehind",instance="a"}', value: 1}]
+
+  # Nodes without that metric. `a` has stopped at entry 100. `ok` is 5 minutes behind the leader, but not more.
   - name: KvnodeBehind fires after 15 minutes without the entries of 5 minutes ago
     interval: 1m
     input_series:

@@ -49,12 +49,15 @@ groups:
           summary: "{{ $labels.instance }} cannot reach node {{ $labels.node }}, although no node is down."
           runbook_url: docs/runbook.md#kvnodeunreachable
 
+      # The second line is for nodes of versions that lack the metric.
       - alert: KvnodeBehind
-        expr: kvnode_applied_index < on (job) group_left () max by (job) (kvnode_applied_index offset 5m)
+        expr: >-
+          kvnode_behind == 1 or
+          (kvnode_applied_index < on (job) group_left () max by (job) (kvnode_applied_index offset 5m) unless kvnode_behind)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} lacks log entries that are older than 5 minutes."
+          summary: "{{ $labels.instance }} is behind, and not ready until it has caught up."
           runbook_url: docs/runbook.md#kvnodebehind
 
       - alert: KvnodeMembers

@@ -33,6 +33,12 @@ pub trait GatewayHost: Send + Sync {
     /// Returns the members of its group.
     fn members(&self) -> Vec<Member>;
 
+    /// Returns the reason if this node is behind. Its users and settings may then be missing, or days old.
+    fn behind(&self) -> Option<String>;
+
+    /// Returns true if this node has applied all that its group had committed a moment ago.
+    fn is_current(&self) -> bool;
+
     /// Returns the time in seconds since 1970.
     fn unix_seconds(&self) -> u64;
 

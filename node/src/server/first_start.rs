@@ -86,7 +86,7 @@ impl FirstStart {
     /// Runs until aborted.
     pub(super) async fn run(self, shared: Arc<Shared>) {
         let Some(provision) = &self.provision else { return };
-        while shared.raft.ready().is_err() {
+        while super::check_serves(&shared.raft).is_err() {
             sleep(SHORT_PAUSE).await;
         }
         let provisioner = shared.ranges.provisioner();

@@ -130,7 +130,9 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
             }
             announce(&ready_line);
             let raft = &node.shared.raft;
-            let status = || raft.ready().map_or_else(|why| format!("not ready: {why}"), |_| "ready".into());
+            // systemd would end a node that reports `READY` only after a transfer of hours. So only the status waits.
+            let status =
+                || check_serves(raft).map_or_else(|why| format!("not ready: {why}"), |()| "ready".into());
             let reporting = systemd.report_while_running(status, || node.shared.silence());
             tokio::join!(reporting, warn_about_tokens(&node.shared));
         }
@@ -158,6 +160,12 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     closed?;
     tracing::info!("stopped in {:.1} s", stopping_since.elapsed().as_secs_f64());
     dismissed.map_or(Ok(()), Err)
+}
+
+/// Fails while a load balancer must pass the node over, and a rolling restart must wait for it.
+fn check_serves(raft: &RaftNode) -> Result<(), String> {
+    raft.ready()?;
+    raft.check_caught_up()
 }
 
 /// Returns true if the status page may be served at this address. It asks for no token.
@@ -284,9 +292,7 @@ impl HealthSource for NodeHealth {
         if self.shutdown.is_triggered() {
             return Err("the node is stopping".into());
         }
-        // A load balancer must pass the node over, and a rolling restart must wait for it.
-        self.shared.raft.check_has_data()?;
-        self.shared.raft.ready()?;
+        check_serves(&self.shared.raft)?;
         if self.first_start.is_pending() {
             return Err("the node creates the user and the buckets of its settings".into());
         }

@@ -21,7 +21,7 @@ use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::blocking::run_blocking;
 use kv_api::erased::join_all;
-use kv_api::members::MemberChange;
+use kv_api::members::{MemberChange, MemberRole};
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{Compression, Op, OpValue, StoredValue};
 use parking_lot::Mutex;
@@ -67,6 +67,9 @@ pub(crate) struct Facts {
     /// True while value GC is paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub gc_paused: bool,
+    /// True while the node is behind.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_behind: bool,
     /// Progress of the members to which the node sends a transfer or a snapshot.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub transfers: BTreeMap<u64, TransferFigures>,
@@ -257,6 +260,7 @@ impl MemberFacts {
             features: self.supported.iter().map(|feature| feature.name.to_owned()).collect(),
             checksums: self.core.store().log_checksums(),
             gc_paused: self.core.store().gc_is_paused(),
+            is_behind: self.core.catch_up().behind().is_some(),
             transfers: self.core.peers().contacts.transfers(),
             figures: self.figures.lock().clone().map(Box::new),
         }
@@ -482,6 +486,7 @@ impl MemberFacts {
     pub(crate) fn notices(&self) -> Vec<Problem> {
         let mut notices = self.paused_gc();
         notices.extend(self.transfers());
+        notices.extend(self.learners_behind());
         notices.extend(self.waiting_features());
         notices.truncate(StatusReport::PROBLEMS_MAX);
         notices
@@ -494,6 +499,21 @@ impl MemberFacts {
         all.iter()
             .map(|(id, figures)| problem_of(*id, "transfer", format!("node {id} catches up: {figures}")))
             .collect()
+    }
+
+    /// Returns the learners that are behind. No write waits for them, so they must not stop a rolling restart.
+    fn learners_behind(&self) -> Vec<Problem> {
+        let facts = self.last_facts();
+        let is_behind = |id| matches!(facts.get(&id), Some(Some(Facts { is_behind: true, .. })));
+        let learners = self.core.members().into_iter().filter(|member| member.role == MemberRole::Learner);
+        let notice = |id| {
+            problem_of(
+                id,
+                "learner-behind",
+                format!("the learner {id} is behind, and not ready until it has caught up"),
+            )
+        };
+        learners.map(|learner| learner.id).filter(|id| is_behind(*id)).map(notice).collect()
     }
 
     /// Returns the members whose value GC is paused.

@@ -20,9 +20,16 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::facts::MemberFacts;
-use self::state::{Answer, INTERVAL, Members, behind, committed, lacks_purged_entries, stalled_writes};
+use self::state::{
+    Answer, BEHIND, INTERVAL, Members, behind, committed, lacks_purged_entries, says_behind, stalled_writes,
+};
 use crate::raft::peer::{StatusReport, peer_call};
-use crate::raft::{Core, Directories};
+use crate::raft::{CATCH_UP_PATIENCE, Core, Directories};
+
+/// Target of the log messages. Filters in `RUST_LOG` depend on it.
+const LOG: &str = "kvnode::raft::members";
+/// Time between two questions to a member that is behind.
+const BEHIND_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Poll of all members, and the reports that follow from it.
 pub(crate) struct MemberPoll {
@@ -51,14 +58,48 @@ impl MemberPoll {
 
     /// Polls all members at intervals, until aborted.
     pub(crate) async fn run(self: Arc<Self>) {
+        let mut was_behind = None;
         loop {
             sleep(INTERVAL).await;
+            self.log_own_lag(&mut was_behind);
             let answers = self.ask_all().await;
             self.members.update(&answers, &self.core.peers().contacts);
             *self.answers.lock() = answers;
             let differing = self.members.differing().into_iter();
             let others = differing.filter(|problem| problem.node != Some(self.core.id()));
             self.core.health().set_problems("members", others.collect());
+        }
+    }
+
+    /// Logs that this node has fallen behind or has caught up. `was_behind`: what was logged last.
+    fn log_own_lag(&self, was_behind: &mut Option<bool>) {
+        let catch_up = self.core.catch_up();
+        if let Some(why) = catch_up.behind() {
+            match was_behind.replace(true) {
+                None => tracing::info!(target: LOG, "{why}: it is not ready until it has caught up"),
+                Some(false) => tracing::warn!(target: LOG, "{why}: it is not ready until it has caught up"),
+                Some(true) => {}
+            }
+        } else if catch_up.check().is_ok()
+            && self.core.others().next().is_some()
+            && was_behind.replace(false) != Some(false)
+        {
+            tracing::info!(target: LOG, "node {} has caught up with the cluster", self.core.id());
+        }
+    }
+
+    /// Returns true if a voter answers this leader, and does not catch up within a moment.
+    pub(crate) async fn stays_behind(&self, id: u64, addr: String) -> bool {
+        let until = Instant::now() + CATCH_UP_PATIENCE;
+        loop {
+            let voter = self.ask(id, addr.clone()).await;
+            let leader = self.ask(self.core.id(), String::new()).await;
+            let is_behind =
+                voter.report.as_ref().is_ok_and(says_behind) || lacks_purged_entries(&voter, &leader);
+            if !is_behind || Instant::now() >= until {
+                return is_behind;
+            }
+            sleep(BEHIND_INTERVAL).await;
         }
     }
 
@@ -100,20 +141,22 @@ impl MemberPoll {
         if status.role == Role::Leader {
             problems.extend(self.members.refusals(&self.answers.lock()));
         }
-        // The node that an operator asks cannot always tell: it may run an older version, or not know the leader.
-        let receives_snapshot = self.core.health().receives_snapshot();
+        // Only this node knows its lag. As a problem, that also reaches members of older versions.
         let has_no_vote = |problem: &Problem| {
             problem.node == Some(status.id) && ["joining", "copy"].contains(&&*problem.kind)
         };
-        if receives_snapshot && self.core.voters().contains(&status.id) && !problems.iter().any(has_no_vote) {
-            problems.push(behind(status.id, &self.core.address()));
+        if let Err(why) = self.core.catch_up().check()
+            && self.core.voters().contains(&status.id)
+            && !problems.iter().any(has_no_vote)
+        {
+            problems.insert(0, behind(status.id, &why));
         }
         problems.truncate(StatusReport::PROBLEMS_MAX);
         StatusReport {
             status,
             address: self.core.address(),
             durable_next: self.core.store().log().durable_next(),
-            receives_snapshot,
+            receives_snapshot: self.core.health().receives_snapshot(),
             problems,
         }
     }
@@ -171,6 +214,8 @@ impl MemberPoll {
         });
         let leader_id = quorum.ok();
         let mut problems = assess(no_quorum, leader_id, answers, &self.members);
+        // Without a leader, no node can catch up.
+        problems.retain(|problem| leader_id.is_some() || problem.kind != BEHIND);
         if let Some(leader) = answers.iter().find(|answer| Some(answer.id) == leader_id) {
             let voter_ids = self.core.voters();
             let voters: Vec<&Answer> =
@@ -178,7 +223,8 @@ impl MemberPoll {
             for voter in voters.iter().filter(|voter| lacks_purged_entries(voter, leader)) {
                 // Another problem of the node, such as a refusal, says more.
                 if problems.iter().all(|problem| problem.node != Some(voter.id)) {
-                    problems.push(behind(voter.id, &voter.addr));
+                    let why = format!("node {} lacks data until its transfer has ended", voter.id);
+                    problems.push(behind(voter.id, &why));
                 }
             }
             problems.extend(stalled_writes(&voters, leader));

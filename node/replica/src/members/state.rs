@@ -18,6 +18,8 @@ use crate::raft::{Core, DIFFERS, problem_of};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
 const LOG: &str = "kvnode::raft::members";
+/// Kind of the problem of a voter that has not caught up.
+pub(super) const BEHIND: &str = "behind";
 /// Time between two polls of all members.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// Time without an answer after which a member is unreachable: two missed polls, so that a single lost answer
@@ -372,19 +374,23 @@ fn refusal(Answer { id, addr, .. }: &Answer, state: &State) -> Problem {
     problem_of(*id, "refuses", format!("node {id} at {addr} {state}"))
 }
 
-/// Returns true if a member lacks entries which the leader has purged.
+/// Returns true if a member lacks entries which the leader has purged. It is then behind, which an older version does not report.
 pub(super) fn lacks_purged_entries(member: &Answer, leader: &Answer) -> bool {
     matches!((&member.report, &leader.report), (Ok(own), Ok(leader)) if own.durable_next < leader.status.first_log)
 }
 
-/// Returns the problem of a voter that needs a transfer.
-pub(super) fn behind(id: u64, addr: &str) -> Problem {
-    let message =
-        format!("node {id} at {addr} confirms no writes until its transfer has ended: stop no other node");
-    problem_of(id, "behind", message)
+/// Returns true if a voter reports that it is behind.
+pub(crate) fn says_behind(report: &StatusReport) -> bool {
+    let is_own = |problem: &Problem| problem.node == Some(report.status.id) && problem.kind == BEHIND;
+    report.receives_snapshot || report.problems.iter().any(is_own)
 }
 
-/// Returns the problem of a cluster that has a leader, but commits nothing: its majority needs a voter that is behind.
+/// Returns the problem of a voter that is behind. `why` names the voter.
+pub(super) fn behind(id: u64, why: &str) -> Problem {
+    problem_of(id, BEHIND, format!("{why}: stop no other node"))
+}
+
+/// Returns the problem of a cluster that has a leader, but commits nothing: its majority needs a voter that waits for a transfer.
 pub(super) fn stalled_writes(voters: &[&Answer], leader: &Answer) -> Option<Problem> {
     let answering = voters.iter().filter(|voter| voter.report.is_ok());
     let (lacking, confirming): (Vec<&&Answer>, Vec<_>) =

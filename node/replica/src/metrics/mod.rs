@@ -157,6 +157,8 @@ impl<'a> Metrics<'a> {
         let (status, leader) = (raft.own_status(), raft.leader());
         let help = "1 if this node works and a majority has acknowledged a leader recently, else 0.";
         self.gauge("kvnode_ready", help, raft.ready().is_ok().into());
+        let help = "1 until this node has caught up with the cluster, and while it is behind, else 0.";
+        self.gauge("kvnode_behind", help, raft.check_caught_up().is_err().into());
         self.gauge("kvnode_members", "Number of members of the cluster.", raft.members().len() as u64);
         self.peers(&raft.peers());
         self.transfers(&raft.core().peers().contacts.transfers());

@@ -21,6 +21,7 @@ use tokio::sync::{Mutex, RwLock, RwLockWriteGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::admission::Admission;
+use super::catch_up::CatchUp;
 use super::health::Health;
 use super::joint::JointChange;
 use super::paired_reads::{self, PairedReads};
@@ -305,17 +306,12 @@ impl Core {
         if self.store().applied().is_some_and(|applied| applied.index >= index) {
             return Ok(());
         }
-        // A transfer can take a day, and each read would wait for its deadline before the client asks another node.
-        self.check_has_data().map_err(KvError::Unavailable)?;
-        self.wait_applied(index).await
+        Box::pin(self.catch_up().unless_behind(self.wait_applied(index))).await?
     }
 
-    /// Returns an error while this node receives a transfer or a snapshot.
-    pub(crate) fn check_has_data(&self) -> Result<(), String> {
-        if self.health.receives_snapshot() {
-            return Err(format!("node {} lacks data until its transfer has ended", self.node_id));
-        }
-        Ok(())
+    /// Returns the answers to the question whether this node is behind.
+    pub(crate) fn catch_up(&self) -> CatchUp<'_> {
+        CatchUp::of(self)
     }
 
     /// Returns once this node has applied the entry `index`, which must be committed.

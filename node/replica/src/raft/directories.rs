@@ -226,8 +226,8 @@ impl Directories {
     /// and members without a vote yet.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let mut problems = self.problems_by_own_records();
-        if self.core.health().receives_snapshot() {
-            // Until the install, the records of this node are outdated or missing. So it judges only itself.
+        if self.core.catch_up().behind().is_some() {
+            // Until it has caught up, the records of this node are outdated or missing. So it judges only itself.
             let id = self.core.id();
             problems.retain(|problem| problem.node == Some(id));
             let stage = self.core.admission().stage(&self.core.admission().membership());
@@ -273,6 +273,11 @@ impl Directories {
                     _ => None,
                 }
             }
+            // A replaced node has the same records as one of a new cluster, and only a leader tells them apart.
+            Stage::Listed if self.core.catch_up().check().is_err() => Some(format!(
+                "node {} has a new data directory, and waits for the other nodes",
+                self.core.id()
+            )),
             _ => Some(
                 "the cluster has not recorded the data directories of its nodes yet: it does once all have \
                  answered, or a client writes"

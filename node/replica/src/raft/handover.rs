@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::core::Core;
 use crate::members::MemberPoll;
+use crate::members::state::says_behind;
 
 const LOG: &str = "kvnode::raft::handover";
 
@@ -180,6 +181,10 @@ impl Handover {
             return invalid(format!(
                 "node {id} lacks the last {lacks} entries of the log: wait until it has them"
             ));
+        }
+        // A few entries may have many bytes.
+        if says_behind(&report) && self.poll.stays_behind(id, member.addr.clone()).await {
+            return invalid(format!("node {id} is behind: wait until it has caught up"));
         }
         Ok(())
     }

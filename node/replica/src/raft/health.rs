@@ -19,10 +19,11 @@ use kv_api::admin::Problem;
 use kv_vlog::OnFatal;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, Raft, RaftMetrics, ServerState};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
+use super::lag::Lag;
 use super::peer::StatusReport;
 use super::storage::StateMachine;
 use super::types::TypeConfig;
@@ -49,6 +50,7 @@ pub(crate) struct Health {
     /// Time of the last quorum acknowledgement that a leader has reported to this node.
     acked: Mutex<Option<Instant>>,
     snapshot: Mutex<Transfer>,
+    lag: Mutex<Lag>,
     /// Problems that this node knows, by the part of the node that found them.
     problems: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
     watchdog: Watchdog,
@@ -68,7 +70,12 @@ impl Health {
     pub(super) fn new(election_timeout_ms: &Range<u64>) -> Self {
         let timeout = Duration::from_millis(election_timeout_ms.end);
         let (acked, snapshot, problems, watchdog) = Default::default();
-        Self { started: Instant::now(), timeout, acked, snapshot, problems, watchdog }
+        let lag = Mutex::new(Lag::new(timeout));
+        Self { started: Instant::now(), timeout, acked, snapshot, lag, problems, watchdog }
+    }
+
+    pub(super) fn lag(&self) -> MutexGuard<'_, Lag> {
+        self.lag.lock()
     }
 
     /// Records the age of the last quorum acknowledgement, which a leader sends with each request.

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kv_api::KvError;
+use kv_api::erased::join_all;
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_vfs::planted_bug;
-use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::bootstrap::Bootstrap;
 use super::core::Core;
@@ -19,6 +19,7 @@ use super::handover::Handover;
 use super::types::{RaftMembership, Step, client_view};
 use crate::address::Address;
 use crate::identity::{BootstrapPhase, Directory, RaftMember, Stage, new_bootstrap};
+use crate::members::MemberPoll;
 use crate::members::facts::MemberFacts;
 
 const LOG: &str = "kvnode::raft::membership";
@@ -37,7 +38,7 @@ struct CurrentMembership<'a> {
     cluster_id: [u8; 16],
     /// Members that answer, this one included.
     answering: BTreeSet<u64>,
-    /// Members that confirm no entry for now, because they need a transfer or refuse entries.
+    /// Voters that confirm no new entry for now, because they are behind or refuse entries.
     behind: BTreeSet<u64>,
 }
 
@@ -275,15 +276,15 @@ impl CurrentMembership<'_> {
     }
 }
 
-/// Returns the members that cannot take the next entries of this leader.
-fn members_behind(core: &Core) -> BTreeSet<u64> {
-    let purged = core.store().log().state().purged.map(|at| at.index);
-    let replication = core.raft().metrics().borrow_watched().replication.clone().unwrap_or_default();
-    let is_behind = |id: u64, has: Option<u64>| {
-        (has.is_some() && has < purged) || !core.peers().contacts.of(id).confirms_writes()
+/// Returns the voters that cannot take the next entries of this leader.
+async fn voters_behind(core: &Core, poll: &MemberPoll) -> BTreeSet<u64> {
+    let voters = core.voters();
+    let others = core.addresses().into_iter().filter(|(id, _)| *id != core.id() && voters.contains(id));
+    let judge = |(id, addr)| async move {
+        let is_behind = !core.peers().contacts.of(id).confirms_writes() || poll.stays_behind(id, addr).await;
+        is_behind.then_some(id)
     };
-    let others = replication.into_iter().filter(|(id, _)| *id != core.id());
-    others.filter(|(id, has)| is_behind(*id, has.map(|at| at.index()))).map(|(id, _)| id).collect()
+    join_all(others.map(judge)).await.into_iter().flatten().collect()
 }
 
 fn invalid<T>(why: String) -> Result<T, KvError> {
@@ -302,6 +303,7 @@ pub(super) async fn change(
     core: &Core,
     bootstrap: &Arc<Bootstrap>,
     facts: &MemberFacts,
+    poll: &MemberPoll,
     handover: &Handover,
     change: MemberChange,
     dry_run: bool,
@@ -329,13 +331,14 @@ pub(super) async fn change(
         let why = "another change of the members is in progress; try again in a moment";
         return Err(KvError::Unavailable(why.into()));
     }
+    let (answering, behind) = tokio::join!(bootstrap.answering(), voters_behind(core, poll));
     let current = CurrentMembership {
         members,
         own: core.id(),
         own_directory: core.admission().credentials().directory,
         cluster_id: core.cluster_id(),
-        answering: bootstrap.answering().await,
-        behind: members_behind(core),
+        answering,
+        behind,
     };
     let plan = current.plan(&change)?;
     facts.check_features_of_new_member(&change).await?;

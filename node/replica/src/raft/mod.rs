@@ -30,12 +30,14 @@
 
 mod admission;
 mod bootstrap;
+mod catch_up;
 mod core;
 mod directories;
 pub mod features;
 mod handover;
 pub mod health;
 mod joint;
+mod lag;
 mod log_holds;
 mod membership;
 mod node;
@@ -59,6 +61,7 @@ pub(crate) use directories::Directories;
 pub use directories::Observed;
 pub(crate) use handover::Handover;
 pub(crate) use health::problem_of;
+pub(crate) use lag::CATCH_UP_PATIENCE;
 pub use node::RaftNode;
 pub(crate) use restored::DIFFERS;
 pub use start::{Join, NodeConfig};

@@ -350,10 +350,10 @@ impl RaftNode {
         self.0.core.ready()
     }
 
-    /// Fails while this node lacks the data to answer reads.
+    /// Fails while this node is behind, or does not know yet whether it is.
     #[doc(hidden)]
-    pub fn check_has_data(&self) -> Result<(), String> {
-        self.0.core.check_has_data()
+    pub fn check_caught_up(&self) -> Result<(), String> {
+        self.0.core.catch_up().check()
     }
 
     /// Returns the address at which the other members know this node.
@@ -543,8 +543,8 @@ impl RaftNode {
         change: MemberChange,
         dry_run: bool,
     ) -> BoxFuture<'_, Result<MembersChange, KvError>> {
-        let Parts { core, bootstrap, facts, handover, .. } = &*self.0;
-        Box::pin(membership::change(core, bootstrap, facts, handover, change, dry_run))
+        let Parts { core, bootstrap, facts, poll, handover, .. } = &*self.0;
+        Box::pin(membership::change(core, bootstrap, facts, poll, handover, change, dry_run))
     }
 
     /// Returns once this node belongs to a cluster: the one that it joins, or its own.

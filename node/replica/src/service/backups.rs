@@ -74,10 +74,12 @@ impl OpenBackups {
 
 /// Waits until this node has all writes that were acknowledged before the call.
 pub(super) async fn catch_up(call: &ClientCall) -> Result<(), KvError> {
-    call.raft.read_barrier().await.map_err(|error| match call.raft.core().check_has_data() {
+    call.raft.read_barrier().await.map_err(|error| match call.raft.check_caught_up() {
         // With `Unavailable`, the client would try the same node again for hours.
-        Err(why) => KvError::Failed(format!("{why}: back up another node")),
-        Ok(()) => error,
+        Err(why) if call.raft.core().health().receives_snapshot() => {
+            KvError::Failed(format!("{why}: back up another node"))
+        }
+        _ => error,
     })
 }
 

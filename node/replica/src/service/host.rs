@@ -57,6 +57,14 @@ impl GatewayHost for Host {
         self.shared.raft.members()
     }
 
+    fn behind(&self) -> Option<String> {
+        self.shared.raft.core().catch_up().behind()
+    }
+
+    fn is_current(&self) -> bool {
+        self.shared.raft.core().catch_up().is_current()
+    }
+
     fn unix_seconds(&self) -> u64 {
         self.shared.store.unix_ms() / 1000
     }

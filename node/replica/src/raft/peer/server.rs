@@ -160,6 +160,9 @@ impl PeerService {
         let is_outdated_leader = self.parts.vote_above(&from_wire_vote(request.vote)).is_some();
         if !is_outdated_leader {
             self.parts.core.health().record_quorum_age(request.quorum_age_ms);
+            if let Some(committed) = request.committed {
+                self.parts.core.catch_up().announce(request.vote.term, committed.into());
+            }
         }
         let entries: Vec<RaftEntry> = request
             .entries

@@ -137,9 +137,10 @@ pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
     })
 }
 
-/// Returns true if this node knows no users.
+/// Returns true if this node knows no users, and not because it is behind.
 async fn has_no_users(shared: &Arc<Shared>) -> bool {
-    current_users(shared).await.is_ok_and(|known| known.users.is_empty())
+    shared.raft.core().catch_up().behind().is_none()
+        && current_users(shared).await.is_ok_and(|known| known.users.is_empty())
 }
 
 /// Returns false for a count of system changes that was read during one. The store may then show newer users than any
@@ -176,10 +177,13 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
             return Ok(Some(found.clone()));
         }
         // The user may be so new that this node does not know it yet. No client repeats this step during an election.
-        while let Err(error) = shared.raft.read_barrier().await {
-            last_error = Some(error);
-            sleep(LOOKUP_INTERVAL).await;
-        }
+        let barrier = async {
+            while let Err(error) = shared.raft.read_barrier().await {
+                last_error = Some(error);
+                sleep(LOOKUP_INTERVAL).await;
+            }
+        };
+        Box::pin(shared.raft.core().catch_up().unless_behind(barrier)).await?;
         Ok(current_users(shared).await?.with_secret.get(name).cloned())
     };
     let found = timeout(LOOKUP_TIME_MAX, lookup).await;

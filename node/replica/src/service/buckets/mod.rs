@@ -138,7 +138,7 @@ impl Buckets {
         .await
     }
 
-    /// Returns the settings after each change that was acknowledged before this call.
+    /// Returns the settings after each change that was acknowledged before this call. Fails at once if this node is behind.
     pub(crate) async fn newest(
         &self,
         shared: &Arc<Shared>,
@@ -146,10 +146,13 @@ impl Buckets {
     ) -> Result<Arc<BucketTable>, KvError> {
         let mut last_error = KvError::Unavailable("the settings of buckets were not read in time".into());
         let reading = async {
-            while let Err(error) = shared.raft.read_barrier().await {
-                last_error = error;
-                sleep(RETRY_INTERVAL).await;
-            }
+            let barrier = async {
+                while let Err(error) = shared.raft.read_barrier().await {
+                    last_error = error;
+                    sleep(RETRY_INTERVAL).await;
+                }
+            };
+            shared.raft.core().catch_up().unless_behind(barrier).await?;
             self.current(shared).await
         };
         timeout(patience, Box::pin(reading)).await.map_err(|_| last_error)?

@@ -127,7 +127,9 @@ impl ClientCall {
     pub(super) async fn barrier(&self, consistency: Consistency) -> Result<(), KvError> {
         match consistency {
             Consistency::Linearizable => self.raft.read_barrier().await,
-            Consistency::Stale => self.raft.wait_recovered().await,
+            Consistency::Stale => {
+                self.raft.core().catch_up().unless_behind(self.raft.wait_recovered()).await?
+            }
         }
     }
 
