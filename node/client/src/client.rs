@@ -200,6 +200,12 @@ impl Client {
         call.send(&self.inner, &|_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await.map(drop)
     }
 
+    /// Names further nodes of the group. A node that cannot check the token does not name them itself.
+    #[doc(hidden)]
+    pub fn add_nodes(&self, addresses: &[String]) {
+        self.inner.add_addresses(addresses);
+    }
+
     pub(crate) fn reader(&self) -> KeyReader<'_> {
         KeyReader::new(self)
     }

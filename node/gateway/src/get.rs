@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{VersionChoice, VersionFacts};
-use kv_client::{Client, Download, Error, PieceMemory, ValueStream};
+use kv_client::{Cause, Client, Download, Error, PieceMemory, ValueStream};
 
 use crate::reply::{HttpError, etag, http_date, set};
 use crate::request::{AskedRange, header, lists_revision};
@@ -24,6 +24,9 @@ const LOG: &str = "kvnode::gateway::get";
 
 /// Length of a piece of a download: whole chunks of a value on disk. Each connection may hold one piece.
 const PIECE_BYTES: u32 = 256 << 10;
+
+/// Number of versions that a get tries to send.
+const ATTEMPTS_MAX: u32 = 3;
 
 /// Returns the memory of all downloads. `ahead_bytes`: that for pieces which are read ahead.
 pub(crate) fn download_memory(ahead_bytes: u32) -> PieceMemory {
@@ -103,6 +106,33 @@ pub(crate) fn as_body(content: ValueStream) -> Body {
     )
 }
 
+/// Answer to a get, without its body.
+pub(crate) struct GetAnswer {
+    pub response: Response,
+    /// Version and range of the body; `None`: there is none.
+    pub content: Option<(Download, Range<u64>)>,
+}
+
+/// Adds the body to the answer that `prepare` returns. Begins again if the version is lost before its first piece, because its
+/// node has stopped: the client has seen nothing of it, so it can get the present one.
+pub(crate) async fn answer_with_body<E: From<Error>, F: Future<Output = Result<GetAnswer, E>>>(
+    memory: &PieceMemory,
+    prepare: impl Fn() -> F,
+) -> Result<Response, E> {
+    let mut attempts = 1;
+    loop {
+        let GetAnswer { mut response, content } = prepare().await?;
+        let Some((download, range)) = content else { return Ok(response) };
+        match download.read(range, memory).await {
+            Err(error) if error.cause() == Some(Cause::Replaced) && attempts < ATTEMPTS_MAX => attempts += 1,
+            read => {
+                *response.body_mut() = as_body(read?);
+                return Ok(response);
+            }
+        }
+    }
+}
+
 pub(crate) async fn get(
     client: Client,
     key: Bytes,
@@ -110,6 +140,15 @@ pub(crate) async fn get(
     head: &Parts,
     memory: &PieceMemory,
 ) -> Result<Response, HttpError> {
+    answer_with_body(memory, || prepare(&client, key.clone(), version, head)).await
+}
+
+async fn prepare(
+    client: &Client,
+    key: Bytes,
+    version: Option<u64>,
+    head: &Parts,
+) -> Result<GetAnswer, HttpError> {
     let (headers, has_body) = (&head.headers, head.method == Method::GET);
     let asked = header(headers, RANGE).filter(|_| has_body).and_then(AskedRange::parse);
     let first_read = match [IF_MATCH, IF_NONE_MATCH, IF_RANGE].iter().any(|name| headers.contains_key(name)) {
@@ -118,14 +157,14 @@ pub(crate) async fn get(
         true => FirstRead::Undecided(asked),
     };
     let found = match version {
-        Some(id) => Some(first_read.open_by_id(&client, key.clone(), id).await?),
-        None => first_read.open(&client, key.clone()).await?,
+        Some(id) => Some(first_read.open_by_id(client, key.clone(), id).await?),
+        None => first_read.open(client, key.clone()).await?,
     };
     let Some(download) = found else {
         let hint = if key.ends_with(b"/") { "; add ?list for the keys with this prefix" } else { "" };
         return Err(HttpError::new(StatusCode::NOT_FOUND, format!("no such key{hint}")));
     };
-    let (&ListedKey { revision, value_bytes, written_at, .. }, mut response) =
+    let (&ListedKey { revision, value_bytes, written_at, expires_at, .. }, mut response) =
         (download.stored_info(), Response::default());
     if lists_revision(headers, IF_MATCH, revision) == Some(false) {
         return Err(Error::Refused { key, current: Some(revision) }.into());
@@ -136,7 +175,7 @@ pub(crate) async fn get(
     }
     if lists_revision(headers, IF_NONE_MATCH, revision) == Some(true) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
-        return Ok(response);
+        return Ok(GetAnswer { response, content: None });
     }
     let mut range = 0..value_bytes;
     let is_current = lists_revision(headers, IF_RANGE, revision) != Some(false);
@@ -154,10 +193,8 @@ pub(crate) async fn get(
     set(&mut response, CONTENT_TYPE, content_type(&key));
     set(&mut response, CONTENT_LENGTH, range.end - range.start);
     set(&mut response, ACCEPT_RANGES, "bytes");
-    let content = download.read(if has_body { range } else { 0..0 }, memory).await?;
-    if let Some(time) = content.expires_at {
+    if let Some(time) = expires_at {
         set(&mut response, HeaderName::from_static("kvnode-expires-at"), time);
     }
-    *response.body_mut() = as_body(content);
-    Ok(response)
+    Ok(GetAnswer { response, content: Some((download, if has_body { range } else { 0..0 })) })
 }

@@ -31,6 +31,11 @@ impl HttpError {
         Self { status, message: bounded_message(message), header: None }
     }
 
+    /// Returns the refusal of a node that is behind.
+    pub(crate) fn behind(why: &str) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, format!("{why}: send the request to another node"))
+    }
+
     pub(crate) fn message(&self) -> &str {
         &self.message
     }

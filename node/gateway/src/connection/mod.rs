@@ -128,9 +128,17 @@ impl Caller {
         if is_for_s3 && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
             return Box::pin(self.s3.respond(head, credential, body)).await;
         }
+        let host = &self.gateway.resources.host;
         let answer = match admitted {
-            Ok(Some((resource, token))) => native.route(&head, resource, token, body).await,
             Ok(None) => Ok(web_rules::preflight()),
+            // This node may lack the setting that allows the request. Browsers and caches would keep another refusal.
+            _ if is_for_s3
+                && Credential::may_be_open(s3, &head)
+                && let Some(why) = host.behind() =>
+            {
+                Err(HttpError::behind(&why))
+            }
+            Ok(Some((resource, token))) => native.route(&head, resource, token, body).await,
             Err(refusal) => Err(refusal),
         };
         native_response(answer)

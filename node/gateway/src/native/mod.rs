@@ -11,9 +11,10 @@ mod versions;
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
+use kv_api::host::GatewayHost;
 use kv_api::transport::ConnectionSlot;
 use kv_api::transport::budget::{Account, SMALL_BYTES};
-use kv_client::Ttl;
+use kv_client::{Client, Ttl};
 
 pub(crate) use self::data_browser::DataBrowser;
 pub(crate) use self::lists::has_events;
@@ -61,6 +62,9 @@ impl<'c> NativeApi<'c> {
     ) -> Result<Response, HttpError> {
         let GatewayResources { clients, groups, host, .. } = &*self.gateway.resources;
         let client = clients.with_token(token)?;
+        if !host.is_current() {
+            prepare_forwarding(&**host, &client)?;
+        }
         let headers = &head.headers;
         // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
         let takes_memory = match action {
@@ -109,4 +113,15 @@ impl<'c> NativeApi<'c> {
             }
         }
     }
+}
+
+/// Lets the client of a node that lags ask the other members, also if the node does not know its token yet.
+fn prepare_forwarding(host: &dyn GatewayHost, client: &Client) -> Result<(), HttpError> {
+    let members = host.members();
+    if members.iter().any(|member| member.id == host.node_id()) {
+        client.add_nodes(&Vec::from_iter(members.into_iter().map(|member| member.addr)));
+        return Ok(());
+    }
+    // A joining node learns the present members only with its data.
+    host.behind().map_or(Ok(()), |why| Err(HttpError::behind(&why)))
 }

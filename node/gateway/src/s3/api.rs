@@ -81,6 +81,19 @@ impl S3Api {
         format!("{:04X}{:012X}", self.host().node_id(), self.requests.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// Refuses a request on a node that is behind. No other node can take it: this one verifies its signature, and shapes its
+    /// answer by the settings of its bucket.
+    pub(super) async fn check_caught_up(&self) -> Result<(), S3Error> {
+        if self.host().behind().is_some() {
+            // This waits for a node that has only just become behind.
+            self.host()
+                .newest_buckets(SETTINGS_WAIT_MAX)
+                .await
+                .map_err(|error| S3Code::SlowDown.because(error))?;
+        }
+        Ok(())
+    }
+
     /// Returns the user of an access key; `None` for `anonymous`.
     pub(super) async fn find_user(&self, access_key: &str) -> Result<Option<Arc<S3User>>, S3Error> {
         const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
@@ -182,12 +195,10 @@ impl S3Api {
         Box::pin(async move {
             // First the barrier, at which a node that lags also learns of other groups.
             let own = self.host().newest_buckets(SETTINGS_WAIT_MAX).await?;
-            if self.host().has_other_groups() {
-                match VersionCalls::new(client).versioning(key).await {
-                    // An older node lacks the call. Without the right to the key, the request itself is denied.
-                    Err(Error::Protocol { .. } | Error::Denied(_)) => {}
-                    answer => return answer.map_err(|error| KvError::Unavailable(error.to_string())),
-                }
+            if self.host().has_other_groups()
+                && let Some(answer) = ask_for_versioning(client, key).await
+            {
+                return answer;
             }
             Ok(split_key(key).and_then(|(bucket, _)| own.get(bucket)?.versioning))
         })
@@ -207,6 +218,18 @@ impl S3Api {
     /// Returns the time in seconds since 1970.
     pub(crate) fn now(&self) -> u64 {
         self.host().unix_seconds()
+    }
+}
+
+/// Asks the group of a key for its versioning. `None`: the settings of this node must decide.
+pub(super) async fn ask_for_versioning(
+    client: &Client,
+    key: &Bytes,
+) -> Option<Result<Option<Versioning>, KvError>> {
+    match VersionCalls::new(client).versioning(key).await {
+        // An older node lacks the call. Without the right to the key, the request itself is denied.
+        Err(Error::Protocol { .. } | Error::Denied(_)) => None,
+        answer => Some(answer.map_err(|error| KvError::Unavailable(error.to_string()))),
     }
 }
 

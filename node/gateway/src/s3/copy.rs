@@ -203,7 +203,7 @@ async fn copy(
         {
             xml.field("ETag", etag).time("LastModified", call.api.now());
             object.digests.iter().for_each(|digests| digests.write_checksum(&mut xml));
-            return Ok(CopiedObject { document: xml, id: new_id(call, revision).await });
+            return Ok(CopiedObject { document: xml, id: new_id(call, revision).await? });
         }
     }
     check_length(object.bytes)?;
@@ -214,7 +214,7 @@ async fn copy(
     digests.write_checksum(
         xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", call.api.now()),
     );
-    Ok(CopiedObject { document: xml, id: new_id(call, revision).await })
+    Ok(CopiedObject { document: xml, id: new_id(call, revision).await? })
 }
 
 /// Gives the request's object other attributes without a copy, and returns its ETag and revision. Returns `None` if it is not

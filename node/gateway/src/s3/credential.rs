@@ -50,6 +50,12 @@ impl Credential {
         api.find_setting(|buckets| buckets.policy(&bucket).map(|_| Self::Public(buckets.clone()))).await
     }
 
+    /// Returns true for a request without a signature that a policy or a CORS rule could allow.
+    pub(crate) fn may_be_open(api: &S3Api, head: &Parts) -> bool {
+        let may_be_public = is_read(head) && api.options.allows_public_buckets;
+        (may_be_public || head.method == Method::OPTIONS) && unsigned_path(api, head).is_some()
+    }
+
     /// Returns true for a read that any web site may link or embed. Any page can sign as `anonymous`.
     pub(super) fn may_be_embedded(&self, head: &Parts) -> bool {
         let is_of_user = self.access_key() != Some(kv_api::users::SecretKey::ANONYMOUS);

@@ -49,7 +49,6 @@ pub(super) async fn delete_if(
     version: Option<u64>,
     conditions: WriteConditions,
 ) -> Result<DeletedObject, S3Error> {
-    let bucket = &call.request.bucket;
     let conditions = WriteConditions { accepts_missing: true, ..conditions };
     if let Some(id) = version
         && versioning::is_set(call, &key).await?
@@ -57,7 +56,7 @@ pub(super) async fn delete_if(
         return Box::pin(remove_version(call, key, id, &conditions)).await;
     }
     check_is_null(version)?;
-    if !conditions.is_empty() && versioning::applied(call, bucket).await.is_some() {
+    if !conditions.is_empty() && versioning::recent(call, &key).await?.is_some() {
         // A condition names an object. Without one, there is nothing for a marker to hide.
         match Box::pin(VersionCalls::new(&call.client).info(key.clone(), VersionChoice::Latest)).await? {
             None => return Ok(DeletedObject::default()),
@@ -69,7 +68,7 @@ pub(super) async fn delete_if(
     }
     let revision = conditions.commit(&call.client, &key, Batch::new().delete(key.clone())).await?;
     let marker =
-        versioning::applied(call, bucket).await.map(|it| if it.is_suspended { NULL_ID } else { revision });
+        versioning::after_write(call, &key).await?.map(|it| if it.is_suspended { NULL_ID } else { revision });
     Ok(DeletedObject { revision: Some(revision), marker })
 }
 

@@ -170,7 +170,7 @@ async fn delete_share(
     let has_versioning = if share.iter().any(|object| object.version.is_some()) {
         versioning::is_set(call, &any_key).await
     } else {
-        Ok(versioning::applied(call, &call.request.bucket).await.is_some())
+        versioning::recent(call, &any_key).await.map(|it| it.is_some())
     };
     let has_versioning = match has_versioning {
         Err(error) if is_divided => {

@@ -112,6 +112,7 @@ impl S3Connection {
         let may_be_embedded = credential.may_be_embedded(&head);
         let answer = async {
             api.check_head(&head)?;
+            api.check_caught_up().await?;
             let (identity, request, form) = match &credential {
                 Credential::Signature(signature) => {
                     let signature = signature.as_ref().map_err(S3Error::clone)?;

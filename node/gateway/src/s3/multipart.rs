@@ -328,7 +328,7 @@ async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<
     }
     let batch = locked(join.described(digests.encode_with(&attributes)), lock);
     let revision = conditions.commit(&call.client, &call.request.key(), batch).await?;
-    Ok(CompletedUpload { digests, id: new_id(call, revision).await })
+    Ok(CompletedUpload { digests, id: new_id(call, revision).await? })
 }
 
 /// Returns the checksum of the object, if its creation or its completion asks for one. Verifies that of the completion.

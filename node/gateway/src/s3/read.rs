@@ -17,7 +17,7 @@ use super::multipart::part_number;
 use super::request::LISTED_MAX;
 use super::versions::{FoundObject, NamedObject, describe_object, with_id};
 use super::xml_writer::XmlWriter;
-use crate::get::{FirstRead, as_body, set_partial};
+use crate::get::{FirstRead, GetAnswer, answer_with_body, set_partial};
 use crate::reply::set;
 use crate::request::AskedRange;
 
@@ -33,6 +33,10 @@ struct AnsweredBytes {
 }
 
 pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
+    answer_with_body(&call.api.resources.downloads, || prepare_object(call)).await
+}
+
+async fn prepare_object(call: &S3Call) -> Result<GetAnswer, S3Error> {
     let request = &call.request;
     let named = NamedObject::of(call);
     let (conditions, if_range) = (ReadConditions::of_read(&request.headers), request.header(IF_RANGE));
@@ -57,7 +61,7 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
     object.set_cache_headers(&mut response);
     if !conditions.is_wanted(&object)? {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
-        return Ok(response);
+        return Ok(GetAnswer { response, content: None });
     }
     let is_current =
         |version: &str| version == object.quoted_etag() || parse_time(version) == Some(object.modified);
@@ -87,10 +91,7 @@ pub(super) async fn get_object(call: &S3Call) -> Result<Response, S3Error> {
     let range = range.unwrap_or(0..object.bytes);
     set(&mut response, CONTENT_LENGTH, range.end - range.start);
     response.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    let content =
-        download.read(if request.is_head { 0..0 } else { range }, &call.api.resources.downloads).await?;
-    *response.body_mut() = as_body(content);
-    Ok(response)
+    Ok(GetAnswer { response, content: Some((download, if request.is_head { 0..0 } else { range })) })
 }
 
 /// Sets the headers that parameters such as `response-content-type` name.

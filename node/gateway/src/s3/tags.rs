@@ -111,8 +111,7 @@ async fn retag(call: &S3Call, tags: &Tags) -> Result<Option<String>, S3Error> {
     let key = call.request.key();
     call.check_may_write(&key)?;
     allow(call, tags).await?;
-    let may_have_id =
-        call.request.version.is_some() || versioning::applied(call, &call.request.bucket).await.is_some();
+    let may_have_id = call.request.version.is_some() || versioning::recent(call, &key).await?.is_some();
     let version = if may_have_id { describe_object(call).await?.facts } else { None };
     let retagged = match version {
         Some(version) => {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv_api::buckets::{BucketChange, DefaultRetention, RetentionPeriod, Versioning, split_key};
 
-use super::api::settings_unknown;
+use super::api::{ask_for_versioning, settings_unknown};
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
 use super::locks::parse_mode;
@@ -15,9 +15,28 @@ const OBJECT_LOCK: &str = "ObjectLockConfiguration";
 const ENABLED: &str = "Enabled";
 const SUSPENDED: &str = "Suspended";
 
-/// Returns the versioning of a bucket as far as this node has applied it. It may decide only what an answer shows.
+/// Returns the versioning of a bucket as far as this node has applied it. `None` proves nothing.
 pub(super) async fn applied(call: &S3Call, bucket: &str) -> Option<Versioning> {
     call.api.host().versioning(bucket).await
+}
+
+/// Returns the versioning of a key as of a moment ago, at no cost unless this node lags. It may decide only what an answer shows.
+pub(super) async fn recent(call: &S3Call, key: &Bytes) -> Result<Option<Versioning>, S3Error> {
+    if !call.api.host().is_current()
+        && let Some(answer) = Box::pin(ask_for_versioning(&call.client, key)).await
+    {
+        return answer.map_err(settings_unknown);
+    }
+    let Some((bucket, _)) = split_key(key) else { return Ok(None) };
+    Ok(applied(call, bucket).await)
+}
+
+/// [`recent`] after a write of the key. Its error must not say that nothing has happened.
+pub(super) async fn after_write(call: &S3Call, key: &Bytes) -> Result<Option<Versioning>, S3Error> {
+    recent(call, key).await.map_err(|error| {
+        S3Code::InternalError
+            .because(format!("the write is done, but the id of its version is not known: {error}"))
+    })
 }
 
 /// Returns the versioning of a bucket as the group of this node has it now. It may decide only what an answer shows.

@@ -57,7 +57,7 @@ impl<'a> NamedObject<'a> {
         // Nodes of all versions know this call.
         let found = first_read.open(&call.client, self.key.clone()).await?;
         // A node that lags learns of versioning only at the barrier of this read.
-        if *self.view == BucketView::Whole && versioning::applied(call, self.bucket).await.is_some() {
+        if *self.view == BucketView::Whole && versioning::recent(call, &self.key).await?.is_some() {
             let choice = self.version.map_or(VersionChoice::Latest, VersionChoice::Id);
             return Box::pin(self.open_version(call, first_read, choice)).await;
         }
@@ -123,11 +123,9 @@ pub(super) fn check_is_null(version: Option<u64>) -> Result<(), S3Error> {
 }
 
 /// Returns the id of the version that a write of the request has made; `None` for a null version.
-pub(super) async fn new_id(call: &S3Call, revision: Revision) -> Option<String> {
-    versioning::applied(call, &call.request.bucket)
-        .await
-        .filter(|it| !it.is_suspended)
-        .map(|_| format_id(revision))
+pub(super) async fn new_id(call: &S3Call, revision: Revision) -> Result<Option<String>, S3Error> {
+    let versioning = versioning::after_write(call, &call.request.key()).await?;
+    Ok(versioning.filter(|it| !it.is_suspended).map(|_| format_id(revision)))
 }
 
 /// Adds the header with the id of a version, if there is one.

@@ -82,7 +82,7 @@ pub(super) async fn store_request(
     let conditions = WriteConditions::of(&call.request)?;
     let lock = admit_write(call).await?;
     let (digests, revision) = store_object(call, body, &attributes, lock, &conditions).await?;
-    let mut response = with_id(Response::default(), new_id(call, revision).await);
+    let mut response = with_id(Response::default(), new_id(call, revision).await?);
     digests.set_headers(&mut response);
     set(&mut response, REVISION, revision);
     lifecycle::set_expiration(call, &mut response, || ListedKey {
