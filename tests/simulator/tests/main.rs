@@ -8,6 +8,7 @@
 
 mod absences;
 mod attributes;
+mod behind;
 mod buckets;
 mod combined;
 mod downloads;

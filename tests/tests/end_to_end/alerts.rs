@@ -97,7 +97,7 @@ impl Samples {
         let applied: BTreeSet<_> = applied.map(|(_, index)| index.to_bits()).collect();
         let is_good = |((_, name), value): (&(u64, String), &f64)| match name.split('{').next().unwrap() {
             "up" | "kvnode_ready" | "kvnode_peer_reachable" => *value == 1.0,
-            "kvnode_problem" | "kvnode_log_waiting_bytes" => *value == 0.0,
+            "kvnode_problem" | "kvnode_behind" | "kvnode_log_waiting_bytes" => *value == 0.0,
             _ => true,
         };
         applied.len() == 1 && self.values.iter().all(is_good)
@@ -391,20 +391,18 @@ fn cluster(dir: &Path) -> Vec<Case> {
     let other = next_node(slow);
     let bytes_per_second = 1 << 20;
     cluster.link(leader, slow).set_distance(Distance { delay: Duration::ZERO, bytes_per_second });
-    let bench = ["bench", "--value-size=256KiB", "--clients=8", "--seconds=3"];
+    let bench = ["bench", "--value-size=256KiB", "--clients=8", "--seconds=6"];
     kvadmin(&cluster.addresses[&leader], bench).expect_code(0);
     let now = read_until(
         || Samples::of_cluster(&cluster),
         |now| {
-            let applied = |id| now.growth(&before, id, "kvnode_applied_index");
-            let [by_leader, by_slow, by_other] = [leader, slow, other].map(applied);
             let reached: f64 = IDS.map(|id| now.sum(id, "kvnode_peer_reachable")).sum();
             // Each of the three nodes reaches both others.
-            reached == 6.0 && by_leader == by_other && by_slow > 0.0 && by_slow < by_leader / 2.0
+            reached == 6.0 && [leader, slow, other].map(|id| now.sum(id, "kvnode_behind")) == [0.0, 1.0, 0.0]
         },
     );
     cluster.set_distance(Distance::default());
-    cases.push(Case { alert: "KvnodeBehind", nodes: vec![slow], minutes: 30, seen: vec![before, now] });
+    cases.push(Case { alert: "KvnodeBehind", nodes: vec![slow], minutes: 15, seen: vec![before, now] });
 
     // A node ends.
     let before = healthy(&cluster);

@@ -36,6 +36,7 @@ mod limits;
 mod linearizable;
 mod long_values;
 mod maintenance;
+mod manual;
 mod membership;
 mod model;
 mod monitoring;
