@@ -90,7 +90,7 @@ impl Weighter<Key, Cached> for ByBytes {
 }
 
 /// Cache of blocks by file number and offset, and of open files by number. File numbers are never reused. So
-/// no read finds cached blocks of a removed table, and newer blocks displace them.
+/// no read finds cached blocks of a removed table.
 #[derive(Debug)]
 pub struct TableCaches {
     blocks: Cache<Key, Cached, ByBytes, Hashes>,

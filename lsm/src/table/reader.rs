@@ -331,6 +331,29 @@ impl TableReader {
         }
     }
 
+    /// Removes the blocks of this table from the cache. Otherwise even a small store would slowly fill it with
+    /// blocks that no read can find. Reads no file, so the blocks of an uncached partition stay until others displace them.
+    fn uncache(&self) {
+        let Some(caches) = self.file.caches() else { return };
+        let remove = |at: BlockHandle| caches.remove(self.footer.identity.table_id, at.offset);
+        let remove_blocks = |index: &Index| {
+            for handle in (0..index.len()).filter_map(|block| index.handle(block)) {
+                remove(handle);
+            }
+        };
+        match &self.block_index {
+            BlockIndex::Whole(partition) => remove_blocks(&partition.index),
+            BlockIndex::Partitions(top) => {
+                for entry in (0..top.len()).filter_map(|number| top.get(number)) {
+                    if let Some(Cached::Partition(partition)) = self.cached(entry.filter, CacheUse::Peek) {
+                        remove_blocks(&partition.index);
+                        remove(entry.filter);
+                    }
+                }
+            }
+        }
+    }
+
     /// Reads, checks and decompresses a data block.
     pub(super) fn read_data_block(&self, handle: BlockHandle) -> Result<Bytes, TableError> {
         if let Some(caches) = self.file.caches() {
@@ -416,9 +439,11 @@ impl TableReader {
 
 impl Drop for TableReader {
     fn drop(&mut self) {
-        if self.obsolete.load(Ordering::Acquire)
-            && let Err(error) = self.vfs.remove(&self.path)
-        {
+        if !self.obsolete.load(Ordering::Acquire) {
+            return;
+        }
+        self.uncache();
+        if let Err(error) = self.vfs.remove(&self.path) {
             // Harmless: the next open of the directory removes the file as an orphan.
             tracing::warn!(%error, "could not remove a table that is no longer needed");
         }

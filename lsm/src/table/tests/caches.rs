@@ -119,6 +119,26 @@ fn an_obsolete_table_is_removed_with_its_last_reader() {
     assert_eq!(dir.names(), ["00000002.sst"]);
 }
 
+/// Catches: a small store whose memory keeps growing, because its cache fills with blocks of replaced tables.
+#[test]
+fn an_obsolete_table_takes_its_blocks_out_of_the_cache() {
+    for options in [small_blocks(), TableOptions { partition_bytes: 1 << 20, ..small_blocks() }] {
+        let (dir, caches) = (TestDir::new(), TableCaches::new(16 << 20, 10));
+        let [(_other, bytes_of_other), (table, bytes_of_both)] = [1, 2].map(|id| {
+            dir.write(id, &options, &many_versions());
+            let table = open(&dir, &caches, id);
+            for at in many_versions().keys() {
+                assert!(table.get(&at.key, 1).unwrap().is_some());
+            }
+            (table, caches.stats().bytes)
+        });
+        assert!(bytes_of_both > bytes_of_other);
+        table.mark_obsolete();
+        drop(table);
+        assert_eq!(caches.stats().bytes, bytes_of_other);
+    }
+}
+
 #[test]
 fn a_large_table_is_opened_without_its_indexes() {
     let dir = TestDir::new();
