@@ -376,6 +376,10 @@ impl TailCache {
         Self { entries: VecDeque::new(), bytes: 0, bytes_max }
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn push(&mut self, cached: Arc<CachedEntry>) {
         if self.entries.back().is_some_and(|back| back.entry.at.index + 1 != cached.entry.at.index) {
             // A snapshot that ends beyond the log was installed: all entries in the cache are purged.

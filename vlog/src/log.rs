@@ -411,6 +411,19 @@ impl Vlog {
         self.shared.padding_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the name and the bytes of each cache and pool. All logs of a process share the pools.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(&self) -> [(&'static str, usize); 4] {
+        let tail_bytes = self.shared.inner.lock().tail.bytes();
+        [
+            ("log_tail", tail_bytes),
+            ("remaps", self.shared.files.remap_cache().bytes()),
+            ("unused_reads", crate::read::buffer::unused_bytes()),
+            ("huge_pages", crate::read::huge_page::pool_bytes()),
+        ]
+    }
+
     /// Returns the statistics of the log. Does not wait for the disk.
     #[must_use]
     pub fn stats(&self) -> LogStats {

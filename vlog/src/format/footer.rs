@@ -378,6 +378,10 @@ impl RemapCache {
         Self { bytes_max: pages_max.saturating_mul(page_bytes), pages: Mutex::default() }
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.pages.lock().bytes
+    }
+
     pub(crate) fn get(&self, file: u64, at: u64) -> Option<Bytes> {
         self.pages.lock().pages.get(&(file, at)).cloned()
     }

@@ -115,6 +115,11 @@ impl ReadBuffer {
     }
 }
 
+/// Returns the total length of the unused buffers of the process.
+pub(crate) fn unused_bytes() -> usize {
+    FREE_BUFFERS.lock().bytes
+}
+
 fn is_reused(len: usize) -> bool {
     (BUFFER_BYTES_MIN..=BUFFER_BYTES_MAX).contains(&len)
 }

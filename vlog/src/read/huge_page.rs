@@ -46,6 +46,12 @@ impl PagePool {
     }
 }
 
+/// Returns the memory of all pages of the process, used or not.
+pub(crate) fn pool_bytes() -> usize {
+    let pool = PAGES.lock();
+    (pool.used + pool.unused.len()) * PAGE_BYTES
+}
+
 /// Memory for one direct read, which is reused. Its content is arbitrary at first.
 #[derive(Debug)]
 pub(super) struct HugePage {

@@ -3,7 +3,7 @@
 pub(crate) mod buffer;
 pub(crate) mod chunked;
 pub(crate) mod held;
-mod huge_page;
+pub(crate) mod huge_page;
 pub(crate) mod lost;
 pub(crate) mod recycler;
 pub(crate) mod segment_file;

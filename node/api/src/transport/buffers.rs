@@ -57,6 +57,13 @@ fn fits(capacity: usize, bytes: usize) -> bool {
     (bytes..=bytes + bytes / 8).contains(&capacity)
 }
 
+/// Returns the capacity of all unused buffers of the process.
+#[doc(hidden)]
+#[must_use]
+pub fn unused_bytes() -> usize {
+    UNUSED.lock().bytes
+}
+
 /// Vector whose memory is used again after it is dropped.
 #[derive(Debug, Default)]
 pub struct PooledBuffer {

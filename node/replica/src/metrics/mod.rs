@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use kv_api::admin::ScrubReport;
 use kv_api::stats::{Level, Stalls, Stats};
-use kv_api::transport::SlotStats;
+use kv_api::transport::{SlotStats, buffers};
 use kv_lsm::Store;
 use kv_vfs::HistogramCounts;
 use kv_vlog::LogStats;
@@ -234,6 +234,14 @@ impl<'a> Metrics<'a> {
         );
         let help = "1 while automatic garbage collection is paused, else 0.";
         self.gauge("kvnode_gc_paused", help, store.gc_is_paused().into());
+        let buffers = [&store.log().memory()[..], &[("unused_frames", buffers::unused_bytes())]].concat();
+        self.by_label(
+            "kvnode_buffer_bytes",
+            "Memory of buffers in bytes, by kind.",
+            "gauge",
+            "kind",
+            &buffers,
+        );
         let waiting = store.log().unsynced_bytes();
         self.gauge("kvnode_log_waiting_bytes", "Log bytes appended and not yet synced.", waiting);
         let LogStats { sync_micros, group_bytes, waiting_records } = store.log().stats();
