@@ -7,6 +7,8 @@
 //!
 //! This crate puts a node together from `kv-replica` (Raft and the services) and `kv-gateway` (HTTP and S3).
 
+#[doc(hidden)]
+pub mod allocator;
 pub mod config;
 pub mod datadir;
 pub mod http;

@@ -1,36 +1,19 @@
 //! The program `kvnode`: runs a node, or checks or prints the configuration. The library does the work.
 
 use std::backtrace::Backtrace;
-use std::ffi::{c_int, c_long};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::thread;
 
 use kv_vfs::write_last_message;
+use kvnode::allocator::{CountingAllocator, return_memory_sooner};
 use kvnode::config::{self, Args, LogLevel, Settings, Task};
 use kvnode::process::{self, Code, ExitError, Shutdown};
 use kvnode::{log, server, tls};
 use tracing_subscriber::EnvFilter;
 
-/// mimalloc keeps blocks of different sizes apart. The system's allocator mixes them: small entries that stay in
-/// memory would leave unusable holes of some KiB between them, and the node would use gigabytes.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Makes the allocator return freed memory to the system after 0.1 s instead of 1 s, unless `MIMALLOC_PURGE_DELAY` is set.
-/// The long buffers that many transfers free within a second take about 100 MiB.
-fn return_memory_sooner() {
-    #[expect(unsafe_code, reason = "the crate of mimalloc has no safe access to its options")]
-    // SAFETY: these are the signatures of mimalloc.h. Both functions check the number of the option.
-    unsafe extern "C" {
-        safe fn mi_option_get(option: c_int) -> c_long;
-        safe fn mi_option_set(option: c_int, value: c_long);
-    }
-    const PURGE_DELAY_MS: c_int = 15;
-    if mi_option_get(PURGE_DELAY_MS) == 1_000 {
-        mi_option_set(PURGE_DELAY_MS, 100);
-    }
-}
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// Minimum number of runtime threads. With a single thread, a signal would wait while a request handler
 /// computes.

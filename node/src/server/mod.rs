@@ -27,6 +27,7 @@ use tokio::net::TcpListener;
 
 pub use node::{NodeEnvironment, RunningNode};
 
+use crate::allocator;
 use crate::config::{Address, Settings, TlsSettings};
 use crate::datadir::{self, DataDirError};
 use crate::http::{self, HealthSource};
@@ -332,6 +333,8 @@ impl HealthSource for NodeHealth {
         ];
         let mut metrics = Metrics::new(out);
         metrics.process(self.started_ms);
+        let help = "Allocated memory in bytes, with caches and buffers; estimated.";
+        metrics.gauge("kvnode_heap_bytes", help, allocator::heap_bytes());
         metrics.connections(&connections);
         if let Some(expiry) = self.tls.as_ref().and_then(TlsContext::certificate_expiry) {
             let help = "Expiry of the certificate of this node, as a Unix timestamp in seconds.";

@@ -63,6 +63,8 @@ async fn metrics_show_what_clients_did() {
     assert_eq!(metric(&page, "kvnode_connections{kind=\"http\"}"), 1.0);
     assert!(metric(&page, "kvnode_connections_accepted_total{kind=\"admin\"}") >= 1.0);
     assert!(metric(&page, "process_resident_memory_bytes") > 1e6);
+    assert!(metric(&page, "kvnode_heap_bytes") > 1e5);
+    assert!(metric(&page, "kvnode_buffer_bytes{kind=\"log_tail\"}") > 0.0);
     assert!(metric(&page, "process_open_fds") < metric(&page, "process_max_fds"));
     assert!(metric(&page, "process_start_time_seconds") > 1.6e9);
     node.terminate().expect_code(0);
