@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [semver, proofs, product, engine, size, fuzz, upgrade]
+        part: [semver, proofs, product, engine, size, fuzz, upgrade, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     # The same container as in ci.yaml.
