@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv_vlog::KEPT_PREFIX;
 
-use super::keys::{NULL_VERSION, history_of, kept_bound, kept_key, kept_range, object_of};
+use super::keys::{NULL_VERSION, history_of, kept_bound, kept_key, kept_range, object_of, version_in};
 use super::plan::possible_keys;
 use super::rules::KeepRules;
 use super::stamp::VersionStamp;
@@ -20,6 +20,11 @@ use crate::store::view::TreeView;
 const STEP_VERSIONS: u64 = 256;
 /// Number of hidden keys that a plan may read from one position on.
 const NEIGHBOURS: usize = 4;
+/// Number of stored versions that a page reads to find out whether its first object has versions before the page.
+const LOOK_BACK_VERSIONS: u64 = 4_096;
+/// Bit of a `below` which says that all stored versions before it are removed ones. No id has this bit, so an older node
+/// begins at the newest version, with the same result.
+const NONE_RETURNED: u64 = 1 << 63;
 
 /// Returns the version `id` of an object, which may be a delete marker. The item may have a hidden key.
 ///
@@ -82,7 +87,7 @@ pub struct ScannedVersion {
 pub enum VersionStep {
     /// The next version.
     Version(ScannedVersion),
-    /// The budget is used up. The scan continues with the newest version of this key.
+    /// The budget is used up. The scan continues with this key, and with [`VersionScan::below`].
     Paused(Bytes),
     /// No more versions.
     End,
@@ -94,7 +99,16 @@ pub struct VersionScan {
     current: ScanAhead,
     hidden: ScanAhead,
     open: Option<OpenObject>,
+    form: ScanForm,
+    below: Option<u64>,
+}
+
+/// Differences between the constructors of a [`VersionScan`].
+#[derive(Clone, Copy, Debug, Default)]
+struct ScanForm {
     has_stand_ins: bool,
+    pauses_within_objects: bool,
+    needs_history: bool,
 }
 
 /// The object whose versions are being returned.
@@ -104,6 +118,8 @@ struct OpenObject {
     /// Versions that are read, but not returned yet: the current one, the null version, and the next other one.
     waiting: Vec<ScanItem>,
     has_returned: bool,
+    /// True until the newest stored version is known, if that may need a marker in front of it.
+    may_need_stand_in: bool,
 }
 
 /// A scan, and its next step.
@@ -161,7 +177,13 @@ impl ScanAhead {
         Ok(())
     }
 
-    /// Returns the next item if it belongs to this object. Passes all removed versions of the object on the way.
+    /// Returns the id of the next hidden key, if the last step has paused before it. The null version has no place in that order.
+    fn paused_id(&self) -> Option<u64> {
+        let ScanStep::Paused(key) = &self.next else { return None };
+        version_in(key).filter(|id| *id != NULL_VERSION)
+    }
+
+    /// Returns the current value of this object, which is not after the next key.
     fn take_of(&mut self, object: &Bytes) -> Result<Option<ScanItem>, StoreError> {
         while self.object.as_ref() == Some(object) {
             if let ScanStep::Item(item) = self.advance()? {
@@ -178,7 +200,7 @@ impl VersionScan {
     /// # Errors
     /// Damage or a failed read.
     pub fn new(snapshot: &Snapshot, range: ScanRange, below: Option<u64>) -> Result<Self, StoreError> {
-        Self::begin(snapshot, range, below, false)
+        Self::begin(snapshot, range, below, ScanForm::default())
     }
 
     /// Begins a scan of the versions that clients see. If the newest stored version of an object is a hidden value, a delete
@@ -191,56 +213,89 @@ impl VersionScan {
         range: ScanRange,
         below: Option<u64>,
     ) -> Result<Self, StoreError> {
-        Self::begin(snapshot, range, below, true)
+        Self::begin(snapshot, range, below, ScanForm { has_stand_ins: true, ..ScanForm::default() })
+    }
+
+    /// [`VersionScan::for_clients`] with a bounded cost: it also pauses among the removed versions of one object.
+    /// `needs_history`: it passes over objects without hidden keys, and does not read them.
+    ///
+    /// # Errors
+    /// Damage or a failed read.
+    pub fn for_page(
+        snapshot: &Snapshot,
+        range: ScanRange,
+        below: Option<u64>,
+        needs_history: bool,
+    ) -> Result<Self, StoreError> {
+        let form = ScanForm { has_stand_ins: true, pauses_within_objects: true, needs_history };
+        Self::begin(snapshot, range, below, form)
     }
 
     fn begin(
         snapshot: &Snapshot,
         range: ScanRange,
         below: Option<u64>,
-        has_stand_ins: bool,
+        form: ScanForm,
     ) -> Result<Self, StoreError> {
         let hidden = ScanAhead::new(snapshot.scan(kept_range(&range))?, true)?;
         let first = range.from.clone();
-        let mut scan = Self {
-            current: ScanAhead::new(snapshot.scan(range)?, false)?,
-            hidden,
-            open: None,
-            has_stand_ins,
-        };
-        if let Some(below) = below {
-            let mut open = scan.open_object(first)?;
+        let current = ScanAhead::new(snapshot.scan(range)?, false)?;
+        let mut scan = Self { current, hidden, open: None, form, below: None };
+        let Some(mut below) = below else { return Ok(scan) };
+        let mut open = scan.open_object(first)?;
+        if form.pauses_within_objects && below & NONE_RETURNED != 0 {
+            below &= !NONE_RETURNED;
+            // The seek would pass the null version.
+            open.fill(&mut scan.hidden, 0)?;
+        } else {
+            let unread = open.fill(&mut scan.hidden, form.limit(LOOK_BACK_VERSIONS))?;
             let is_left_out = |item: &mut ScanItem| VersionStamp::of(item).id >= below;
-            open.has_returned = open.waiting.extract_if(.., is_left_out).count() > 0;
-            // No hidden key has the id 1, and 0 would name the null version.
-            scan.hidden.seek(&kept_key(&open.key, below.saturating_sub(1).max(1)))?;
-            scan.open = Some(open);
+            // In doubt, the version that the page before has returned still exists.
+            open.has_returned = open.waiting.extract_if(.., is_left_out).count() > 0
+                || unread.is_some_and(|id| id >= below.saturating_sub(1));
+            open.may_need_stand_in &= !open.has_returned;
         }
+        // No hidden key has the id 1, and 0 would name the null version.
+        scan.hidden.seek(&kept_key(&open.key, below.saturating_sub(1).max(1)))?;
+        scan.open = Some(open);
         Ok(scan)
     }
 
-    /// Returns the next version, and reduces `budget` by the stored versions that it has read. Pauses only between two objects.
+    /// Returns the next version, and reduces `budget` by the stored versions that it has read. Pauses only between two objects,
+    /// unless it is [`VersionScan::for_page`].
     ///
     /// # Errors
     /// Damage or a failed read.
     pub fn next_within(&mut self, budget: &mut u64) -> Result<VersionStep, StoreError> {
+        self.below = None;
         loop {
             if let Some(open) = &mut self.open {
-                let next = open.next(&mut self.hidden)?;
+                let unread = open.fill(&mut self.hidden, self.form.limit(*budget))?;
                 let passed =
                     std::mem::take(&mut self.current.passed) + std::mem::take(&mut self.hidden.passed);
                 *budget = budget.saturating_sub(passed);
-                if let Some(version) = next {
+                if let Some(id) = unread {
+                    self.below = Some((id + 1) | if open.has_returned { 0 } else { NONE_RETURNED });
+                    return Ok(VersionStep::Paused(open.key.clone()));
+                }
+                if let Some(version) = open.take_newest() {
                     return Ok(VersionStep::Version(version));
                 }
             }
             self.open = None;
-            match self.current.object.iter().chain(&self.hidden.object).min().cloned() {
+            let current = self.current.object.iter().filter(|_| !self.form.needs_history);
+            match current.chain(&self.hidden.object).min().cloned() {
                 None => return Ok(VersionStep::End),
                 Some(key) if *budget == 0 => return Ok(VersionStep::Paused(key)),
                 Some(key) => self.open = Some(self.open_object(key)?),
             }
         }
+    }
+
+    /// Returns the `below` with which another scan continues after the last step, if that has paused within an object.
+    #[must_use]
+    pub fn below(&self) -> Option<u64> {
+        self.below
     }
 
     /// Continues at the first object that is not before `key`. Never moves backwards.
@@ -254,44 +309,55 @@ impl VersionScan {
     }
 
     fn open_object(&mut self, key: Bytes) -> Result<OpenObject, StoreError> {
+        self.current.seek(&key)?;
         let waiting = Vec::from_iter(self.current.take_of(&key)?);
-        let mut open = OpenObject { key, waiting, has_returned: false };
-        let has_value = !open.waiting.is_empty();
-        open.fill(&mut self.hidden)?;
-        if self.has_stand_ins
-            && !has_value
-            && let Some(newest) = open.waiting.iter().max_by_key(|item| VersionStamp::of(item).id)
-            && let Some((key, marker)) = stand_in_marker(&open.key, newest.revision, newest.metadata(), None)
-        {
-            open.waiting.push(ScanItem::unpinned(key, marker));
-        }
-        Ok(open)
+        let may_need_stand_in = self.form.has_stand_ins && waiting.is_empty();
+        Ok(OpenObject { key, waiting, has_returned: false, may_need_stand_in })
+    }
+}
+
+impl ScanForm {
+    /// Returns the number of stored versions after which the search within one object pauses.
+    fn limit(self, budget: u64) -> u64 {
+        if self.pauses_within_objects { budget } else { u64::MAX }
     }
 }
 
 impl OpenObject {
-    /// Reads until `waiting` has the newest remaining version.
-    fn fill(&mut self, hidden: &mut ScanAhead) -> Result<(), StoreError> {
+    /// Reads until `waiting` has the newest remaining version. If that takes over `limit` stored versions, returns the highest id
+    /// that is not read yet.
+    fn fill(&mut self, hidden: &mut ScanAhead, limit: u64) -> Result<Option<u64>, StoreError> {
         let is_in_order =
             |item: &ScanItem| item.key.starts_with(KEPT_PREFIX) && !VersionStamp::of(item).is_null;
-        while !self.waiting.iter().any(is_in_order)
-            && let Some(item) = hidden.take_of(&self.key)?
-        {
-            self.waiting.push(item);
+        // Without a step, the next page could pause at the same place.
+        let mut has_stepped = false;
+        while !self.waiting.iter().any(is_in_order) && hidden.object.as_ref() == Some(&self.key) {
+            if let Some(unread) = hidden.paused_id() {
+                if self.waiting.iter().any(|item| VersionStamp::of(item).id > unread) {
+                    break;
+                }
+                if has_stepped && hidden.passed >= limit {
+                    return Ok(Some(unread));
+                }
+            }
+            if let ScanStep::Item(item) = hidden.advance()? {
+                self.waiting.push(item);
+            }
+            has_stepped = true;
         }
-        Ok(())
+        if std::mem::take(&mut self.may_need_stand_in)
+            && let Some(newest) = self.waiting.iter().max_by_key(|item| VersionStamp::of(item).id)
+            && let Some((key, marker)) = stand_in_marker(&self.key, newest.revision, newest.metadata(), None)
+        {
+            self.waiting.push(ScanItem::unpinned(key, marker));
+        }
+        Ok(None)
     }
 
-    fn next(&mut self, hidden: &mut ScanAhead) -> Result<Option<ScannedVersion>, StoreError> {
-        self.fill(hidden)?;
+    fn take_newest(&mut self) -> Option<ScannedVersion> {
         self.waiting.sort_by_key(|item| VersionStamp::of(item).id);
+        let item = self.waiting.pop()?;
         let is_latest = !std::mem::replace(&mut self.has_returned, true);
-        let key = self.key.clone();
-        Ok(self.waiting.pop().map(|item| ScannedVersion {
-            key,
-            stamp: VersionStamp::of(&item),
-            is_latest,
-            item,
-        }))
+        Some(ScannedVersion { key: self.key.clone(), stamp: VersionStamp::of(&item), is_latest, item })
     }
 }
