@@ -169,6 +169,26 @@ pub struct ObjectVersionsPage {
     pub next: Option<(Bytes, Option<u64>)>,
 }
 
+/// Selects the versions that a job needs, so that the node leaves out the others. A list may have more than these.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VersionSubset {
+    /// All versions of the keys that have an old version or a delete marker. The node reads no other key.
+    WithHistory,
+    /// The keys whose state differs from that of [`VersionChoice::At`] this time, each with its versions down to that one.
+    ChangedAfter(u64),
+}
+
+/// Reply to [`Kv::filtered_versions`](crate::kv::Kv::filtered_versions).
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilteredVersionsPage {
+    /// The selected versions.
+    pub page: ObjectVersionsPage,
+    /// Number of versions that the node has looked at.
+    pub read: u64,
+}
+
 /// Sums of all that a key or a folder keeps besides its current values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptUsage {

@@ -6,19 +6,21 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use kv_api::{
     buckets::{
-        BucketEdit, BucketSettings, BucketSize, ListedBucket, ObjectLabels, SIZES_MAX, Tags, prefix_of,
+        BucketEdit, BucketSettings, BucketSize, ExpirySums, LifecycleRule, ListedBucket, ObjectLabels, SIZES_MAX, Tags, prefix_of,
     },
     kv::{KvRequest, KvResponse},
+    listing::ListRequest,
     ranges::{FIRST_GROUP, KeySpan},
 };
 
 use crate::{
-    Client, Error,
-    group::call::{GroupCall, reply_of},
+    Client, Error, Limits,
+    group::call::{GroupCall, read_from_owner, reply_of},
     group::endpoints::{Route, Size},
     group::reply::{ReplySlot, TakeReply},
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
+    scan::browse::list_page,
 };
 
 /// A bucket with settings.
@@ -112,6 +114,33 @@ impl<'a> BucketCalls<'a> {
     pub async fn retag(self, key: &Bytes, tags: &Tags) -> Result<bool, Error> {
         let request = || KvRequest::Retag { key: key.clone(), tags: ObjectLabels::encode_tags(tags) };
         self.ask(Sought::Key(key), Repeat::WriteOnce, &request, reply_of!(Retag)).await
+    }
+
+    /// Returns the effect of rules on one page of the keys with a prefix, and the start of the next page. An older node sends
+    /// the keys instead.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn expiry_sums(
+        self,
+        prefix: Bytes,
+        from: Bytes,
+        rules: &[LifecycleRule],
+        now: u64,
+    ) -> Result<(ExpirySums, Option<Bytes>), Error> {
+        let list =
+            ListRequest { prefix, from, consistency: self.client.consistency, ..ListRequest::default() };
+        let settings = BucketSettings { lifecycle: rules.to_vec(), ..BucketSettings::default() }.encode();
+        let call = || KvRequest::ExpirySums { request: list.clone(), settings: settings.clone(), now };
+        let ask = |limits: &Limits| limits.check_list(&list).map(|()| call());
+        match read_from_owner(self.client, (&list.prefix).max(&list.from), &ask, reply_of!(ExpirySums)).await
+        {
+            Err(Error::Protocol { .. }) => {
+                let page = list_page(self.client, &list).await?;
+                Ok((ExpirySums::of(rules, &page.entries, now), page.next))
+            }
+            sums => sums,
+        }
     }
 
     async fn ask<T: Send>(

@@ -116,6 +116,8 @@ pub use kv_api::{
 #[doc(inline)]
 pub use object::Conversion;
 pub use scan::browse::{Browse, BrowseEntry};
+#[doc(hidden)]
+pub use scan::budget::{ListBudget, ListPosition};
 pub use scan::{Scan, prefix_end};
 #[doc(hidden)]
 pub use upload::content::{PartReader, ValuePart};

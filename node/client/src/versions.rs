@@ -14,17 +14,18 @@ use kv_api::{
     listing::{ListRequest, ListedKey},
     ranges::KeySpan,
     versions::{
-        KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, VersionChoice, VersionEdit,
-        VersionFacts, VersionTerms, VersionsRequest,
+        FilteredVersionsPage, KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, VersionChoice,
+        VersionEdit, VersionFacts, VersionSubset, VersionTerms, VersionsRequest,
     },
 };
 
 use crate::{
-    Batch, Client, Download, Error, IntoBytes, Limits, PieceMemory, PutOptions, Revision, Ttl, Upload,
-    ValueStream,
+    Batch, Client, Download, Error, IntoBytes, Limits, ListBudget, ListPosition, PieceMemory, PutOptions,
+    Revision, Ttl, Upload, ValueStream,
     download::FIRST_BYTES_MAX,
     group::call::{read_from_owner, reply_of},
     prefix_end,
+    scan::budget::is_one_group,
     upload::{ValueUpload, content::BoxedPartReader},
 };
 
@@ -34,13 +35,16 @@ use crate::{
 pub struct BrowseVersions {
     request: VersionsRequest,
     after: Option<(Bytes, Option<u64>)>,
+    position: Option<ListPosition>,
+    filter: Option<VersionSubset>,
+    budget: ListBudget,
 }
 
 impl BrowseVersions {
     /// Versions of the keys that begin with `prefix`. The value of a key without versioning is its null version.
     pub fn prefix<F>(prefix: impl IntoBytes<F>) -> Self {
         let list = ListRequest { prefix: prefix.into_bytes(), ..ListRequest::default() };
-        Self { request: VersionsRequest { list, ..VersionsRequest::default() }, after: None }
+        Self { request: VersionsRequest { list, ..VersionsRequest::default() }, ..Self::default() }
     }
 
     /// Versions of one key.
@@ -59,6 +63,21 @@ impl BrowseVersions {
     /// Continues after a key or folder; with a [`VersionFacts::id`], after this version of the key.
     pub fn after(self, name: Bytes, id: Option<u64>) -> Self {
         Self { after: Some((name, id)), ..self }
+    }
+
+    /// Continues where a budget has ended a list, unless [`BrowseVersions::after`] is beyond that.
+    pub fn resume(self, position: Option<ListPosition>) -> Self {
+        Self { position, ..self }
+    }
+
+    /// Lets the stream end early.
+    pub fn budget(self, budget: &ListBudget) -> Self {
+        Self { budget: budget.clone(), ..self }
+    }
+
+    /// Lets the nodes leave out other versions. Older nodes send all.
+    pub fn filter(self, filter: VersionSubset) -> Self {
+        Self { filter: Some(filter), ..self }
     }
 
     /// Lists only the values that the keys had at the end of this second since 1970.
@@ -83,6 +102,9 @@ impl BrowseVersions {
                 (None, _) => (KeySpan::of_key(&name).to?, None),
             };
         }
+        if let Some(position) = self.position.filter(|position| position.from >= request.list.from) {
+            (request.list.from, request.below) = (position.from, position.below);
+        }
         Some(request)
     }
 }
@@ -103,19 +125,30 @@ impl<'a> VersionCalls<'a> {
     /// Lists versions in the order of their keys, the newest first. Each page has a snapshot of its own.
     #[must_use]
     pub fn list(self, list: BrowseVersions) -> BoxStream<'static, Result<ObjectVersion, Error>> {
-        let pages =
-            stream::try_unfold((self.client.clone(), list.first_request()), |(client, request)| async move {
-                let Some(mut request) = request else { return Ok::<_, Error>(None) };
-                request.list.consistency = client.consistency;
-                let ObjectVersionsPage { entries, next } = versions_page(&client, &request).await?;
-                let next = next.map(|(from, below)| VersionsRequest {
-                    list: ListRequest { from, ..request.list },
-                    below,
-                    ..request
-                });
-                Ok(Some((stream::iter(entries).map(Ok), (client, next))))
+        self.pages(list).map_ok(|found| stream::iter(found.page.entries).map(Ok)).try_flatten().boxed()
+    }
+
+    /// [`VersionCalls::list`] page by page, for a caller that shows its progress.
+    #[must_use]
+    pub fn pages(self, list: BrowseVersions) -> BoxStream<'static, Result<FilteredVersionsPage, Error>> {
+        let start = (self.client.clone(), list.budget.clone(), list.filter, list.first_request());
+        let pages = stream::try_unfold(start, |(client, budget, mut filter, request)| async move {
+            let Some(mut request) = request else { return Ok::<_, Error>(None) };
+            request.list.consistency = client.consistency;
+            let found = filtered_page(&client, &request, &mut filter).await?;
+            let next = found.page.next.clone().filter(|(next, below)| {
+                let from = (&request.list.prefix).max(&request.list.from);
+                let is_barren = found.page.entries.is_empty() && is_one_group(&client, from, next);
+                !budget.ends_before(next, *below, is_barren)
             });
-        pages.try_flatten().boxed()
+            let next = next.map(|(from, below)| VersionsRequest {
+                list: ListRequest { from, ..request.list },
+                below,
+                ..request
+            });
+            Ok(Some((found, (client, budget, filter, next))))
+        });
+        pages.boxed()
     }
 
     /// Sums up the old versions of each key and folder directly below a prefix, in the order of their names.
@@ -238,6 +271,26 @@ impl<'a> VersionCalls<'a> {
         let upload = ValueUpload::new(self.client, key, PutOptions::new().length(length).discard_on_error());
         upload.put_in_batch(BoxedPartReader::of_stream(content), batch_with).await
     }
+}
+
+/// Clears the filter if the node is too old for it.
+async fn filtered_page(
+    client: &Client,
+    request: &VersionsRequest,
+    filter: &mut Option<VersionSubset>,
+) -> Result<FilteredVersionsPage, Error> {
+    if let Some(wanted) = *filter {
+        let list = &request.list;
+        let call = || KvRequest::FilteredVersions { request: request.clone(), filter: wanted };
+        let ask = |limits: &Limits| limits.check_list(list).map(|()| call());
+        let from = (&list.prefix).max(&list.from);
+        match read_from_owner(client, from, &ask, reply_of!(FilteredVersions)).await {
+            Err(Error::Protocol { .. }) => *filter = None,
+            found => return found,
+        }
+    }
+    let page = versions_page(client, request).await?;
+    Ok(FilteredVersionsPage { read: page.entries.len() as u64, page })
 }
 
 async fn versions_page(client: &Client, request: &VersionsRequest) -> Result<ObjectVersionsPage, Error> {

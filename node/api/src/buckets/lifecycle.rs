@@ -75,6 +75,37 @@ pub struct LifecycleTime {
     pub day_seconds: u64,
 }
 
+/// Effect of rules on some objects.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpirySums {
+    /// Number of all these objects.
+    pub read: u64,
+    /// Number of those that expire at any time.
+    pub selected: u64,
+    /// Number of those that are due.
+    pub due: u64,
+    /// Their length in bytes.
+    pub due_bytes: u64,
+}
+
+impl ExpirySums {
+    /// Returns the effect of these rules at the time `now`.
+    #[must_use]
+    pub fn of(rules: &[LifecycleRule], objects: &[ListedKey], now: u64) -> Self {
+        let mut sums = Self { read: objects.len() as u64, ..Self::default() };
+        for object in objects {
+            let Some((expiry, _)) = first_expiry(rules.iter(), object, DAY_SECONDS) else { continue };
+            sums.selected += 1;
+            if expiry <= now {
+                sums.due += 1;
+                sums.due_bytes += object.value_bytes;
+            }
+        }
+        sums
+    }
+}
+
 impl LifecycleRule {
     /// Returns a rule by which all objects with a prefix expire.
     #[must_use]

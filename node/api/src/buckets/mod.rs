@@ -20,7 +20,7 @@ pub use self::cors::CorsRule;
 pub use self::etag::{etag_of, etag_of_content, etag_of_native};
 pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
 pub use self::lifecycle::{
-    DAY_SECONDS, Expiration, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,
+    DAY_SECONDS, Expiration, ExpirySums, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,
 };
 pub use self::old_versions::{AgedVersion, VersionAges};
 pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};

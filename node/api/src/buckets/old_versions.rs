@@ -21,8 +21,8 @@ struct NewerVersion {
     written_at: Option<u64>,
 }
 
-/// Finds the [`AgedVersion`]s in a list of all versions.
-#[derive(Debug, Default)]
+/// Finds the [`AgedVersion`]s in a list that has all versions of its keys.
+#[derive(Clone, Debug, Default)]
 pub struct VersionAges {
     key: Bytes,
     last: Option<NewerVersion>,

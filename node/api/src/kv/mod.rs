@@ -7,14 +7,17 @@ pub use messages::*;
 use bytes::Bytes;
 
 use crate::KvError;
-use crate::buckets::ListedBucket;
+use crate::buckets::{ExpirySums, ListedBucket};
 use crate::downloads::{OpenReply, OpenRequest};
 use crate::listing::{ListRequest, ListedPage};
 use crate::multipart::{OpenMultipart, ReceiptsPage};
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use crate::ranges::{GroupId, KeySpan, MapReply, MapStamp};
 use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
-use crate::versions::{KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionsRequest};
+use crate::versions::{
+    FilteredVersionsPage, KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
+    VersionsRequest,
+};
 use crate::watch::{KeysPage, WatchPage, WatchRequest};
 
 /// Reads and writes of keys.
@@ -104,7 +107,19 @@ pub trait Kv {
     ) -> Result<Option<OpenedVersion>, KvError>;
     /// Sums up old versions by key and folder. The cursor of the first page is empty.
     async fn kept_usage(request: ListRequest, cursor: Bytes) -> Result<KeptUsagePage, KvError>;
+    /// [`Kv::versions`] with a filter. Older nodes do not know this call, nor the following ones.
+    async fn filtered_versions(
+        request: VersionsRequest,
+        filter: VersionSubset,
+    ) -> Result<FilteredVersionsPage, KvError>;
+    /// Returns the effect that the lifecycle rules of these encoded [settings](crate::buckets::BucketSettings) would have on a
+    /// page of [`Kv::list`] at the time `now`, and the start of the next page.
+    async fn expiry_sums(
+        request: ListRequest,
+        settings: Bytes,
+        now: u64,
+    ) -> Result<(ExpirySums, Option<Bytes>), KvError>;
     /// Returns the share of this group in each of these buckets, which are named with their slash; `None` while the node
-    /// counts one. Older nodes do not know this call, nor the following ones.
+    /// counts one.
     async fn bucket_sizes(prefixes: Vec<Bytes>) -> Result<Vec<Option<crate::buckets::BucketSize>>, KvError>;
 }

@@ -58,7 +58,7 @@ impl Listing {
             let Some(item) = next else {
                 // The scan has ended before the limit of the listing: either there are no more keys, or
                 // omitted parts have used up the limit of the scan.
-                if !self.has_omitted || self.rest.limit.is_none() {
+                if !self.has_omitted || self.rest.limit.is_none() || self.rest.budget.rest().is_some() {
                     return Ok(None);
                 }
                 self.has_omitted = false;

@@ -9,10 +9,11 @@ use kv_api::{
 };
 
 use crate::{
-    Client, Download, Error, IntoBytes, KeyInfo, Limits,
+    Client, Download, Error, IntoBytes, KeyInfo, Limits, ListBudget,
     client::NEWEST,
     group::call::{read_from_owner, reply_of},
     prefix_end,
+    scan::budget::is_one_group,
 };
 
 /// Entry of a [`Client::browse`].
@@ -34,6 +35,7 @@ pub struct Browse {
     limit: Option<u64>,
     page_entries: Option<u32>,
     span: KeySpan,
+    budget: ListBudget,
 }
 
 impl Browse {
@@ -64,10 +66,16 @@ impl Browse {
         Self { page_entries: Some(entries), ..self }
     }
 
-    /// Lists only this interval, and needs no group beyond it. Its bounds must not lie within a folder.
+    /// Lists only this interval, and needs no group beyond it. Its end must not lie within a folder.
     #[doc(hidden)]
     pub fn within(self, span: KeySpan) -> Self {
         Self { span, ..self }
+    }
+
+    /// Lets the stream end early.
+    #[doc(hidden)]
+    pub fn budget(self, budget: &ListBudget) -> Self {
+        Self { budget: budget.clone(), ..self }
     }
 
     /// Returns the request for the first page; `None` if no name can follow `after`.
@@ -88,9 +96,11 @@ impl Browse {
         let left = self.limit.unwrap_or(u64::MAX);
         let page_entries = self.page_entries.unwrap_or(u32::MAX);
         let span = self.span.clone();
+        let budget = self.budget.clone();
         let pages = stream::try_unfold((self.first_request(), left), move |(request, left)| {
             let client = client.clone();
             let span = span.clone();
+            let budget = budget.clone();
             async move {
                 let request = request.filter(|request| left > 0 && span.contains(&request.from));
                 let Some(request) = request else { return Ok::<_, Error>(None) };
@@ -98,6 +108,10 @@ impl Browse {
                 let request = ListRequest { limit, consistency: client.consistency, ..request };
                 let ListedPage { mut entries, next } = list_page(&client, &request).await?;
                 entries.retain(|entry| span.to.as_ref().is_none_or(|to| entry.key < to));
+                let next = next.filter(|next| {
+                    let from = (&request.prefix).max(&request.from);
+                    !budget.ends_before(next, None, entries.is_empty() && is_one_group(&client, from, next))
+                });
                 let rest = (
                     next.map(|from| ListRequest { from, ..request }),
                     left.saturating_sub(entries.len() as u64),
@@ -163,7 +177,7 @@ impl Client {
     }
 }
 
-async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage, Error> {
+pub(crate) async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage, Error> {
     let list =
         |limits: &Limits| limits.check_list(request).map(|()| KvRequest::List { request: request.clone() });
     // The node ends the page where its range ends.

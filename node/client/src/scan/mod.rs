@@ -1,6 +1,7 @@
 //! Reads keys in order, page by page.
 
 pub(crate) mod browse;
+pub(crate) mod budget;
 mod pages;
 pub(crate) mod usage;
 
@@ -14,7 +15,7 @@ use futures::{
 use kv_api::kv::{Item, Revision};
 use kv_api::ranges::KeySpan;
 
-use crate::{Client, Error, IntoBytes, ScanBounds, object::Listing};
+use crate::{Client, Error, IntoBytes, ListBudget, ScanBounds, object::Listing};
 
 /// Range and settings of a [`Client::scan`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,7 @@ pub struct Scan {
     pub(crate) at_revision: Option<Revision>,
     pub(crate) value_bytes_max: Option<u64>,
     pub(crate) is_reverse: bool,
+    pub(crate) budget: ListBudget,
 }
 
 impl Scan {
@@ -79,7 +81,14 @@ impl Scan {
     #[doc(hidden)]
     #[must_use]
     pub fn within(&self, KeySpan { from, to }: KeySpan) -> Self {
-        Self { from, to, ..*self }
+        Self { from, to, budget: self.budget.clone(), ..*self }
+    }
+
+    /// Lets the stream end early.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn budget(self, budget: &ListBudget) -> Self {
+        Self { budget: budget.clone(), ..self }
     }
 
     pub(crate) fn is_past(&self) -> bool {

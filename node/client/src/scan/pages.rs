@@ -145,19 +145,25 @@ impl Pages {
             page.items.truncate(usize::try_from(*left).unwrap_or(usize::MAX));
             *left = left.saturating_sub(page.items.len() as u64);
         }
+        let is_barren = page.items.is_empty() && page.next.is_some();
         self.items = page.items.into_iter();
         let KeySpan { from, to } = node.span.clone();
         self.snapshot = page.next.as_ref().map(|next| OpenSnapshot { number: next.snapshot, node });
-        if self.left == Some(0) {
-            self.release_snapshot();
-        } else if page.next.is_some() {
-            self.request_page(page.next);
+        let next = if let Some(cursor) = &page.next {
+            cursor.from.clone()
         } else if from != self.scan.from {
-            self.scan.to = Some(from);
-            self.request_page(None);
+            self.scan.to = Some(from.clone());
+            from
         } else if let Some(end) = to.filter(|end| Some(end) != self.scan.to.as_ref()) {
-            self.scan.from = end;
-            self.request_page(None);
+            self.scan.from = end.clone();
+            end
+        } else {
+            return;
+        };
+        if self.left == Some(0) || self.scan.budget.ends_before(&next, None, is_barren) {
+            self.release_snapshot();
+        } else {
+            self.request_page(page.next);
         }
     }
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::BucketSize;
-use kv_api::buckets::ListedBucket;
+use kv_api::buckets::{BucketSize, ExpirySums, ListedBucket};
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
     ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
@@ -18,7 +17,10 @@ use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapReply, MapStamp};
 use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
 use kv_api::users::OwnUser;
-use kv_api::versions::{KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionsRequest};
+use kv_api::versions::{
+    FilteredVersionsPage, KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
+    VersionsRequest,
+};
 use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
 use kv_lsm::ScanOrder;
 use kv_vfs::planted_bug;
@@ -241,12 +243,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn versions(self, _: Context, request: VersionsRequest) -> Result<ObjectVersionsPage, KvError> {
-        let call = self.0.into();
-        call.limits.check_list(&request.list)?;
-        call.barrier(request.list.consistency).await?;
-        Box::pin(replacements::page_by_wall_clock(&call, request))
-            .await
-            .inspect(|_| call.requests.count_reads(1))
+        Ok(Box::pin(list_versions(&self.0.into(), request, None)).await?.page)
     }
 
     async fn open_version(
@@ -271,6 +268,28 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(versions::usage_page(&call, request, cursor)).await
     }
 
+    async fn filtered_versions(
+        self,
+        _: Context,
+        request: VersionsRequest,
+        filter: VersionSubset,
+    ) -> Result<FilteredVersionsPage, KvError> {
+        Box::pin(list_versions(&self.0.into(), request, Some(filter))).await
+    }
+
+    async fn expiry_sums(
+        self,
+        _: Context,
+        request: ListRequest,
+        settings: Bytes,
+        now: u64,
+    ) -> Result<(ExpirySums, Option<Bytes>), KvError> {
+        let call = self.0.into();
+        call.limits.check_list(&request)?;
+        call.barrier(request.consistency).await?;
+        Box::pin(listing::expiry_sums(&call, request, &settings, now)).await
+    }
+
     async fn bucket_sizes(
         self,
         _: Context,
@@ -279,6 +298,16 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         let call: ClientCall = self.0.into();
         Box::pin(call.buckets.uses.sizes(&call, prefixes)).await
     }
+}
+
+async fn list_versions(
+    call: &ClientCall,
+    request: VersionsRequest,
+    filter: Option<VersionSubset>,
+) -> Result<FilteredVersionsPage, KvError> {
+    call.limits.check_list(&request.list)?;
+    call.barrier(request.list.consistency).await?;
+    replacements::page_by_wall_clock(call, request, filter).await.inspect(|_| call.requests.count_reads(1))
 }
 
 /// Checks a get, and returns once this node can answer it.

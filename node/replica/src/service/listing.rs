@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::{BucketSettings, ExpirySums};
 use kv_api::limits::{FRAME_BYTES_EXTRA, KEY_BYTES_MAX};
 use kv_api::listing::{ListRequest, ListedKey, ListedPage, PAGE_ENTRIES_MAX};
 use kv_api::ranges::KeySpan;
@@ -9,7 +10,7 @@ use kv_lsm::{ScanItem, ScanRange, ScanStep, Snapshot, StoreError};
 
 use super::call::{ClientCall, Threads};
 use super::hidden_keys::hidden;
-use super::reading::{PAGE_VERSIONS_MAX, shown_attributes};
+use super::reading::{page_versions, shown_attributes};
 use super::shared::Shared;
 
 /// Length of the entries after which a page ends.
@@ -42,6 +43,22 @@ impl PageSpace {
 pub(super) async fn page(call: &ClientCall, request: ListRequest) -> Result<ListedPage, KvError> {
     let Some(span) = admit(call, &request, None).await? else { return Ok(ListedPage::default()) };
     call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await
+}
+
+/// Returns the effect of the rules in these settings on a page, and the start of the next one. The caller has passed the barrier.
+pub(super) async fn expiry_sums(
+    call: &ClientCall,
+    request: ListRequest,
+    settings: &[u8],
+    now: u64,
+) -> Result<(ExpirySums, Option<Bytes>), KvError> {
+    let rules = BucketSettings::decode(settings)?.lifecycle;
+    let Some(span) = admit(call, &request, None).await? else { return Ok(Default::default()) };
+    let sums = call.read(Threads::Page, move |shared, _| {
+        let page = fill(shared, &request, &span)?;
+        Ok((ExpirySums::of(&rules, &page.entries, now), page.next))
+    });
+    sums.await
 }
 
 /// Returns the keys before `to` that are left of a list, once this group can send their first page; `None` without any.
@@ -89,7 +106,7 @@ fn fill(shared: &Shared, request: &ListRequest, span: &KeySpan) -> Result<Listed
     let end_at =
         |page, next: Option<Bytes>| ListedPage { next: next.filter(|next| span.contains(next)), ..page };
     let mut scan = snapshot.scan(range)?;
-    let mut versions_left = PAGE_VERSIONS_MAX;
+    let mut versions_left = page_versions(shared);
     loop {
         let item = match scan.next_within(&mut versions_left)? {
             ScanStep::Item(item) if hidden(&item.key).is_some() => continue,

@@ -35,6 +35,11 @@ const ANSWER_BYTES_EXTRA: u64 = 40;
 /// page is sent even if it is not full, so that a request stays short.
 pub(super) const PAGE_VERSIONS_MAX: u64 = 250_000;
 
+/// Returns the number of versions that a page of a scan or a list may scan. It is lower if pages are set to be short.
+pub(super) fn page_versions(shared: &Shared) -> u64 {
+    (u64::from(shared.limits.page_bytes_max) / 16).clamp(1_024, PAGE_VERSIONS_MAX)
+}
+
 /// Number of bytes of a long value that one job verifies.
 const CHECK_BYTES: u64 = 4 << 20;
 

@@ -17,7 +17,9 @@ use super::errors::to_wire;
 use super::hidden_keys::hidden;
 use super::leases::{LeaseLimits, Leases};
 use super::past::PastRead;
-use super::reading::{PAGE_VERSIONS_MAX, Read, WHOLE_BYTES_MAX, is_sent_after_reply, within_memory};
+use super::reading::{
+    PAGE_VERSIONS_MAX, Read, WHOLE_BYTES_MAX, is_sent_after_reply, page_versions, within_memory,
+};
 use super::shared::Shared;
 use crate::disk::{DiskGuard, Keeps};
 
@@ -183,7 +185,7 @@ impl Page<'_> {
             let items = items.into_iter().filter(is_read_here).collect();
             read_ahead = Some(shared.store.read_ahead(items, self.value_bytes_max));
         }
-        let mut versions_left = PAGE_VERSIONS_MAX;
+        let mut versions_left = page_versions(shared);
         let mut scan = snapshot.scan_in(remaining_range(self.request, self.order), self.order)?;
         loop {
             let found = match scan.next_within(&mut versions_left) {

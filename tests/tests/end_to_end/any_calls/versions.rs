@@ -1,7 +1,9 @@
 //! Makes the requests for versions and locks, mostly in one bucket.
 
 use bytes::Bytes;
-use kv_api::buckets::{BucketChange, BucketEdit, DefaultRetention, ObjectLabels, RetentionPeriod};
+use kv_api::buckets::{
+    BucketChange, BucketEdit, BucketSettings, DefaultRetention, LifecycleRule, ObjectLabels, RetentionPeriod,
+};
 use kv_api::downloads::OpenRequest;
 use kv_api::kv::{GetRequest, KvRequest};
 use kv_api::listing::ListRequest;
@@ -26,14 +28,23 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
         }
         1 | 2 => {
             let below = p.rarely(2, |p| id(p, &key));
-            KvRequest::Versions {
-                request: VersionsRequest {
-                    list: list(p, key),
-                    below,
-                    to: p.rarely(4, self::key),
-                    at: p.rarely(3, time),
-                },
+            let request = VersionsRequest {
+                list: list(p, key),
+                below,
+                to: p.rarely(4, self::key),
+                at: p.rarely(3, time),
+            };
+            match p.below(4) {
+                0 => KvRequest::FilteredVersions { request, filter: VersionSubset::WithHistory },
+                1 => KvRequest::FilteredVersions { request, filter: VersionSubset::ChangedAfter(time(p)) },
+                _ => KvRequest::Versions { request },
             }
+        }
+        3 if p.one_in(2) => {
+            let lifecycle = vec![LifecycleRule::expiring("", p.pick(&[0, 1, u32::MAX]))];
+            let valid = BucketSettings { lifecycle, ..BucketSettings::default() }.encode();
+            let settings = p.rarely(4, ArgumentPools::value).unwrap_or(valid);
+            KvRequest::ExpirySums { request: list(p, key), settings, now: time(p) }
         }
         3 if p.one_in(2) => {
             let prefixes = (0..p.below(3)).map(|_| if p.one_in(4) { p.key() } else { "v/".into() }).collect();

@@ -2,7 +2,7 @@
 
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::buckets::{
-    BucketChange, BucketEdit, BucketSettings, DefaultRetention, ListedBucket, RetentionPeriod,
+    BucketChange, BucketEdit, BucketSettings, DefaultRetention, ExpirySums, ListedBucket, RetentionPeriod,
 };
 use kv_api::downloads::OpenRequest;
 use kv_api::kv::{Consistency, GetReply, GetRequest, KvRequest, KvResponse};
@@ -21,7 +21,25 @@ const FACTS: VersionFacts =
     VersionFacts { id: 70_000, is_null: true, is_marker: false, lock: LOCK, replaced_at: Some(80_000) };
 
 pub fn of_kv() -> Vec<Sample> {
-    reads().into_iter().chain(changes()).collect()
+    reads().into_iter().chain(changes()).chain(filtered_reads()).collect()
+}
+
+fn filtered_reads() -> Vec<Sample> {
+    let list = ListRequest { prefix: "p".into(), from: "pf".into(), ..ListRequest::default() };
+    let request = VersionsRequest { list: list.clone(), ..VersionsRequest::default() };
+    let filtered = |filter| KvRequest::FilteredVersions { request: request.clone(), filter };
+    let page = ObjectVersionsPage { entries: Vec::new(), next: Some(("pn".into(), Some(300))) };
+    let sums = ExpirySums { read: 3, selected: 2, due: 1, due_bytes: 300 };
+    vec![
+        request_of("filtered versions, with history", &filtered(VersionSubset::WithHistory)),
+        request_of("filtered versions, changed", &filtered(VersionSubset::ChangedAfter(400))),
+        reply_of(
+            "filtered versions",
+            &KvResponse::FilteredVersions(Ok(FilteredVersionsPage { page, read: 5 })),
+        ),
+        request_of("expiry sums", &KvRequest::ExpirySums { request: list, settings: "s".into(), now: 400 }),
+        reply_of("expiry sums", &KvResponse::ExpirySums(Ok((sums, Some("pn".into()))))),
+    ]
 }
 
 fn reads() -> Vec<Sample> {

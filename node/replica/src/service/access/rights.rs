@@ -176,6 +176,8 @@ methods! {
         Versions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
         OpenVersion { request } needs Read, Keys::One(&request.get.key), "the key";
         KeptUsage { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
+        FilteredVersions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
+        ExpirySums { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
         BucketSizes { prefixes } needs Read, Keys::Prefixes(prefixes), "the buckets";
     }
 }

@@ -85,8 +85,8 @@ impl VersionPages {
             ..ListRequest::default()
         };
         let begun = Instant::now();
-        let page =
-            page_by_log_time(call, VersionsRequest { list, below, ..VersionsRequest::default() }).await?;
+        let request = VersionsRequest { list, below, ..VersionsRequest::default() };
+        let page = page_by_log_time(call, request, None).await?.page;
         self.read_time += begun.elapsed();
         self.next = page.next;
         Ok(Some(page.entries))

@@ -4,14 +4,16 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::ObjectLabels;
 use kv_api::ranges::KeySpan;
-use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionsRequest};
+use kv_api::versions::{
+    FilteredVersionsPage, ObjectVersion, ObjectVersionsPage, VersionSubset, VersionsRequest,
+};
 use kv_lsm::keeping::{ScannedVersion, VersionScan, VersionStep};
 use kv_lsm::{ScanItem, ScanRange, StoreError};
 
 use super::stamps::facts_of;
 use crate::service::call::{ClientCall, Threads};
 use crate::service::listing::{PageSpace, admit, entry_of, own_start};
-use crate::service::reading::PAGE_VERSIONS_MAX;
+use crate::service::reading::page_versions;
 use crate::service::shared::Shared;
 
 /// Upper bound for the size of id and lock in a page.
@@ -21,11 +23,12 @@ const FACTS_BYTES: u64 = 40;
 pub(in crate::service) async fn page(
     call: &ClientCall,
     request: VersionsRequest,
-) -> Result<ObjectVersionsPage, KvError> {
+    filter: Option<VersionSubset>,
+) -> Result<FilteredVersionsPage, KvError> {
     let Some(span) = admit(call, &request.list, request.to.clone()).await? else {
-        return Ok(ObjectVersionsPage::default());
+        return Ok(FilteredVersionsPage::default());
     };
-    call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await
+    call.read(Threads::Page, move |shared, _| fill(shared, &request, filter, &span)).await
 }
 
 /// A version without a write time is older than all times.
@@ -36,33 +39,42 @@ pub(super) fn is_written_after(item: &ScanItem, time: u64) -> bool {
 fn fill(
     shared: &Shared,
     request: &VersionsRequest,
+    filter: Option<VersionSubset>,
     span: &KeySpan,
-) -> Result<ObjectVersionsPage, StoreError> {
+) -> Result<FilteredVersionsPage, StoreError> {
     let snapshot = shared.store.snapshot();
     let own = own_start(shared, &snapshot, span)?;
     let below = request.below.filter(|_| own.from == request.list.from);
+    let range = ScanRange { from: own.from.clone(), to: own.to.clone() };
     let mut scan =
-        VersionScan::for_clients(&snapshot, ScanRange { from: own.from.clone(), to: own.to.clone() }, below)?;
+        VersionScan::for_page(&snapshot, range, below, filter == Some(VersionSubset::WithHistory))?;
     let mut space = PageSpace::new(shared, &request.list);
     let mut entries = Vec::new();
-    let mut versions_left = PAGE_VERSIONS_MAX;
+    let mut versions_left = page_versions(shared);
+    let mut read = 0;
     let start_of = |key: Option<Bytes>| key.filter(|key| span.contains(key)).map(|key| (key, None));
     let next = loop {
         // Decided before the step, so that each page passes at least one version.
         let is_full = space.is_used_up() || versions_left == 0;
         let ScannedVersion { key, stamp, is_latest, item } = match scan.next_within(&mut versions_left)? {
             VersionStep::Version(version) => version,
-            VersionStep::Paused(key) => break start_of(Some(key)),
+            VersionStep::Paused(key) => break Some((key, scan.below())),
             VersionStep::End => break start_of(own.to),
         };
         if is_full {
             break Some((key, (!is_latest).then(|| stamp.id.saturating_add(1))));
         }
+        read += 1;
         if request.at.is_some_and(|time| is_written_after(&item, time)) {
             continue;
         }
-        let mut done = request.at.map(|_| KeySpan::of_key(&key));
-        if request.at.is_none() || !stamp.is_marker {
+        let is_settled =
+            matches!(filter, Some(VersionSubset::ChangedAfter(time)) if !is_written_after(&item, time));
+        // A latest value with a hidden key is not the value of its key.
+        let is_unchanged = is_settled && is_latest && (stamp.is_marker || stamp.replaced_at.is_none());
+        let is_absent = request.at.is_some() && stamp.is_marker;
+        let mut done = (is_settled || request.at.is_some()).then(|| KeySpan::of_key(&key));
+        if !is_unchanged && !is_absent {
             let folder = request.list.folder_of(&key);
             let stored = entry_of(shared, &key, folder, &item);
             space.take(stored.page_bytes() + FACTS_BYTES);
@@ -75,5 +87,5 @@ fn fill(
             None => {}
         }
     };
-    Ok(ObjectVersionsPage { entries, next })
+    Ok(FilteredVersionsPage { page: ObjectVersionsPage { entries, next }, read })
 }
