@@ -74,6 +74,8 @@ pub(crate) struct ListPage {
     pub limit: u64,
     /// Last key of the page before.
     pub after: Option<Bytes>,
+    /// First key, after a page that has ended early.
+    pub from: Option<Bytes>,
     pub is_reverse: bool,
     /// End of the names of folders. With it, even if it is empty, the list has write times and content types.
     pub delimiter: Option<Bytes>,
@@ -88,6 +90,8 @@ pub(crate) struct VersionsQuery {
     /// Last key or folder of the page before, and the number of its last version.
     pub after: Option<Bytes>,
     pub below: Option<u64>,
+    /// First key, after a page that has ended early. `below` then belongs to it.
+    pub from: Option<Bytes>,
 }
 
 impl Resource {
@@ -102,6 +106,7 @@ impl Resource {
             Method::GET | Method::HEAD if query.flag("list")? => Action::List(ListPage {
                 limit: query.text("limit", limit)?.unwrap_or(LISTED),
                 after: query.take("after"),
+                from: query.take("from"),
                 is_reverse: query.flag("reverse")?,
                 delimiter: query.take("delimiter"),
             }),
@@ -175,11 +180,20 @@ impl Resource {
 impl ListPage {
     /// Returns path and query of the page after the key `last`.
     pub(crate) fn next(&self, prefix: &[u8], last: &[u8]) -> String {
-        let [prefix, last] = [prefix, last].map(|key| percent_encode(key, ENCODED));
+        self.path(prefix, "after", last)
+    }
+
+    /// Returns path and query of the page after one that has ended early, at this position.
+    pub(crate) fn rest(&self, prefix: &[u8], position: &[u8]) -> String {
+        self.path(prefix, if self.is_reverse { "after" } else { "from" }, position)
+    }
+
+    fn path(&self, prefix: &[u8], parameter: &str, key: &[u8]) -> String {
+        let [prefix, key] = [prefix, key].map(|key| percent_encode(key, ENCODED));
         let delimiter =
             self.delimiter.as_ref().map(|text| format!("&delimiter={}", percent_encode(text, ENCODED)));
         format!(
-            "/?list&key={prefix}&after={last}&limit={}{}{}",
+            "/?list&key={prefix}&{parameter}={key}&limit={}{}{}",
             self.limit,
             if self.is_reverse { "&reverse" } else { "" },
             delimiter.unwrap_or_default()
@@ -222,6 +236,7 @@ impl<'a> Query<'a> {
             delimiter: self.take("delimiter").unwrap_or_default(),
             after: self.take("after"),
             below: self.text("below", parse_id)?,
+            from: self.take("from"),
         })
     }
 
@@ -408,6 +423,7 @@ mod tests {
         let page = ListPage {
             limit: LISTED_MAX,
             after: Some(key.clone()),
+            from: None,
             is_reverse: true,
             delimiter: Some(key.clone()),
         };

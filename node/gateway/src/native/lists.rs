@@ -13,7 +13,10 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_client::{Browse, BrowseEntry, Change, Client, Error, Item, Scan, StorePosition, Watch, prefix_end};
+use kv_api::ranges::KeySpan;
+use kv_client::{
+    Browse, BrowseEntry, Change, Client, Error, Item, ListBudget, Scan, StorePosition, Watch, prefix_end,
+};
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -36,18 +39,24 @@ pub(super) async fn list(
     page: &ListPage,
     memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
+    if page.from.is_some() && (page.is_reverse || page.after.is_some()) {
+        return Err(HttpError::invalid("a list with from takes neither after nor reverse"));
+    }
     if let Some(delimiter) = page.delimiter.clone() {
         return browse(client, prefix, delimiter, page, memory).await;
     }
-    let (mut from, mut to) = (Bound::Included(prefix.clone()), prefix_end(&prefix));
+    let mut from = Bound::Included(page.from.clone().unwrap_or_default().max(prefix.clone()));
+    let mut to = prefix_end(&prefix);
     match page.after.clone() {
         Some(after) if page.is_reverse => to = to.into_iter().chain([after]).min(),
         Some(after) if after >= prefix => from = Bound::Excluded(after),
         _ => {}
     }
+    let budget = ListBudget::of_request();
     // One more key shows whether there is another page.
     let scan = Scan::range::<Bytes>((from, to.map_or(Bound::Unbounded, Bound::Excluded)))
         .keys_only()
+        .budget(&budget)
         .limit(page.limit + 1);
     let mut items = pin!(client.list(if page.is_reverse { scan.reverse() } else { scan }));
     let (mut text, mut count, mut last, mut next) = (String::new(), 0, Bytes::new(), None);
@@ -63,6 +72,7 @@ pub(super) async fn list(
         (count, last) = (count + 1, key);
         memory.cover(text.len())?;
     }
+    let next = next.or_else(|| Some(page.rest(&prefix, &budget.rest()?.from)));
     Ok(json_body(memory.finish(format!("{{\"items\":[{text}],\"next\":{}}}\n", Value::from(next)))?.into()))
 }
 
@@ -77,7 +87,13 @@ async fn browse(
     if page.is_reverse {
         return Err(HttpError::invalid("a list with a delimiter cannot be in reverse"));
     }
-    let browse = Browse::prefix(prefix.clone()).delimiter(delimiter).limit(page.limit + 1);
+    let budget = ListBudget::of_request();
+    let rest = KeySpan { from: page.from.clone().unwrap_or_default(), to: None };
+    let browse = Browse::prefix(prefix.clone())
+        .delimiter(delimiter)
+        .within(rest)
+        .budget(&budget)
+        .limit(page.limit + 1);
     let mut entries = client.browse(page.after.clone().into_iter().fold(browse, Browse::after));
     let (mut items, mut folders, mut count, mut last, mut next) =
         (String::new(), String::new(), 0, Bytes::new(), None);
@@ -99,6 +115,7 @@ async fn browse(
         (count, last) = (count + 1, name);
         memory.cover(items.len() + folders.len())?;
     }
+    let next = next.or_else(|| Some(page.rest(&prefix, &budget.rest()?.from)));
     let text = format!("{{\"items\":[{items}],\"folders\":[{folders}],\"next\":{}}}\n", Value::from(next));
     Ok(json_body(memory.finish(text)?.into()))
 }

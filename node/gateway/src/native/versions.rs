@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{ObjectVersion, format_id};
-use kv_client::{Attributes, BrowseVersions, Client, Error, Ttl, VersionCalls};
+use kv_client::{Attributes, BrowseVersions, Client, Error, ListBudget, ListPosition, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
 use serde_json::{Value, json};
 
@@ -32,6 +32,9 @@ pub(super) async fn list(
     if let Some(after) = query.after.clone() {
         list = list.after(after, query.below);
     }
+    let budget = ListBudget::of_request();
+    let list =
+        list.resume(query.from.clone().map(|from| ListPosition { from, below: query.below })).budget(&budget);
     // One more entry shows whether there is another page.
     let list = list.delimiter(query.delimiter.clone()).page_entries(query.limit as u32 + 1);
     let mut entries = VersionCalls::new(client).list(list);
@@ -42,16 +45,18 @@ pub(super) async fn list(
     let mut next = None;
     while let Some(entry) = entries.try_next().await? {
         if count == query.limit || versions.len() + folders.len() >= LIST_BYTES {
-            next = last.map(|last| page_after(key, query, &last));
+            next = last.map(|(name, id)| next_page(key, query, "after", &name, Some(id)));
             break;
         }
         let text = if entry.stored.is_folder { &mut folders } else { &mut versions };
         // Writing to a string cannot fail.
         let _ = write!(text, "{}{}", if text.is_empty() { "" } else { "," }, fields_of(&entry));
         count += 1;
-        last = Some(entry);
+        last = Some((entry.stored.key, entry.facts.id));
         memory.cover(versions.len() + folders.len())?;
     }
+    let next =
+        next.or_else(|| budget.rest().map(|rest| next_page(key, query, "from", &rest.from, rest.below)));
     let text =
         format!("{{\"versions\":[{versions}],\"folders\":[{folders}],\"next\":{}}}\n", Value::from(next));
     Ok(json_body(memory.finish(text)?.into()))
@@ -78,13 +83,18 @@ fn fields_of(ObjectVersion { stored, facts, is_latest }: &ObjectVersion) -> Valu
     fields.into()
 }
 
-/// Returns path and query of the next page.
-fn page_after(key: &Bytes, query: &VersionsQuery, last: &ObjectVersion) -> String {
+/// Returns path and query of the next page. `parameter` says how it begins at `name`.
+fn next_page(
+    key: &Bytes,
+    query: &VersionsQuery,
+    parameter: &str,
+    name: &Bytes,
+    below: Option<u64>,
+) -> String {
     let kind = if query.is_of_key { "history" } else { "versions" };
-    let [key, after, delimiter] =
-        [key, &last.stored.key, &query.delimiter].map(|text| percent_encode(text, ENCODED));
-    let below = format_id(last.facts.id);
-    format!("/?{kind}&key={key}&after={after}&below={below}&limit={}&delimiter={delimiter}", query.limit)
+    let [key, name, delimiter] = [key, name, &query.delimiter].map(|text| percent_encode(text, ENCODED));
+    let below = below.map(|id| format!("&below={}", format_id(id))).unwrap_or_default();
+    format!("/?{kind}&key={key}&{parameter}={name}{below}&limit={}&delimiter={delimiter}", query.limit)
 }
 
 /// Copies a version to its key, with its attributes. That makes a new version, so it can be undone.

@@ -6,11 +6,13 @@ use std::pin::pin;
 
 use axum::response::Response;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_client::{Browse, BrowseVersions, Multipart, Scan, VersionCalls};
+use kv_api::ranges::KeySpan;
+use kv_client::{Browse, BrowseVersions, ListBudget, Multipart, Scan, VersionCalls};
 
 use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
+use super::list_marker::ListMarker;
 use super::metadata::ObjectInfo;
 use super::multipart::upload_id;
 use super::request::{
@@ -68,31 +70,39 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
     }
     let token = request.parameter("continuation-token");
     let marker = ["marker", "start-after", "key-marker"].into_iter().find_map(|name| request.parameter(name));
-    let after = match token.filter(|token| !token.is_empty()) {
-        Some(token) => decode_token(token)?,
-        None => marker.unwrap_or_default().into(),
+    let ListMarker { name: mut last, position } = match token.filter(|token| !token.is_empty()) {
+        Some(token) => ListMarker::parse(&decode_token(token)?),
+        None if form == ListForm::V2 => {
+            ListMarker { name: marker.unwrap_or_default().into(), position: None }
+        }
+        None => ListMarker::parse(marker.unwrap_or_default()),
     };
     let has_owner = form != ListForm::V2 || request.parameter("fetch-owner") == Some("true");
     let is_versions = form == ListForm::Versions;
     let mut xml = XmlWriter::new(if is_versions { "ListVersionsResult" } else { "ListBucketResult" });
     // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
-    let [prefix, after] = [list.prefix, &after].map(|name| request.key_of(name));
+    let [prefix, after] = [list.prefix, &last].map(|name| request.key_of(name));
     let page_entries = limit as u32 + 1;
+    let budget = ListBudget::of_request();
     let mut entries = if let Some(time) = request.view.time() {
         let past = BrowseVersions::prefix(prefix).delimiter(list.delimiter).after(after, None).at(time);
-        VersionCalls::new(&call.client).list(past.page_entries(page_entries)).map_ok(|it| it.stored).boxed()
+        let past = past.resume(position).budget(&budget).page_entries(page_entries);
+        VersionCalls::new(&call.client).list(past).map_ok(|it| it.stored).boxed()
     } else {
-        let browse = Browse::prefix(prefix).delimiter(list.delimiter).after(after);
-        call.client.browse_stored(browse.page_entries(page_entries))
+        let rest = KeySpan { from: position.unwrap_or_default().from, to: None };
+        let browse = Browse::prefix(prefix).delimiter(list.delimiter).after(after).within(rest);
+        call.client.browse_stored(browse.budget(&budget).page_entries(page_entries))
     };
-    let (mut count, mut folders, mut folder_bytes, mut last, mut is_truncated) =
-        (0, Vec::new(), 0, String::new(), false);
+    let mut count = 0;
+    let mut folders = Vec::new();
+    let mut folder_bytes = 0;
+    let mut is_full = false;
     while limit > 0
         && let Some(entry) = entries.try_next().await?
     {
         let Some(name) = object_name(call, &entry.key) else { continue };
         if count == limit || xml.len() + folder_bytes >= LIST_BYTES {
-            is_truncated = true;
+            is_full = true;
             break;
         }
         call.answer.cover(xml.len() + folder_bytes)?;
@@ -117,14 +127,18 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
             }
         });
     }
-    if count == 0 {
+    let position = budget.rest().filter(|_| !is_full).cloned();
+    let is_truncated = is_full || position.is_some();
+    if count == 0 && !is_truncated {
         require_bucket(call, &request.bucket).await?;
     }
     list.write_folders(&mut xml, &folders);
     list.write(
         xml.field("Name", request.named_bucket()).field("MaxKeys", limit).field("IsTruncated", is_truncated),
     );
-    let (marker, next) = (marker.map(|marker| list.shown(marker)), is_truncated.then_some(&*last));
+    let marker = marker.map(|marker| list.shown(marker));
+    let next = is_truncated.then(|| ListMarker { name: last, position }.text());
+    let next = next.as_deref();
     match form {
         ListForm::V1 => xml
             .field("Marker", marker.unwrap_or_default())

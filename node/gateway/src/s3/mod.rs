@@ -28,6 +28,7 @@ mod form_policy;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod lifecycle;
+mod list_marker;
 mod lists;
 mod locks;
 mod metadata;

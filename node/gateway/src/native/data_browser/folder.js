@@ -60,7 +60,7 @@ class Listing {
       if (isFirst) fill(this.#rows);
       this.#rows.append(...rows);
       const more = next && bar(button("Show more", () => this.#load(next, prefix, false)));
-      fill(this.#end, more, !this.#rows.rows.length && element("p", { className: "empty" }, this.#emptyText(prefix)));
+      fill(this.#end, more, !more && !this.#rows.rows.length && element("p", { className: "empty" }, this.#emptyText(prefix)));
       if (!isFirst) rows[0]?.querySelector("a")?.focus();
     } catch (error) {
       if (signal.aborted) return;

@@ -1,5 +1,6 @@
 //! Buckets that keep versions.
 
+mod bounds;
 mod expiry;
 mod faults;
 mod groups;
