@@ -25,6 +25,7 @@ mod store_clock;
 mod stored;
 mod terminal;
 mod tree;
+mod version_list;
 mod versions;
 mod views;
 mod workload;

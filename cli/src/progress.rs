@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::exit::Failure;
+use crate::output::Output;
 use crate::views::count;
 
 /// Interval of progress lines without a terminal.
@@ -48,6 +50,8 @@ pub enum Unit {
     Bytes,
     /// Operations.
     Operations,
+    /// Keys or versions that nodes have read. Their total is unknown.
+    Entries,
     /// Milliseconds of a run of fixed length.
     Milliseconds,
 }
@@ -112,6 +116,17 @@ impl ProgressLine {
         }
     }
 
+    /// Writes a line of the result above the bar.
+    ///
+    /// # Errors
+    /// As [`Output::line`].
+    pub fn print(&self, out: &mut Output, line: &str) -> Result<(), Failure> {
+        if self.bar.is_hidden() {
+            return out.line(line);
+        }
+        self.bar.suspend(|| out.line(line).and_then(|()| out.finish()))
+    }
+
     /// Writes a message above the bar.
     pub fn note(&self, text: &str) {
         self.bar.suspend(|| message(text));
@@ -132,6 +147,7 @@ fn template(unit: Unit, has_total: bool) -> &'static str {
         (Unit::Bytes, true) => "{prefix} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} eta {eta} {msg}",
         (Unit::Bytes, false) => "{prefix} {spinner} {bytes} {bytes_per_sec} {msg}",
         (Unit::Operations, _) => "{prefix} [{bar:30}] {pos}/{len} {per_sec} eta {eta}",
+        (Unit::Entries, _) => "{prefix} {spinner} {human_pos} entries read {elapsed}",
         (Unit::Milliseconds, _) => "{prefix} [{bar:30}] {percent} % {elapsed}",
     }
 }
@@ -152,6 +168,7 @@ fn write_lines(
             let text = match unit {
                 Unit::Bytes => bytes_line(label, files.load(Ordering::Relaxed), done, seconds),
                 Unit::Operations => format!("{label}: {done} operations in {seconds:.0} s"),
+                Unit::Entries => format!("{label}: {done} entries read in {seconds:.0} s"),
                 Unit::Milliseconds => format!("{label}: {seconds:.0} s"),
             };
             message(&text);
@@ -187,7 +204,7 @@ mod tests {
 
     #[test]
     fn every_template_is_valid() {
-        for unit in [Unit::Bytes, Unit::Operations, Unit::Milliseconds] {
+        for unit in [Unit::Bytes, Unit::Operations, Unit::Entries, Unit::Milliseconds] {
             for has_total in [true, false] {
                 assert!(ProgressStyle::with_template(template(unit, has_total)).is_ok());
             }

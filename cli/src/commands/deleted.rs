@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_api::versions::ObjectVersion;
+use kv_api::versions::{ObjectVersion, VersionSubset};
 use kv_client::{BrowseVersions, VersionCalls};
 use serde::Serialize;
 
@@ -28,7 +28,7 @@ struct DeletedJson<'a> {
 /// The node is too old, or the list fails.
 pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failure> {
     let mut markers = VersionCalls::new(&context.client()?)
-        .list(BrowseVersions::prefix(args.prefix()))
+        .list(BrowseVersions::prefix(args.prefix()).filter(VersionSubset::WithHistory))
         .try_filter(|version| ready(version.is_latest && version.facts.is_marker))
         .take(args.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX));
     let out = &mut context.out;

@@ -2,6 +2,7 @@
 
 mod edits;
 mod prefixes;
+mod preview;
 mod prune;
 mod removal;
 mod view;
@@ -10,20 +11,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
 use kv_api::buckets::{
-    BUCKET_NAME_RULE, BucketChange, BucketEdit, BucketSettings, DAY_SECONDS, LifecycleRule, LifecycleTime,
-    VersionAges, first_expiry, is_bucket_name, prefix_of,
+    BUCKET_NAME_RULE, BucketChange, BucketEdit, BucketSettings, LifecycleRule, is_bucket_name, prefix_of,
 };
-use kv_api::overview::short_size;
-use kv_client::{
-    Batch, Browse, BrowseVersions, BucketCalls, BucketStatus, Client, Error, Expect, VersionCalls,
-};
+use kv_client::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 
-use self::prune::VersionSum;
+use self::preview::RulePreview;
 use self::view::SizedBucket;
 use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
-use crate::progress::message;
+use crate::progress::{Style, message};
 
 /// Runs the command.
 ///
@@ -31,6 +28,7 @@ use crate::progress::message;
 /// The cluster refuses, or no node answers.
 pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
+    let style = context.progress();
     let name = match command {
         args::Bucket::Create(bucket) => {
             let is_new = create(&client, &bucket.name).await?;
@@ -47,7 +45,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
         args::Bucket::Set(args) => {
             let before = find(&client, &args.bucket.name).await?;
             prefixes::warn_of_slips(&before.name, args.public.iter().chain(&args.expire));
-            change(&client, &before, edits::changes(&args, &before.settings)?, args.yes).await?;
+            change(&client, &before, edits::changes(&args, &before.settings)?, args.yes, style).await?;
             before.name
         }
         args::Bucket::Prune(args) => {
@@ -64,13 +62,20 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
                 &find(&client, &bucket.name).await?,
                 vec![BucketChange::Pause(true)],
                 is_confirmed,
+                style,
             )
             .await?;
             bucket.name
         }
         args::Bucket::Resume { bucket, yes } => {
-            change(&client, &find(&client, &bucket.name).await?, vec![BucketChange::Pause(false)], yes)
-                .await?;
+            change(
+                &client,
+                &find(&client, &bucket.name).await?,
+                vec![BucketChange::Pause(false)],
+                yes,
+                style,
+            )
+            .await?;
             bucket.name
         }
     };
@@ -152,6 +157,7 @@ async fn change(
     before: &BucketStatus,
     changes: Vec<BucketChange>,
     is_confirmed: bool,
+    style: Style,
 ) -> Result<(), Failure> {
     let BucketStatus { name, settings, .. } = before;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -162,8 +168,9 @@ async fn change(
         .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
     let is_new =
         |rule: &&LifecycleRule| rule.deletes_objects() && !settings.active_rules().any(|old| old == *rule);
-    let new_rules: Vec<_> = after.active_rules().filter(is_new).collect();
-    if !new_rules.is_empty() && show_due(client, name, &new_rules, now).await? > 0 && !is_confirmed {
+    let new_rules: Vec<_> = after.active_rules().filter(is_new).cloned().collect();
+    let preview = RulePreview { client, bucket: name, now, style };
+    if !new_rules.is_empty() && preview.show_objects(&new_rules).await? > 0 && !is_confirmed {
         return Err(Failure::new(Exit::Refused, "nothing was changed: add --yes to delete these objects"));
     }
     let is_stricter = |rule: &&LifecycleRule| {
@@ -177,7 +184,7 @@ async fn change(
     let stricter: Vec<_> = after.active_rules().filter(is_stricter).collect();
     if settings.versioning.is_some()
         && !stricter.is_empty()
-        && show_due_versions(client, name, &stricter, now).await? > 0
+        && preview.show_versions(&stricter).await? > 0
         && !is_confirmed
     {
         return Err(Failure::new(
@@ -197,52 +204,4 @@ async fn change(
         );
     }
     Ok(())
-}
-
-/// Prints how much these rules delete now. Returns the number of such objects.
-async fn show_due(client: &Client, bucket: &str, rules: &[&LifecycleRule], now: u64) -> Result<u64, Failure> {
-    let mut prefixes: Vec<&str> = rules.iter().map(|rule| &*rule.filter.prefix).collect();
-    prefixes.sort_unstable();
-    prefixes.dedup_by(|longer, shorter| longer.starts_with(*shorter));
-    let mut selected = 0_u64;
-    let mut due = 0;
-    let mut due_bytes = 0;
-    for prefix in prefixes {
-        let mut objects = client.browse_stored(Browse::prefix(format!("{bucket}/{prefix}")));
-        while let Some(object) = objects.try_next().await? {
-            let Some((expiry, _)) = first_expiry(rules.iter().copied(), &object, DAY_SECONDS) else {
-                continue;
-            };
-            selected += 1;
-            if expiry <= now {
-                due += 1;
-                due_bytes += object.value_bytes;
-            }
-        }
-    }
-    message(&format!("objects that expire: {selected}; due now: {due}, with {}", short_size(due_bytes)));
-    Ok(due)
-}
-
-/// Prints how many old versions these rules remove now. Returns their number.
-async fn show_due_versions(
-    client: &Client,
-    bucket: &str,
-    rules: &[&LifecycleRule],
-    now: u64,
-) -> Result<u64, Failure> {
-    let now = LifecycleTime { wall: now, log: now, day_seconds: DAY_SECONDS };
-    let mut listed = VersionCalls::new(client).list(BrowseVersions::prefix(prefix_of(bucket)));
-    let mut ages = VersionAges::default();
-    let mut due = VersionSum::default();
-    while let Some(version) = listed.try_next().await? {
-        if let Some(aged) = ages.add(version)
-            && !aged.version().facts.is_marker
-            && aged.due_rule(rules.iter().copied(), now).is_some()
-        {
-            due.add(aged.version());
-        }
-    }
-    message(&format!("due now: {}", due.text()));
-    Ok(due.versions)
 }

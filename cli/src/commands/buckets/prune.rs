@@ -9,8 +9,8 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{AgedVersion, DAY_SECONDS, VersionAges};
 use kv_api::overview::short_size;
-use kv_api::versions::{ObjectLock, ObjectVersion};
-use kv_client::{BrowseVersions, Client, Error, VersionCalls};
+use kv_api::versions::{ObjectLock, ObjectVersion, VersionSubset};
+use kv_client::{Client, Error};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -21,9 +21,10 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::key_failures::KeyFailures;
 use crate::keys;
-use crate::progress::message;
+use crate::progress::{ProgressLine, Style, Unit, message};
 use crate::question::confirm;
 use crate::store_clock;
+use crate::version_list::list_versions;
 use crate::views::count;
 
 /// Maximum number of keys whose versions are removed at the same time.
@@ -82,8 +83,12 @@ struct PruneScope {
 }
 
 impl PruneScope {
-    fn list(&self, client: &Client) -> BoxStream<'static, Result<ObjectVersion, Error>> {
-        VersionCalls::new(client).list(BrowseVersions::prefix(self.prefix.clone()))
+    fn list<'a>(
+        &self,
+        client: &Client,
+        progress: &'a ProgressLine,
+    ) -> BoxStream<'a, Result<ObjectVersion, Error>> {
+        list_versions(client, self.prefix.clone().into(), VersionSubset::WithHistory, Some(progress))
     }
 
     /// Returns true for an old value that is old enough.
@@ -113,13 +118,15 @@ pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exi
         age: args.older_than.unwrap_or_default().as_secs(),
     };
     if !args.yes {
-        let planned = preview(&client, &scope).await.map_err(failure_of_new_call)?;
+        let planned = preview(&client, &scope, context.progress()).await.map_err(failure_of_new_call)?;
         if planned.versions > 0 {
             message(&format!("to remove permanently: {}", planned.text()));
             confirm("remove them").await?;
         }
     }
+    let progress = ProgressLine::start(context.progress(), "prune", Unit::Entries, None);
     let mut pruner = Pruner {
+        progress: &progress,
         client: &client,
         scope: &scope,
         remover: VersionRemover::new(&client),
@@ -133,12 +140,16 @@ pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exi
         let before = format!("; before that, the command has removed at least {}", pruner.removed.text());
         return Err(if has_removed { failure.and(&before) } else { failure });
     }
-    if pruner.remover.has_left_markers() {
+    let Pruner { remover, removed, failures, .. } = pruner;
+    let has_left_markers = remover.has_left_markers();
+    // Ends the progress line before messages are printed.
+    drop(progress);
+    if has_left_markers {
         message(
             "warning: the delete markers of deleted keys stay, because the node is too old to remove them safely: upgrade it",
         );
     }
-    let removed = VersionSum { failed: pruner.failures.count(), ..pruner.removed };
+    let removed = VersionSum { failed: failures.count(), ..removed };
     context.out.result(&removed, &format!("removed {}", removed.text()))?;
     if removed.failed == 0 {
         return Ok(Exit::Ok);
@@ -147,13 +158,14 @@ pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exi
         "{} not pruned: remove the cause, and repeat the command",
         count(removed.failed, "key")
     ));
-    Ok(pruner.failures.exit())
+    Ok(failures.exit())
 }
 
-async fn preview(client: &Client, scope: &PruneScope) -> Result<VersionSum, Error> {
+async fn preview(client: &Client, scope: &PruneScope, style: Style) -> Result<VersionSum, Error> {
+    let progress = ProgressLine::start(style, "preview", Unit::Entries, None);
     let mut planned = VersionSum::default();
     let mut ages = VersionAges::default();
-    let mut listed = scope.list(client);
+    let mut listed = scope.list(client, &progress);
     while let Some(version) = listed.try_next().await? {
         match ages.add(version).filter(|aged| scope.has_value(aged)) {
             Some(aged) if aged.version().facts.lock.holds_at(scope.now) => planned.locked += 1,
@@ -168,6 +180,7 @@ async fn preview(client: &Client, scope: &PruneScope) -> Result<VersionSum, Erro
 struct Pruner<'a> {
     client: &'a Client,
     scope: &'a PruneScope,
+    progress: &'a ProgressLine,
     remover: VersionRemover<'a>,
     /// Versions that wait for their removal, in its order.
     round: Vec<ObjectVersion>,
@@ -192,7 +205,7 @@ impl Pruner<'_> {
     async fn remove_values(&mut self) -> Result<(), Failure> {
         let mut ages = VersionAges::default();
         let mut deferred = Vec::new();
-        let mut listed = self.scope.list(self.client);
+        let mut listed = self.scope.list(self.client, self.progress);
         while let Some(version) = listed.try_next().await.map_err(failure_of_new_call)? {
             if version.is_latest {
                 self.add(deferred.drain(..)).await?;
@@ -215,7 +228,7 @@ impl Pruner<'_> {
     async fn remove_markers(&mut self) -> Result<bool, Failure> {
         let mut idle = VecDeque::<ObjectVersion>::new();
         let mut has_more = false;
-        let mut listed = self.scope.list(self.client);
+        let mut listed = self.scope.list(self.client, self.progress);
         while let Some(version) = listed.try_next().await.map_err(failure_of_new_call)? {
             if idle.front().is_some_and(|marker| marker.stored.key != version.stored.key) {
                 has_more |= idle.len() == MARKERS_MAX;
@@ -258,7 +271,7 @@ impl Pruner<'_> {
             let remaining = match result {
                 Ok(remaining) => remaining,
                 Err(error) => {
-                    message(&self.failures.add(&keys::format(key), error.into())?);
+                    self.progress.note(&self.failures.add(&keys::format(key), error.into())?);
                     if self.failed_keys.len() < FAILED_KEYS_MAX {
                         self.failed_keys.insert(xxh3_64(key));
                     }

@@ -1,6 +1,6 @@
 //! `undo`: gives keys the values that they had at a past time, as new versions.
 //!
-//! One pass over the versions shows the changes, and a second one makes them. So memory has a bound. Each
+//! One pass over the changed keys shows the changes, and a second one makes them. So memory has a bound. Each
 //! write has a condition, and a copy has the identity of its original, so a second run finds nothing to do.
 
 mod plan;
@@ -14,8 +14,8 @@ use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::overview::short_size;
-use kv_api::versions::VersionChoice;
-use kv_client::{Batch, BrowseVersions, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls};
+use kv_api::versions::{VersionChoice, VersionSubset};
+use kv_client::{Batch, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls};
 use serde::Serialize;
 
 use self::plan::{UndoPlanner, UndoStep, gaps};
@@ -25,9 +25,10 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::key_failures::KeyFailures;
 use crate::output::Output;
-use crate::progress::{ProgressLine, Unit, message};
+use crate::progress::{ProgressLine, Style, Unit, message};
 use crate::question::confirm;
 use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
+use crate::version_list::list_versions;
 use crate::versions::{attributes_of_copy, no_such_version};
 use crate::{keys, store_clock, views};
 
@@ -119,7 +120,7 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     }
     let undoer =
         Undoer { client, prefix: prefix.into(), to, begun, budget: Budget::new(PARALLEL, BYTES_MAX) };
-    let (mut tally, shown) = undoer.preview(args.dry_run, &mut context.out).await?;
+    let (mut tally, shown) = undoer.preview(args.dry_run, context.progress(), &mut context.out).await?;
     let mut failures = KeyFailures::default();
     let mut text = format!("going back to {} changes {}", views::seconds(to), tally.text());
     if tally.changes() == 0 {
@@ -235,9 +236,10 @@ impl Undoer {
         )
     }
 
-    fn steps(&self) -> impl Stream<Item = Result<UndoStep, Error>> {
+    fn steps(&self, progress: Option<&ProgressLine>) -> impl Stream<Item = Result<UndoStep, Error>> {
         let mut planner = UndoPlanner::new(self.to, self.begun);
-        let versions = VersionCalls::new(&self.client).list(BrowseVersions::prefix(self.prefix.clone()));
+        let versions =
+            list_versions(&self.client, self.prefix.clone(), VersionSubset::ChangedAfter(self.to), progress);
         // After an error, the end of the list must not decide that the last key had no older version.
         versions
             .map_ok(Some)
@@ -252,13 +254,19 @@ impl Undoer {
     }
 
     /// Prints the changes, the deletes first.
-    async fn preview(&self, names_all: bool, out: &mut Output) -> Result<(Tally, ShownSteps), Failure> {
+    async fn preview(
+        &self,
+        names_all: bool,
+        style: Style,
+        out: &mut Output,
+    ) -> Result<(Tally, ShownSteps), Failure> {
+        let progress = ProgressLine::start(style, "preview", Unit::Entries, None);
         let mut tally = Tally::default();
         let mut shown = ShownSteps::default();
         let mut others = Vec::new();
         let mut beside_folder = NotableKeys::default();
         let mut outdated = NotableKeys::default();
-        let mut steps = pin!(self.steps());
+        let mut steps = pin!(self.steps(Some(&progress)));
         while let Some(step) = steps.try_next().await? {
             tally.add(&step);
             shown.add(&step);
@@ -271,20 +279,20 @@ impl Undoer {
             if !step.deletes() {
                 others.extend((others.len() < NAMED_MAX as usize).then(|| line_of(&step)));
             } else if !out.is_json() && (names_all || tally.deleted <= NAMED_MAX) {
-                out.line(&line_of(&step))?;
+                progress.print(out, &line_of(&step))?;
             }
         }
         if !out.is_json() {
-            self.print_rest(&tally, &others, names_all, out).await?;
+            self.print_rest(&tally, &others, names_all, &progress, out).await?;
         }
         if let Some(keys) = beside_folder.text() {
             let folder = keys::format(&self.prefix) + "/";
-            message(&format!(
+            progress.note(&format!(
                 "warning: the prefix has no slash at its end, so this also changes {keys}. For the folder alone, write {folder}"
             ));
         }
         if let Some(keys) = outdated.text() {
-            message(&format!(
+            progress.note(&format!(
                 "warning: the version or delete marker of that time is missing for {keys}. Such a key gets an older value"
             ));
         }
@@ -297,25 +305,26 @@ impl Undoer {
         tally: &Tally,
         others: &[String],
         names_all: bool,
+        progress: &ProgressLine,
         out: &mut Output,
     ) -> Result<(), Failure> {
         let more =
             |count: u64, noun| format!("...      and {}; --dry-run lists all", views::count(count, noun));
         if !names_all && tally.deleted > NAMED_MAX {
-            out.line(&more(tally.deleted - NAMED_MAX, "more delete"))?;
+            progress.print(out, &more(tally.deleted - NAMED_MAX, "more delete"))?;
         }
         let unnamed = tally.restored + tally.reverted + tally.skipped - others.len() as u64;
         if names_all && unnamed > 0 {
-            let mut steps = pin!(self.steps());
+            let mut steps = pin!(self.steps(Some(progress)));
             while let Some(step) = steps.try_next().await? {
                 if !step.deletes() {
-                    out.line(&line_of(&step))?;
+                    progress.print(out, &line_of(&step))?;
                 }
             }
         } else {
-            others.iter().try_for_each(|line| out.line(line))?;
+            others.iter().try_for_each(|line| progress.print(out, line))?;
             if unnamed > 0 {
-                out.line(&more(unnamed, "more key"))?;
+                progress.print(out, &more(unnamed, "more key"))?;
             }
         }
         out.finish()
@@ -329,7 +338,7 @@ impl Undoer {
     ) -> Result<Tally, Failure> {
         let mut tally = Tally::default();
         {
-            let writes = self.steps().map_ok(|mut step| {
+            let writes = self.steps(None).map_ok(|mut step| {
                 step.is_overtaken |= !shown.take(&step);
                 async move { Ok((self.write(&step).await, step)) }
             });

@@ -1,4 +1,4 @@
-//! Decides what `undo` does with each key, from the list of all versions.
+//! Decides what `undo` does with each key, from the list of its versions.
 
 use bytes::Bytes;
 use kv_api::buckets::{BucketSettings, DAY_SECONDS, LifecycleRule, ObjectLabels, split_key};
