@@ -32,6 +32,9 @@ const KINDS: &[(&[u8], Describe)] = &[
     (KEEP_RULES_KEY, keep_rules),
     (KEPT_PREFIX, |rest, _| Some(key_text(&[KEPT_PREFIX, rest].concat()))),
     (b"\0kv/leap", leap),
+    (b"\0kv/lifecycle/", |name, _| {
+        Some(format!("progress of the lifecycle in the bucket {}", keys::format(name)))
+    }),
     (OWNERSHIP_KEY, ownership),
     (PART_PREFIX, upload),
     (Fork::KEY_PREFIX, skipped),

@@ -37,11 +37,13 @@ pub const FEATURES: &[Feature] = &[
     MENDING,
     SHARED_PARTS,
     PAIRED_READS,
+    LIFECYCLE_PROGRESS,
 ];
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
-pub const ON_DEMAND: &[Feature] = &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS];
+pub const ON_DEMAND: &[Feature] =
+    &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS, LIFECYCLE_PROGRESS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -89,6 +91,13 @@ pub const SHARED_PARTS: Feature =
 
 /// Requests for the read index that carry the vote of the follower, and so save a round of heartbeats.
 pub const PAIRED_READS: Feature = Feature { name: "paired-reads", title: "the faster reading on followers" };
+
+/// Records of how far the lifecycle has come in each bucket. Only the first long pass switches it on, in that group.
+pub const LIFECYCLE_PROGRESS: Feature =
+    Feature { name: "lifecycle-progress", title: "the storage of the lifecycle's progress" };
+
+/// Start of the keys of [`LIFECYCLE_PROGRESS`]. They change often, and no right or setting depends on them.
+pub(crate) const PROGRESS_PREFIX: &[u8] = b"\0kv/lifecycle/";
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

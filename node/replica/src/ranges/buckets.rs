@@ -119,11 +119,6 @@ impl StoredBuckets {
         &self.lost
     }
 
-    /// Returns a number that differs after each change in this group. Unlike the version, it also counts recovered records.
-    pub(crate) fn revision(&self) -> Revision {
-        self.head.as_ref().map_or(0, |(_, revision)| *revision)
-    }
-
     pub(crate) fn records(&self) -> &BTreeMap<String, Bytes> {
         &self.records
     }

@@ -26,6 +26,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("the record of the ranges of this group: see `kvadmin range`")
     } else if key == super::buckets::replacements::LEAP_KEY {
         Some("the time of the last `kvadmin cluster trust-clock`, and cannot be read or changed")
+    } else if key.starts_with(features::PROGRESS_PREFIX) {
+        Some("the progress of the lifecycle in a bucket, and cannot be read or changed")
     } else {
         None
     }

@@ -3,6 +3,7 @@
 mod forms;
 mod groups;
 mod lifecycle;
+mod lifecycle_turns;
 mod public;
 mod quotas;
 mod sizes;

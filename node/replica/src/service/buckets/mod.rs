@@ -12,10 +12,14 @@
 pub(super) mod changes;
 mod closing;
 mod lifecycle;
+mod old_objects;
 mod old_versions;
 mod pages;
+mod pass;
+mod progress;
 mod quota;
 pub(super) mod replacements;
+mod schedule;
 mod table;
 mod usage;
 

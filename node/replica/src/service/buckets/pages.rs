@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::listing::{ListRequest, ListedKey};
+use kv_api::listing::{ListRequest, ListedPage};
 use kv_api::multipart::OpenMultipart;
 use kv_api::ranges::KeySpan;
-use kv_api::uploads::UploadsRequest;
-use kv_api::versions::{ObjectVersion, VersionsRequest};
+use kv_api::uploads::{UploadName, UploadsRequest};
+use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionSubset, VersionsRequest};
 use tokio::time::Instant;
 
 use super::replacements::page_by_log_time;
@@ -27,35 +27,58 @@ fn first_owned(call: &ClientCall, span: &KeySpan) -> Option<KeySpan> {
     }
 }
 
-/// The own keys with one prefix. After an error, the next call repeats the page.
-pub(super) struct KeyPages {
-    prefix: Bytes,
-    /// Keys that are not read yet.
-    rest: Option<KeySpan>,
-    /// Time of all reads so far.
-    pub read_time: Duration,
+/// Returns the request for the next own keys with a prefix; `None` without any.
+fn own_request(call: &ClientCall, prefix: &Bytes, from: Bytes) -> Option<ListRequest> {
+    let own = first_owned(call, &KeySpan { from, ..KeySpan::prefix(prefix) })?;
+    Some(ListRequest {
+        prefix: prefix.clone(),
+        from: own.from,
+        limit: PAGE_KEYS_MAX,
+        ..ListRequest::default()
+    })
 }
 
-impl KeyPages {
-    pub(super) fn new(prefix: Bytes) -> Self {
-        Self { rest: Some(KeySpan::prefix(&prefix)), prefix, read_time: Duration::ZERO }
-    }
+/// Returns the next own keys with a prefix.
+pub(super) async fn key_page(call: &ClientCall, prefix: &Bytes, from: Bytes) -> Result<ListedPage, KvError> {
+    let Some(request) = own_request(call, prefix, from) else { return Ok(ListedPage::default()) };
+    listing::page(call, request).await
+}
 
-    /// Returns `None` at the end.
-    pub(super) async fn next(&mut self, call: &ClientCall) -> Result<Option<Vec<ListedKey>>, KvError> {
-        let Some(own) = self.rest.as_ref().and_then(|rest| first_owned(call, rest)) else { return Ok(None) };
-        let request = ListRequest {
-            prefix: self.prefix.clone(),
-            from: own.from,
-            limit: PAGE_KEYS_MAX,
-            ..ListRequest::default()
-        };
-        let begun = Instant::now();
-        let page = listing::page(call, request).await?;
-        self.read_time += begun.elapsed();
-        self.rest = self.rest.take().zip(page.next).map(|(rest, from)| KeySpan { from, ..rest });
-        Ok(Some(page.entries))
-    }
+/// Returns the next versions of those own keys with a prefix that have an old version or a delete marker.
+pub(super) async fn history_page(
+    call: &ClientCall,
+    prefix: &Bytes,
+    from: Bytes,
+    below: Option<u64>,
+) -> Result<ObjectVersionsPage, KvError> {
+    let Some(list) = own_request(call, prefix, from.clone()) else {
+        return Ok(ObjectVersionsPage::default());
+    };
+    let request =
+        VersionsRequest { below: below.filter(|_| list.from == from), list, ..VersionsRequest::default() };
+    Ok(page_by_log_time(call, request, Some(VersionSubset::WithHistory)).await?.page)
+}
+
+/// First key of an interval, and the last upload that was read of its keys.
+type UploadPosition = (Bytes, Option<UploadName>);
+
+/// Returns the next uploads of the own keys with a prefix, and the position of the page after them.
+pub(super) async fn upload_page(
+    call: &ClientCall,
+    prefix: &Bytes,
+    from: Bytes,
+    after: Option<UploadName>,
+) -> Result<(Vec<OpenMultipart>, Option<UploadPosition>), KvError> {
+    let rest = KeySpan { from, ..KeySpan::prefix(prefix) };
+    let Some(KeySpan { from, to }) = first_owned(call, &rest) else { return Ok((Vec::new(), None)) };
+    let request =
+        UploadsRequest { from: from.clone(), to: to.clone(), after: after.filter(|_| from == rest.from) };
+    let page = uploads::list_some(call, request, call.raft.log_clock(), |_| true).await?;
+    let next = match page.last() {
+        Some(last) => Some((from, Some(last.upload.name.clone()))),
+        None => to.map(|end| (end, None)),
+    };
+    Ok((page, next))
 }
 
 /// The versions of the own keys with one prefix, the current ones included. After an error, the next call repeats the page.

@@ -1,0 +1,112 @@
+//! Stores how far the lifecycle has come in each bucket, so that the next leader goes on from there.
+//!
+//! The records are hints: a lost or outdated one costs reads, or delays keys by one pass. They belong to their group. So a restore
+//! brings them back together with the keys that they describe, and keys that arrive behind a position wait for the next pass.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_api::KvError;
+use kv_lsm::{ScanRange, Store, StoreError};
+use kv_vlog::{Entry, Op};
+
+use super::schedule::{PassRecord, PassSchedule};
+use crate::raft::features::{LIFECYCLE_PROGRESS, PROGRESS_PREFIX};
+use crate::ranges::put;
+use crate::service::call::ClientCall;
+
+const LOG: &str = "kvnode::service::buckets::lifecycle";
+
+/// Number of turns without a rest after which their progress is stored. A store with less work never writes any.
+const UNSAVED_TURNS_MAX: u32 = 64;
+/// Maximum number of records in one entry.
+const ENTRY_RECORDS_MAX: usize = 64;
+
+/// The records of this group.
+pub(super) struct StoredProgress {
+    records: BTreeMap<String, PassRecord>,
+    unsaved_turns: u32,
+}
+
+impl StoredProgress {
+    /// Without readable records, each pass begins at its first key.
+    pub(super) async fn read(call: &ClientCall) -> Self {
+        let records = call.read_store(read_records).await;
+        let records = records.inspect_err(
+            |error| tracing::debug!(target: LOG, %error, "cannot read the progress of the lifecycle"),
+        );
+        Self { records: records.unwrap_or_default(), unsaved_turns: 0 }
+    }
+
+    pub(super) fn records(&self) -> &BTreeMap<String, PassRecord> {
+        &self.records
+    }
+
+    /// Counts a turn.
+    pub(super) async fn note_turn(&mut self, call: &ClientCall, schedule: &PassSchedule) {
+        self.unsaved_turns += 1;
+        if self.unsaved_turns == UNSAVED_TURNS_MAX {
+            self.save(call, schedule).await;
+        }
+    }
+
+    /// Notes that no bucket has work now. Leaves no record of a pass that has ended, or of a bucket without rules.
+    pub(super) async fn note_rest(&mut self, call: &ClientCall, schedule: &PassSchedule) {
+        self.unsaved_turns = 0;
+        let is_outdated = |(bucket, record): (&String, &PassRecord)| {
+            matches!(record, PassRecord::UnderWay { .. }) || !schedule.has_bucket(bucket)
+        };
+        if self.records.iter().any(is_outdated) {
+            self.save(call, schedule).await;
+        }
+    }
+
+    /// The lifecycle also works without records: on a full disk, or beside an older member.
+    async fn save(&mut self, call: &ClientCall, schedule: &PassSchedule) {
+        self.unsaved_turns = 0;
+        let records = schedule.records();
+        match Box::pin(self.write_changes(call, &records)).await {
+            Ok(()) => self.records = records,
+            Err(error) => tracing::debug!(target: LOG, %error, "cannot store the progress of the lifecycle"),
+        }
+    }
+
+    async fn write_changes(
+        &self,
+        call: &ClientCall,
+        new: &BTreeMap<String, PassRecord>,
+    ) -> Result<(), KvError> {
+        call.raft.facts().require(LIFECYCLE_PROGRESS).await?.map_err(KvError::Unavailable)?;
+        let removed = self.records.keys().filter(|bucket| !new.contains_key(*bucket));
+        let mut ops = Vec::from_iter(removed.map(|bucket| Op::Delete { key: key_of(bucket) }));
+        for (bucket, record) in
+            new.iter().filter(|(bucket, record)| self.records.get(*bucket) != Some(record))
+        {
+            // Bytes and numbers can always be serialised.
+            ops.push(put(key_of(bucket), postcard::to_stdvec(record).unwrap_or_default().into()));
+        }
+        for ops in ops.chunks(ENTRY_RECORDS_MAX) {
+            call.disk.admit_write(&call.store, Entry::log_bytes_of(ops)).await?;
+            call.raft.write(ops.to_vec()).await?;
+        }
+        Ok(())
+    }
+}
+
+fn key_of(bucket: &str) -> Bytes {
+    [PROGRESS_PREFIX, bucket.as_bytes()].concat().into()
+}
+
+fn read_records(store: &Arc<Store>) -> Result<BTreeMap<String, PassRecord>, StoreError> {
+    let mut records = BTreeMap::new();
+    for item in store.scan(ScanRange::prefix(PROGRESS_PREFIX))? {
+        let item = item?;
+        if let Some(Ok(bucket)) = item.key.strip_prefix(PROGRESS_PREFIX).map(str::from_utf8)
+            && let Ok(record) = postcard::from_bytes(&store.read(&item, None)?.value)
+        {
+            records.insert(bucket.to_owned(), record);
+        }
+    }
+    Ok(records)
+}
