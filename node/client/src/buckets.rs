@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use kv_api::{
     buckets::{
-        BucketEdit, BucketSettings, BucketSize, ExpirySums, LifecycleRule, ListedBucket, ObjectLabels, SIZES_MAX, Tags, prefix_of,
+        BucketEdit, BucketSettings, BucketSize, ExpirySums, LifecycleRule, ListedBucket, ObjectLabels,
+        SIZES_MAX, Tags, prefix_of,
     },
     kv::{KvRequest, KvResponse},
     listing::ListRequest,

@@ -1,6 +1,4 @@
-//! Passes of a leader over its share of a bucket. They read tables only, one page at a time.
-
-use std::time::Duration;
+//! Pages that the lifecycle reads of its group's share of a bucket. They read no value.
 
 use bytes::Bytes;
 use kv_api::KvError;
@@ -8,8 +6,7 @@ use kv_api::listing::{ListRequest, ListedPage};
 use kv_api::multipart::OpenMultipart;
 use kv_api::ranges::KeySpan;
 use kv_api::uploads::{UploadName, UploadsRequest};
-use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionSubset, VersionsRequest};
-use tokio::time::Instant;
+use kv_api::versions::{ObjectVersionsPage, VersionSubset, VersionsRequest};
 
 use super::replacements::page_by_log_time;
 use crate::service::call::ClientCall;
@@ -79,69 +76,4 @@ pub(super) async fn upload_page(
         None => to.map(|end| (end, None)),
     };
     Ok((page, next))
-}
-
-/// The versions of the own keys with one prefix, the current ones included. After an error, the next call repeats the page.
-pub(super) struct VersionPages {
-    prefix: Bytes,
-    /// Position of the next page.
-    next: Option<(Bytes, Option<u64>)>,
-    /// Time of all reads so far.
-    pub read_time: Duration,
-}
-
-impl VersionPages {
-    pub(super) fn new(prefix: Bytes) -> Self {
-        Self { next: Some((prefix.clone(), None)), prefix, read_time: Duration::ZERO }
-    }
-
-    /// Returns `None` at the end.
-    pub(super) async fn next(&mut self, call: &ClientCall) -> Result<Option<Vec<ObjectVersion>>, KvError> {
-        let Some((from, below)) = self.next.clone() else { return Ok(None) };
-        let rest = KeySpan { from, ..KeySpan::prefix(&self.prefix) };
-        let Some(own) = first_owned(call, &rest) else { return Ok(None) };
-        let below = below.filter(|_| own.from == rest.from);
-        let list = ListRequest {
-            prefix: self.prefix.clone(),
-            from: own.from,
-            limit: PAGE_KEYS_MAX,
-            ..ListRequest::default()
-        };
-        let begun = Instant::now();
-        let request = VersionsRequest { list, below, ..VersionsRequest::default() };
-        let page = page_by_log_time(call, request, None).await?.page;
-        self.read_time += begun.elapsed();
-        self.next = page.next;
-        Ok(Some(page.entries))
-    }
-}
-
-/// The unfinished uploads of all own keys.
-pub(super) struct UploadPages {
-    /// Requests for the intervals that are left.
-    rest: Vec<UploadsRequest>,
-}
-
-impl UploadPages {
-    pub(super) fn new(call: &ClientCall) -> Self {
-        let state = call.ranges.gate().state();
-        let spans = state.map_or_else(|| vec![KeySpan::default()], |state| state.owned().spans().to_vec());
-        Self {
-            rest: spans
-                .into_iter()
-                .map(|KeySpan { from, to }| UploadsRequest { from, to, after: None })
-                .collect(),
-        }
-    }
-
-    /// Returns `None` at the end.
-    pub(super) async fn next(&mut self, call: &ClientCall) -> Result<Option<Vec<OpenMultipart>>, KvError> {
-        let Some(request) = self.rest.last_mut() else { return Ok(None) };
-        let page = uploads::list_some(call, request.clone(), call.raft.log_clock(), |_| true).await?;
-        match page.last() {
-            Some(last) => request.after = Some(last.upload.name.clone()),
-            None => _ = self.rest.pop(),
-        }
-        Ok(Some(page))
-    }
 }
