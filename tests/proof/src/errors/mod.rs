@@ -187,13 +187,14 @@ fn is_sync(op: OpKind) -> bool {
 
 /// Returns true if only a job fails, while the store continues.
 ///
-/// This applies to writes of new files during the installation of a snapshot and during GC: no data depends
+/// This applies to writes of new files during an install, a transfer and GC: no data depends
 /// on the files before they are synced. It applies to all operations of a checkpoint, and to all but the syncs of a
 /// move or a recall.
 fn fails_only_a_job(stage: &str, op: OpKind) -> bool {
     stage == "checkpoint"
         || stage == "cold" && !is_sync(op)
-        || matches!(stage, "install" | "gc") && matches!(op, OpKind::Create | OpKind::Write | OpKind::SetLen)
+        || matches!(stage, "install" | "transfer" | "gc")
+            && matches!(op, OpKind::Create | OpKind::Write | OpKind::SetLen)
 }
 
 /// Checks the disk after a failure: it must open with all acknowledged data, after a kill and after a power
