@@ -1,11 +1,11 @@
 //! Joined values: versions whose value consists of parts, and the joins that make them.
 //!
 //! A join takes the pointers of its parts from the tree, where their keys have them. So memtables can point into
-//! complete segments. GC still keeps these values, because a table has the same pointer until the join is flushed:
+//! complete segments. GC still keeps these values, because a table points to each of them until the join is flushed:
 //! - Until then, no table has a newer version of the part's key, so no compaction drops it as overwritten.
 //! - Compactions judge expiry by a log time before the join, at which the part was still valid.
 //! - One change-set records the table with the joined value and the tombstones of its parts' keys.
-//! - Compactions never rewrite the pointer of a part. GC's remaps keep it valid.
+//! - If a compaction rewrites the pointer meanwhile, GC also keeps the old one valid (`store/taken_pointers.rs`).
 //!
 //! A join may also take all parts of a version of its object. That version is then the newest one of its key, so the same holds
 //! for it. Thus any number of versions of one object may point to a part, under its own key and under hidden ones.
@@ -18,7 +18,7 @@ use kv_vfs::varint;
 use kv_vlog::{PartKey, PartList, PartName, Pointer};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::key::{InternalValue, Seq, ValuePointer, value_pointer};
+use crate::key::{InternalValue, Seq, ValuePointer, pointer, value_pointer};
 
 /// Names and locations of the parts of a value. Clones are cheap.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +105,13 @@ impl PartPointers {
                 range: end - value_bytes..end,
             })
         })
+    }
+
+    /// Returns the same parts with the pointers that `rewrite` gives them; `None` if it changes none.
+    pub(crate) fn rewritten(&self, rewrite: impl Fn(&ValuePointer) -> ValuePointer) -> Option<Self> {
+        let new = |part: PartPointer| (pointer(&rewrite(&part.pointer)), part.range.end);
+        let places: Vec<_> = self.iter().map(new).collect();
+        (places != self.0.places).then(|| Self(Arc::new(Inner { list: self.0.list.clone(), places })))
     }
 
     /// Returns the position in the list of the part that has the byte at `offset`.

@@ -16,7 +16,6 @@ use super::outputs::OutputTables;
 use super::pick::{CompactionKind, CompactionPlan, CompactionReason};
 use crate::error::StoreError;
 use crate::gc::state::PointerRewriter;
-use crate::keeping::fixed_pointers::FixedPointers;
 use crate::store::progress::WorkProgress;
 use crate::store::view::{Table, TableAge, TreeView};
 use crate::table::TableError;
@@ -31,7 +30,6 @@ pub(crate) struct CompactionJob {
     /// Rewrites pointers to moved values. Until it is dropped, GC does not collect the files that the new
     /// pointers may lead to.
     pub pointer_rewriter: Arc<PointerRewriter>,
-    pub fixed_pointers: FixedPointers,
     /// True if the compaction skips damage in its inputs. It then has only one part.
     pub skips_damage: bool,
     /// Set if the compaction repairs a damaged table.

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_manifest::{KeySpaces, TableMeta};
-use kv_vfs::{Vfs, planted_bug};
+use kv_vfs::Vfs;
 use kv_vlog::{LogTime, UploadId};
 
 use super::damage::TableRepair;
 use super::input::RangeSet;
 use super::outputs::{Grandparent, Grandparents, NextTableIdentity, OutputTables, OutputWriter};
 use crate::cursor::Cursor;
-use crate::keeping::fixed_pointers::FixedPointers;
+use crate::extras::VersionExtras;
+use crate::gc::parts::CountedParts;
+use crate::keeping::KeepRules;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::key_space;
 use crate::merge::MergeCursor;
@@ -60,7 +62,8 @@ pub struct Subcompaction {
     cursor: MergeCursor,
     filter: VersionFilter<Bottommost>,
     rewrite_pointer: RewritePointer,
-    fixed: FixedPointers,
+    rules: Arc<KeepRules>,
+    parts: Arc<CountedParts>,
     to: Option<Vec<u8>>,
     outputs: OutputWriter,
 }
@@ -97,7 +100,7 @@ impl Subcompaction {
         rewrite_pointer: RewritePointer,
     ) -> Result<Self, TableError> {
         // Pointers of lost versions. The outputs record them, so that GC keeps the values. They are not
-        // rewritten, because they may be those of parts.
+        // rewritten, because they may be those of shared parts.
         let mut missing_refs = Vec::new();
         for table in &job.inputs {
             missing_refs.extend(table.missing_refs()?);
@@ -176,12 +179,20 @@ impl Subcompaction {
         };
         let bottommost: Bottommost = Box::new(move |key: &[u8]| !older.contains(key));
         let filter = VersionFilter::new(horizon, bottommost);
-        Ok(Self { cursor, filter, rewrite_pointer, fixed: FixedPointers::default(), to, outputs })
+        Ok(Self {
+            cursor,
+            filter,
+            rewrite_pointer,
+            rules: Arc::default(),
+            parts: Arc::default(),
+            to,
+            outputs,
+        })
     }
 
-    /// Makes the merge leave these pointers as they are.
-    pub(crate) fn with_fixed(self, fixed: FixedPointers) -> Self {
-        Self { fixed, ..self }
+    /// Tells the merge which keys keep versions, and which parts are shared. Otherwise it rewrites no pointer to a part.
+    pub(crate) fn with_sharing(self, rules: Arc<KeepRules>, parts: Arc<CountedParts>) -> Self {
+        Self { rules, parts, ..self }
     }
 
     /// Merges the next `versions` versions. Returns false if the end is reached.
@@ -200,19 +211,25 @@ impl Subcompaction {
                 continue;
             }
             let older_may_be_in_gap = self.outputs.may_be_missing(key);
-            let is_part = UploadId::of_key(key).is_some() && !planted_bug::is("pointer of a part rewritten");
+            let is_part = UploadId::of_key(key).is_some();
+            let rewrite_part = |at: &ValuePointer| {
+                if self.parts.are_unshared_in(at.segment) { (self.rewrite_pointer)(at) } else { *at }
+            };
             match (self.filter.keep_beside_gap(key, seq, &value, older_may_be_in_gap), &value) {
+                (Some(InternalValue::Pointer(at, expires)), _) => {
+                    let at = if is_part { rewrite_part(at) } else { (self.rewrite_pointer)(at) };
+                    let extras = self.cursor.extras();
+                    let parts = extras.parts.as_ref().and_then(|parts| parts.rewritten(rewrite_part));
+                    let rewritten = parts
+                        .map(|parts| VersionExtras { parts: Some(parts), metadata: extras.metadata.clone() });
+                    let (kept, extras) =
+                        (InternalValue::Pointer(at, *expires), rewritten.as_ref().unwrap_or(extras));
+                    self.outputs.add(self.cursor.source_rank(), key, seq, &kept, extras)?;
+                }
                 (Some(kept), _) => {
-                    let kept = match kept {
-                        // A join in a memtable may have the pointer of a part: see `parts.rs`.
-                        InternalValue::Pointer(pointer, expires) if !is_part && !self.fixed.has(key) => {
-                            &InternalValue::Pointer((self.rewrite_pointer)(pointer), *expires)
-                        }
-                        other => other,
-                    };
                     self.outputs.add(self.cursor.source_rank(), key, seq, kept, self.cursor.extras())?;
                 }
-                (None, InternalValue::Pointer(..)) if is_part || self.fixed.has_object(key) => {
+                (None, InternalValue::Pointer(..)) if is_part || self.rules.rule_of(key).is_some() => {
                     let lengths = pointers_of(&value, self.cursor.extras().parts.as_ref())
                         .map(|at| u64::from(at.length));
                     self.outputs.outputs.taken_over_bytes += lengths.sum::<u64>();

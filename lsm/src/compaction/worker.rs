@@ -165,7 +165,7 @@ impl Compactor {
         self.active = Some(ActiveWork::Merge {
             job: job.clone(),
             part,
-            merge: Box::new(merge.with_fixed(job.fixed_pointers.clone())),
+            merge: Box::new(merge.with_sharing(tree.keeper.rules(), self.shared.manifest.parts.last())),
         });
         Ok(())
     }
@@ -285,7 +285,6 @@ impl StoreInner {
                 inputs,
                 parts: specs,
                 pointer_rewriter,
-                fixed_pointers: self.tree.keeper.fixed_pointers(),
                 skips_damage,
                 repair,
                 progress,
@@ -475,11 +474,9 @@ impl StoreInner {
         let shadowed = job.shadowed_bytes(&metas).saturating_sub(taken_over);
         let recorded = {
             let _file_set = self.file_set_lock.lock();
-            let _rules = tree.keeper.hold_rules();
-            let is_current = job.is_current(&tree.view())
-                && !tree.keeper.fixed_pointers().are_new_in(&tables, &job.fixed_pointers)?;
-            // Otherwise a received state was installed meanwhile, or a keep rule has begun. The outputs are then deleted:
-            // the manifest does not name them.
+            let is_current = job.is_current(&tree.view());
+            // Otherwise a received state was installed meanwhile. The outputs are then deleted: the manifest does not
+            // name them.
             if is_current {
                 // Keep the outputs from here on: if the commit fails, it is unknown whether the manifest
                 // names them.

@@ -52,7 +52,7 @@ pub struct GcJob {
     _reservation: FileReservation,
     /// Files that the job collects.
     victims: Vec<Victim>,
-    /// References in tables that point to values in these files.
+    /// References in tables and memtables that point to values in these files.
     live_references: LiveReferences,
     /// The same references, each with the current location of its value. Several may lead to the same value.
     located_references: Vec<LocatedReference>,
@@ -126,11 +126,13 @@ impl GcJob {
         let is_target = |file: &u64| shared.manifest.with_state(|state| state.segments_in(*file).count() > 1);
         let targets = files.iter().copied().filter(is_target).collect();
         let reservation = shared.gc_state.reservations.reserve(files.clone(), &targets)?;
-        // Get tables and locations of segments under one lock. The pin keeps the files readable.
-        let (view, contents) = {
+        // Get tables, taken pointers and locations of segments under one lock. The pin keeps the files readable.
+        let (view, contents, segments, taken) = {
             let _file_set = shared.file_set_lock.lock();
             let contents = shared.manifest.with_state(|state| file_contents(state, &files))?;
-            (shared.tree.view(), contents)
+            let segments: BTreeSet<u64> = contents.iter().flat_map(|file| &file.segments).copied().collect();
+            let taken = shared.tree.taken_pointers.in_segments(&segments);
+            (shared.tree.view(), contents, segments, taken)
         };
         let (tables, pin) = (view.tables.clone(), view.pin.registered_for(PinOwner::Collection));
         drop(view);
@@ -140,8 +142,7 @@ impl GcJob {
             let bytes = reader.file_bytes()?;
             victims.push(Victim { file, bytes, segments, reader });
         }
-        let segments = victims.iter().flat_map(|victim| victim.segments.iter().copied()).collect();
-        let live_references = LiveReferences::of(shared, &tables, segments)?;
+        let live_references = LiveReferences::of(shared, &tables, segments, taken)?;
         let parts = shared.manifest.parts.last();
         let live_bytes: u64 = shared
             .manifest
@@ -363,13 +364,13 @@ impl GcJob {
         self.located_references.iter().filter_map(remap_entry).collect()
     }
 
-    /// Cancels the job if a table points to a value that was not copied. No new pointers into eligible files
+    /// Cancels the job if a table or a memtable points to a value that was not copied. No new pointers into eligible files
     /// should appear. If that is ever wrong, this check prevents the loss of the value.
     fn check_all_copied(&mut self, tables: &Levels) -> Result<(), StoreError> {
         match self.live_references.find_new(&self.shared, tables)? {
             None => Ok(()),
             Some((segment, offset)) => Err(StoreError::Cancelled(format!(
-                "a new table points to offset {offset} of segment {segment}, which was not copied"
+                "a new pointer names offset {offset} of segment {segment}, which was not copied"
             ))),
         }
     }
@@ -379,7 +380,8 @@ impl GcJob {
         let _file_set = shared.file_set_lock.lock();
         shared.check()?;
         self.check_all_copied(&shared.tree.view().tables)?;
-        let outcome = shared.manifest.with_state(|state| self.outcome(state));
+        let taken = shared.tree.taken_pointers.segments();
+        let outcome = shared.manifest.with_state(|state| self.outcome(state, &taken));
         if outcome.deleted.is_empty() {
             return Err(StoreError::Cancelled("the files have been dropped already".into()));
         }
@@ -437,14 +439,14 @@ impl GcJob {
         Ok(self.done)
     }
 
-    /// Decides for each segment whose values are still in the files: remap it if a table points to it, drop
-    /// it otherwise.
-    fn outcome(&self, state: &ManifestState) -> Outcome {
+    /// Decides for each segment whose values are still in the files: remap or drop it. It stays if a table points to it, or
+    /// if it is in `taken`.
+    fn outcome(&self, state: &ManifestState, taken: &BTreeSet<u64>) -> Outcome {
         let mut outcome = Outcome::default();
         for victim in &self.victims {
             let remaining: Vec<u64> = state.segments_in(victim.file).map(|segment| segment.segment).collect();
             for segment in &remaining {
-                let is_live = state.tables_pointing_to(*segment) > 0;
+                let is_live = state.tables_pointing_to(*segment) > 0 || taken.contains(segment);
                 let segments = if is_live { &mut outcome.moved } else { &mut outcome.dropped };
                 segments.push(*segment);
             }

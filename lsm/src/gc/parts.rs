@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_manifest::{ManifestState, names};
-use kv_vfs::Vfs;
+use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{PART_PREFIX, PART_PREFIX_END, UploadId};
 use parking_lot::Mutex;
 
@@ -115,6 +115,15 @@ impl CountedParts {
                 self.segments.remove(&segment);
             }
         }
+    }
+
+    /// Returns true if a compaction may rewrite the pointers to the parts in this segment: each of them has only one.
+    ///
+    /// Versions that share a part lie in different tables. If only one of these got the new pointer, counts and transfers would
+    /// take the part for two. That still happens to a part that is shared since the count, until both tables are rewritten.
+    pub(crate) fn are_unshared_in(&self, segment: u64) -> bool {
+        self.segments.get(&segment).is_some_and(|parts| parts.repeated.values == 0)
+            || planted_bug::is("pointer of a shared part rewritten")
     }
 
     /// Returns a number that differs after each change of the counts.

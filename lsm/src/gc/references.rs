@@ -1,4 +1,4 @@
-//! Finds the live values of the files of a GC job, by the lists of references in tables.
+//! Finds the live values of the files of a GC job, by the lists of references in tables, and by the taken pointers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -96,7 +96,7 @@ fn read_references(
     Ok(refs.map(|refs| (refs.segment, refs.offsets().collect())).collect())
 }
 
-/// References in tables that point to the segments of a GC job.
+/// References in tables and memtables that point to the segments of a GC job.
 #[derive(Debug, Default)]
 pub(super) struct LiveReferences {
     segments: BTreeSet<u64>,
@@ -108,12 +108,17 @@ pub(super) struct LiveReferences {
 
 impl LiveReferences {
     /// Finds all references in these tables that point to these segments. Needs 4 bytes of memory for each.
+    /// `taken`: the pointers that memtables had taken into these segments, as of these tables.
     pub(super) fn of(
         store: &StoreInner,
         tables: &Levels,
         segments: BTreeSet<u64>,
+        taken: Vec<(u64, u32)>,
     ) -> Result<Self, StoreError> {
         let mut found = Self { segments, ..Self::default() };
+        for (segment, offset) in taken {
+            found.offsets.entry(segment).or_default().push(offset);
+        }
         store.gc_state.references.lock().forget_other_tables(tables);
         for table in searched_tables(tables) {
             found.tables.insert(table.meta.id);
@@ -137,8 +142,8 @@ impl LiveReferences {
         self.offsets.iter().flat_map(|(segment, offsets)| offsets.iter().map(|offset| (*segment, *offset)))
     }
 
-    /// Returns a reference of these tables that was not found before; `None` if there is none. Skips tables that
-    /// were searched before.
+    /// Returns a reference of these tables or of a memtable that was not found before; `None` if there is none. Skips
+    /// tables that were searched before.
     pub(super) fn find_new(
         &mut self,
         store: &StoreInner,
@@ -148,14 +153,18 @@ impl LiveReferences {
             searched_tables(tables).filter(|table| !self.tables.contains(&table.meta.id)).collect();
         for table in new {
             for (segment, offsets) in self.references(store, table)? {
-                let known = self.offsets.get(&segment).map(Vec::as_slice).unwrap_or_default();
-                if let Some(offset) = offsets.iter().find(|offset| known.binary_search(offset).is_err()) {
+                if let Some(offset) = offsets.iter().find(|offset| !self.has(segment, **offset)) {
                     return Ok(Some((segment, *offset)));
                 }
             }
             self.tables.insert(table.meta.id);
         }
-        Ok(None)
+        let taken = store.tree.taken_pointers.in_segments(&self.segments);
+        Ok(taken.into_iter().find(|(segment, offset)| !self.has(*segment, *offset)))
+    }
+
+    fn has(&self, segment: u64, offset: u32) -> bool {
+        self.offsets.get(&segment).is_some_and(|known| known.binary_search(&offset).is_ok())
     }
 }
 

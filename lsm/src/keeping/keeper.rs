@@ -5,18 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kv_vlog::{Entry, LogTime, Op};
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use kv_vlog::{Entry, KEPT_PREFIX, LogTime, Op};
+use parking_lot::{Mutex, RwLock};
 
-use super::fixed_pointers::{FixedPointers, RuledPrefixes};
 use super::plan::{AdmittedEntry, PlannedRows, plan};
 use super::remote::encode_result;
+use super::removed_runs::{KeysPastRuns, RemovedRuns};
 use super::rules::{KeepRules, has_orders};
 use super::scan::read_for_change;
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
 use crate::store::entry::{ViewAt, evaluate};
 use crate::store::join::{find_joined, joined_keys};
+use crate::store::tree::LsmTree;
 use crate::store::view::TreeView;
 use crate::store::{Evaluation, Ownership, WriteOutcome};
 
@@ -33,9 +34,7 @@ pub(crate) struct Keeper {
     /// False if there never was a rule. Writes then take no lock here.
     is_used: AtomicBool,
     rules: RwLock<Arc<KeepRules>>,
-    prefixes: Mutex<RuledPrefixes>,
-    /// Held while the rules change, and while a compaction is recorded. Lock order: after `file_set_lock`.
-    changing: Mutex<()>,
+    pub removed_runs: RemovedRuns,
     results: Mutex<RecentResults>,
 }
 
@@ -51,24 +50,8 @@ impl Keeper {
     }
 
     pub(crate) fn set_rules(&self, rules: KeepRules) {
-        let _changing = self.changing.lock();
-        self.prefixes.lock().set(&rules);
         self.is_used.store(rules.seq().is_some(), Ordering::Release);
         *self.rules.write() = Arc::new(rules);
-    }
-
-    /// Delays each change of the rules until the result is dropped.
-    pub(crate) fn hold_rules(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock()
-    }
-
-    pub(crate) fn fixed_pointers(&self) -> FixedPointers {
-        self.prefixes.lock().fixed_pointers()
-    }
-
-    /// Notes that all entries up to `index` are in tables.
-    pub(crate) fn flushed(&self, index: u64) {
-        self.prefixes.lock().flushed(index);
     }
 
     /// Returns true if the next entry needs [`Keeper::decide`].
@@ -89,6 +72,7 @@ impl Keeper {
     /// Evaluates the next entry, and plans its rows. Changes nothing.
     pub(crate) fn decide(
         &self,
+        tree: &LsmTree,
         view: &TreeView,
         ownership: Option<&Ownership>,
         entry: &Entry,
@@ -102,7 +86,7 @@ impl Keeper {
         let parts = &find_joined(view, entry)?;
         let shift = Ownership::shift_of(ownership, entry.at.index);
         let admitted = AdmittedEntry { entry, sums: &evaluation.sums, parts, shift, time };
-        Ok(match plan(&keys, &self.rules(), admitted)? {
+        Ok(match plan(&KeysPastRuns { tree, keys: &keys }, &self.rules(), admitted)? {
             Ok(rows) => (evaluation, rows),
             Err(refused) => (refused.into(), PlannedRows::new()),
         })
@@ -115,8 +99,20 @@ impl Keeper {
         }
         for (key, row) in rows {
             view.active.insert_row(key, row.clone());
+            if key.starts_with(KEPT_PREFIX) && row.value != InternalValue::Tombstone {
+                self.removed_runs.written(key);
+            }
         }
         KeepRules::set_by(entry).map(|rules| self.set_rules(rules)).is_some()
+    }
+
+    /// Notes the operations of a move that has needed no plan. Only such an entry can put a hidden key without one.
+    #[inline(never)]
+    pub(crate) fn note_move(&self, ops: &[Op]) {
+        let writes = ops.iter().filter(|op| op.is_change() && !matches!(op, Op::Delete { .. }));
+        for key in writes.map(Op::key).filter(|key| key.starts_with(KEPT_PREFIX)) {
+            self.removed_runs.written(key);
+        }
     }
 
     /// Remembers the result of an entry, for a replica whose table is damaged at one of its keys.

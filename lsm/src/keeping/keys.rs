@@ -60,6 +60,11 @@ pub fn history_of(key: &[u8]) -> ScanRange {
     ScanRange::prefix(prefix)
 }
 
+/// Returns the prefix that a hidden key shares with all others of its object. Empty for any other key.
+pub(super) fn history_with(hidden: &Bytes) -> Bytes {
+    split(hidden).map_or_else(Bytes::new, |(_, id)| hidden.slice(..hidden.len() - id.len()))
+}
+
 /// Returns the key of the object to which a hidden key belongs; `None` for any other key.
 #[must_use]
 pub fn object_of(hidden: &[u8]) -> Option<Bytes> {

@@ -16,14 +16,16 @@
 //! 2. A value record has the key of its object, and the sequence number of its put: see `record_name`.
 //! 3. A row that takes over a pointer is in the same memtable as the row that hides the previous owner. So a table keeps
 //!    the value from GC until one change-set adds both rows.
-//! 4. Compactions do not rewrite such pointers (`fixed_pointers.rs`). GC's remaps keep them valid.
+//! 4. A compaction may give that table another pointer to the value. Until the flush, GC also keeps the one in the memtable
+//!    valid (`store/taken_pointers.rs`).
 
-pub(crate) mod fixed_pointers;
+mod history_heads;
 pub(crate) mod keeper;
 mod keys;
 mod order;
 pub(crate) mod plan;
 mod remote;
+mod removed_runs;
 mod rules;
 mod scan;
 mod sharing;

@@ -13,19 +13,19 @@
 //! Each change sees the earlier ones of its entry. All replicas must decide alike, so these rules are part of the format.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use bytes::Bytes;
-use kv_vlog::{Entry, Expiry, LogTime, Op, seq_of, with_seqs};
+use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, seq_of, with_seqs};
 
-use super::keys::{KEPT_KEY_BYTES_MAX, NULL_VERSION, history_of, kept_key};
+use super::history_heads::HistoryHeads;
+use super::keys::{KEPT_KEY_BYTES_MAX, NULL_VERSION, kept_key};
 use super::order::{KeepOrder, KeepRefusal};
 use super::rules::{KeepRule, KeepRules};
 use super::stamp::{RetainUntil, VersionLock, VersionStamp};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
-use crate::key::{InternalValue, Seq};
-use crate::parts::PartPointers;
+use crate::key::{InternalValue, Seq, ValuePointer};
+use crate::parts::{PartPointers, pointers_of};
 use crate::store::entry::{KeysBefore, versions};
 use crate::store::metadata::EntryMetadata;
 use crate::store::{Ownership, Sum, WriteOutcome};
@@ -35,6 +35,16 @@ const CLOCK_LEAD_MAX: u64 = 3_600;
 
 /// Versions that an entry inserts, at most one for each key. The tombstones of joined parts are not among them.
 pub(crate) type PlannedRows = BTreeMap<Bytes, StoredVersion>;
+
+/// Returns the pointers that planned rows may have copied from earlier versions.
+pub(crate) fn pointers_taken_by(rows: &PlannedRows) -> Vec<ValuePointer> {
+    let has_taken =
+        |row: &&StoredVersion| row.extras.metadata.origin().is_some() || row.extras.parts.is_some();
+    rows.values()
+        .filter(has_taken)
+        .flat_map(|row| pointers_of(&row.value, row.extras.parts.as_ref()))
+        .collect()
+}
 
 /// An entry whose conditions hold.
 #[derive(Clone, Copy)]
@@ -82,9 +92,10 @@ pub(crate) fn plan(
         }
     }
     let mut rows = PlannedRows::new();
+    let heads = &mut HistoryHeads::default();
     for (seq, op) in with_seqs(entry.at.index, ops).filter(|(_, op)| op.is_change()) {
         let mut change =
-            ObjectChange { keys, rows: &mut rows, object: op.key(), seq, shift, time, written_at };
+            ObjectChange { keys, rows: &mut rows, heads, object: op.key(), seq, shift, time, written_at };
         let order = orders.get(&seq).map(|order| KeepOrder::decode(order).ok_or(KeepRefusal::Malformed));
         let done = match order.transpose() {
             Ok(order) if Ownership::is_move(ops) => change.receive(plain.remove(&seq), order),
@@ -141,6 +152,7 @@ impl StampedRow {
 struct ObjectChange<'a> {
     keys: &'a dyn KeysBefore,
     rows: &'a mut PlannedRows,
+    heads: &'a mut HistoryHeads,
     object: &'a Bytes,
     seq: Seq,
     shift: u64,
@@ -433,11 +445,18 @@ impl ObjectChange<'_> {
             extras.metadata = extras.metadata.with_revision(self.stored_revision());
         }
         extras.metadata = extras.metadata.with_stamp(stamp);
-        self.rows.insert(key, StoredVersion { seq: self.seq, value, extras });
+        self.add_row(key, StoredVersion { seq: self.seq, value, extras });
     }
 
     fn delete(&mut self, version: &StampedRow) {
-        self.rows.insert(self.key_of(version), self.tombstone());
+        self.add_row(self.key_of(version), self.tombstone());
+    }
+
+    fn add_row(&mut self, key: Bytes, row: StoredVersion) {
+        if key.starts_with(KEPT_PREFIX) {
+            self.heads.note(&key, !row.value.is_deleted_or_expired(self.time));
+        }
+        self.rows.insert(key, row);
     }
 
     fn tombstone(&self) -> StoredVersion {
@@ -466,26 +485,14 @@ impl ObjectChange<'_> {
         Ok(None)
     }
 
-    fn newest_hidden_id(&self) -> Result<Option<u64>, StoreError> {
+    fn newest_hidden_id(&mut self) -> Result<Option<u64>, StoreError> {
         Ok(self.newest_hidden(1)?.first().map(|version| version.stamp.id))
     }
 
     /// Returns up to `count` hidden versions, newest first.
-    fn newest_hidden(&self, count: usize) -> Result<Vec<StampedRow>, StoreError> {
+    fn newest_hidden(&mut self, count: usize) -> Result<Vec<StampedRow>, StoreError> {
         // The null version comes first, however old it is.
-        let wanted = count + 1;
-        let history = history_of(self.object);
-        let mut keys = Vec::new();
-        self.keys.visit(history.clone(), self.time, &mut |key, _, _| {
-            if !self.rows.contains_key(key) {
-                keys.push(Bytes::copy_from_slice(key));
-            }
-            keys.len() < wanted
-        })?;
-        let planned = self.rows.range::<Bytes, _>((Bound::Included(&history.from), Bound::Unbounded));
-        let planned = planned.take_while(|(key, _)| key.starts_with(&history.from));
-        let live = planned.filter(|(_, row)| !row.value.is_deleted_or_expired(self.time));
-        keys.extend(live.take(wanted).map(|(key, _)| key.clone()));
+        let keys = self.heads.first(self.keys, self.rows, self.object, self.time, count + 1)?;
         let mut found: Vec<_> =
             keys.iter().filter_map(|key| self.read(key).transpose()).collect::<Result<_, _>>()?;
         found.sort_by_key(|version| std::cmp::Reverse(version.stamp.id));

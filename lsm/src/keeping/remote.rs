@@ -8,15 +8,18 @@ use kv_vfs::varint;
 use kv_vlog::{Entry, Expiry, PartList};
 
 use super::keys::record_name;
-use super::plan::{AdmittedEntry, PlannedRows, plan};
+use super::plan::{AdmittedEntry, PlannedRows, plan, pointers_taken_by};
+use super::removed_runs::KeysPastRuns;
 use super::stamp::{VersionStamp, take_bytes, take_number};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq};
-use crate::parts::PartPointers;
+use crate::parts::{PartPointers, pointers_of};
 use crate::store::entry::{KnownResult, ViewAt};
-use crate::store::join::find_despite_damage;
+use crate::store::join::{find_despite_damage, pointers_of_joins};
 use crate::store::lost_records::{RecordName, TakenValue};
+use crate::store::taken_pointers::TakenPointers;
+use crate::store::view::TreeView;
 use crate::store::{
     EntryEffect, Evaluation, ExportRecord, ExportValue, Ownership, Store, StoreInner, WriteOutcome,
 };
@@ -135,7 +138,12 @@ impl EntryResult {
             let RemoteValue::InSegment(value_bytes, expires, list) = &row.value else { continue };
             let id = VersionStamp::of_row(row.seq, &row.metadata).id;
             let taken = TakenValue { name: row.record_name(), id, list: list.as_ref() };
-            match taken.find(&store.shared, *value_bytes, *expires)? {
+            let found = TakenPointers::take(
+                &store.shared.tree,
+                |_| taken.find(&store.shared, *value_bytes, *expires),
+                |found| found.iter().flat_map(|(value, parts)| pointers_of(value, parts.as_ref())).collect(),
+            )?;
+            match found {
                 Some((value, parts)) => row.value = RemoteValue::Given(value, parts),
                 None if list.is_none() && *value_bytes <= bytes_left => {
                     bytes_left -= value_bytes;
@@ -182,7 +190,8 @@ impl EntryResult {
         let shared = &*store.shared;
         let mut known = KnownResult { evaluation, parts: Vec::new(), rows: PlannedRows::new() };
         if matches!(known.evaluation.outcome, WriteOutcome::Done { .. }) {
-            known.parts = find_despite_damage(shared, entry)?;
+            known.parts =
+                TakenPointers::take(&shared.tree, |_| find_despite_damage(shared, entry), pointers_of_joins)?;
             if shared.tree.keeper.is_concerned(entry.payload.ops()) {
                 let admitted = AdmittedEntry {
                     entry,
@@ -205,8 +214,12 @@ fn local_rows(
 ) -> Result<PlannedRows, StoreError> {
     let wrong = || StoreError::Received("the result of an entry does not fit this entry".into());
     let Some(rows) = rows else {
-        return plan(&ViewAt(&shared.tree.view(), Seq::MAX), &shared.tree.keeper.rules(), admitted)?
-            .map_err(|_| wrong());
+        let tree = &shared.tree;
+        let plan_in = |view: &TreeView| {
+            let keys = KeysPastRuns { tree, keys: &ViewAt(view, Seq::MAX) };
+            plan(&keys, &tree.keeper.rules(), admitted)?.map_err(|_| wrong())
+        };
+        return TakenPointers::take(tree, plan_in, pointers_taken_by);
     };
     let plain = admitted.plain_versions()?;
     let mut local = PlannedRows::new();

@@ -1,10 +1,11 @@
 //! Reads the versions of objects: the current values, merged with the hidden keys.
 
 use bytes::Bytes;
-use kv_vlog::KEPT_PREFIX;
+use kv_vlog::{Expiry, KEPT_PREFIX};
 
 use super::keys::{NULL_VERSION, history_of, kept_bound, kept_key, kept_range, object_of, version_in};
 use super::plan::possible_keys;
+use super::removed_runs::RemovedRuns;
 use super::rules::KeepRules;
 use super::stamp::VersionStamp;
 use super::stand_in::stand_in_marker;
@@ -45,13 +46,15 @@ pub fn find_version(snapshot: &Snapshot, key: &Bytes, id: u64) -> Result<Option<
 /// # Errors
 /// Damage or a failed read.
 pub fn can_read(store: &Store, key: &[u8], edited_id: Option<u64>) -> Result<(), StoreError> {
-    read_for_change(&store.shared.tree.view(), &KeepRules::of(store), key)?;
-    let Some(id) = edited_id else { return Ok(()) };
+    let rules = KeepRules::of(store);
+    read_for_change(&store.shared.tree.view(), &rules, key)?;
+    let Some(id) = edited_id.filter(|_| rules.rule_of(key).is_some()) else { return Ok(()) };
     for from in [kept_key(key, NULL_VERSION), kept_key(key, id)] {
-        store
-            .scan(ScanRange { from, ..history_of(key) })?
-            .take(NEIGHBOURS)
-            .try_for_each(|item| item.map(drop))?;
+        let mut found = 0;
+        RemovedRuns::visit(&store.shared.tree, ScanRange { from, ..history_of(key) }, &mut |item| {
+            found += usize::from(item.slot.expires() == Expiry::NEVER);
+            found < NEIGHBOURS
+        })?;
     }
     Ok(())
 }

@@ -146,7 +146,10 @@ impl Store {
             return Ok(());
         }
         if tree.keeper.is_concerned(ops) {
-            return tree.keeper.decide(&tree.view(), Ownership::of(self).as_deref(), entry, time).map(drop);
+            return tree
+                .keeper
+                .decide(tree, &tree.view(), Ownership::of(self).as_deref(), entry, time)
+                .map(drop);
         }
         evaluate(&ViewAt(&tree.view(), Seq::MAX), Ownership::of(self).as_deref(), entry.at.index, ops, time)
             .map(drop)

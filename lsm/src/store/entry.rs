@@ -329,13 +329,13 @@ pub(super) fn has_all_parts(
     Ok(missing.peek().is_none())
 }
 
-/// Adds the [`versions`] of the entry to the active memtable. `parts`: those of its joins, if they are found already.
+/// Adds the [`versions`] of the entry to the active memtable. `find_parts` returns those of its joins.
 pub(super) fn insert(
     view: &TreeView,
     entry: &Entry,
     sums: &[Sum],
     shift: u64,
-    parts: Option<JoinedParts>,
+    find_parts: impl FnOnce() -> Result<JoinedParts, StoreError>,
 ) -> Result<(), StoreError> {
     if shift > 0 {
         view.active.set_shift(entry.at.index, shift);
@@ -350,7 +350,7 @@ pub(super) fn insert(
         )
     };
     if entry.payload.ops().iter().any(has_extras) {
-        insert_extras(view, entry, shift, parts)?;
+        insert_extras(view, entry, shift, find_parts)?;
     }
     let (memtable, mut sums) = (&view.active, sums.iter());
     for (seq, op) in with_seqs(entry.at.index, entry.payload.ops()) {
@@ -374,7 +374,7 @@ fn insert_extras(
     view: &TreeView,
     entry: &Entry,
     shift: u64,
-    parts: Option<JoinedParts>,
+    find_parts: impl FnOnce() -> Result<JoinedParts, StoreError>,
 ) -> Result<(), StoreError> {
     let metadata = EntryMetadata::of(entry, shift);
     if let Some(seconds) = metadata.written_at {
@@ -385,10 +385,9 @@ fn insert_extras(
         view.active.set_extras(seq, metadata.of_version(seq).into());
     }
     if entry.payload.ops().iter().any(Op::is_join) {
-        insert_parts(view, entry, &metadata, parts)
-    } else {
-        Ok(())
+        insert_parts(view, entry, &metadata, find_parts()?);
     }
+    Ok(())
 }
 
 /// Returns the approximate bytes of the entry in the log, with its large values: recovery would read them,

@@ -17,7 +17,7 @@ use super::view::{Table, TreeView};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
 use crate::keeping::plan::possible_keys;
-use crate::key::{InternalValue, Seq, pointer};
+use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::parts::PartPointers;
 use crate::read::values::ScanRange;
 
@@ -75,21 +75,20 @@ pub(crate) fn joined_keys(entry: &Entry) -> impl Iterator<Item = (PartKey, Seq)>
 /// Sequence number and parts of each join of an entry.
 pub(crate) type JoinedParts = Vec<(Seq, PartPointers)>;
 
+/// Returns the pointers that joins have copied.
+pub(crate) fn pointers_of_joins(joins: &JoinedParts) -> Vec<ValuePointer> {
+    joins.iter().flat_map(|(_, parts)| parts.iter()).map(|part| part.pointer).collect()
+}
+
 /// Adds the extras of the entry's joins to the memtable, and deletes the keys of their parts. The versions of the
-/// entry must follow. After an error, the memtable has no new version. `found`: see [`find_despite_damage`].
-pub(super) fn insert_parts(
-    view: &TreeView,
-    entry: &Entry,
-    metadata: &EntryMetadata<'_>,
-    found: Option<JoinedParts>,
-) -> Result<(), StoreError> {
-    for (seq, parts) in found.map_or_else(|| find_joined(view, entry), Ok)? {
+/// entry must follow.
+pub(super) fn insert_parts(view: &TreeView, entry: &Entry, metadata: &EntryMetadata<'_>, found: JoinedParts) {
+    for (seq, parts) in found {
         view.active.set_extras(seq, VersionExtras { parts: Some(parts), metadata: metadata.of_version(seq) });
     }
     for (key, seq) in joined_keys(entry).filter(|_| !planted_bug::is("keys of joined parts not deleted")) {
         view.active.insert(&key, seq, InternalValue::Tombstone);
     }
-    Ok(())
 }
 
 /// Finds the parts of the joins of an entry whose conditions hold.

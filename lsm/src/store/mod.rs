@@ -42,8 +42,9 @@ mod replication;
 pub(crate) mod sessions;
 pub(crate) mod stalls;
 mod stats;
+pub(crate) mod taken_pointers;
 mod totals;
-mod tree;
+pub(crate) mod tree;
 mod verify;
 pub(crate) mod view;
 

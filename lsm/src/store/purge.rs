@@ -1,5 +1,6 @@
 //! Purges the beginning of the log, drops segments that are no longer needed, and limits the recycled files.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kv_manifest::{CrossCheck, Edit, ManifestState, SegmentMeta, names};
@@ -90,12 +91,13 @@ pub(crate) fn drop_segments(shared: &StoreInner) -> Result<(), StoreError> {
 }
 
 /// Drops the segments that are no longer needed: all their entries are purged, recovery does not read them,
-/// and no table points to them. Memtables do not point to them either, because purged entries are flushed.
+/// and no table points to them. Memtables point into such segments only with [taken pointers](super::taken_pointers).
 ///
 /// The caller holds `StoreInner::file_set_lock`.
 pub(crate) fn drop_segments_locked(shared: &StoreInner) -> Result<(), StoreError> {
     let StoreInner { tree, manifest, .. } = shared;
-    let dead = manifest.with_state(dead_segments);
+    let taken = tree.taken_pointers.segments();
+    let dead = manifest.with_state(|state| dead_segments(state, &taken));
     if dead.is_empty() {
         return Ok(());
     }
@@ -131,9 +133,9 @@ struct DeadSegment {
     bytes: u64,
 }
 
-/// Returns the segments that the manifest shows to be no longer needed.
-fn dead_segments(state: &ManifestState) -> Vec<DeadSegment> {
-    let is_dead = |segment: &&SegmentMeta| is_dead(state, segment);
+/// Returns the segments that the manifest shows to be no longer needed. Memtables point to those in `taken`.
+fn dead_segments(state: &ManifestState, taken: &BTreeSet<u64>) -> Vec<DeadSegment> {
+    let is_dead = |segment: &&SegmentMeta| is_dead(state, taken, segment);
     let describe = |segment: &SegmentMeta| DeadSegment {
         segment: segment.segment,
         file: segment.file,
@@ -143,14 +145,15 @@ fn dead_segments(state: &ManifestState) -> Vec<DeadSegment> {
     state.segments.values().filter(is_dead).map(describe).collect()
 }
 
-fn is_dead(state: &ManifestState, segment: &SegmentMeta) -> bool {
+fn is_dead(state: &ManifestState, taken: &BTreeSet<u64>, segment: &SegmentMeta) -> bool {
+    let is_named = |segment: &SegmentMeta| {
+        state.tables_pointing_to(segment.segment) > 0 || taken.contains(&segment.segment)
+    };
     if segment.remapped {
-        return state.tables_pointing_to(segment.segment) == 0;
+        return !is_named(segment);
     }
     // GC may have moved values of other segments into the file that this segment owns.
-    let mut inside = state.segments_in(segment.file);
-    let is_referenced = state.tables_pointing_to(segment.segment) > 0
-        || inside.any(|other| state.tables_pointing_to(other.segment) > 0);
+    let is_referenced = is_named(segment) || state.segments_in(segment.file).any(is_named);
     // `Complete` also means that all entries are purged, and that recovery does not read the segment.
     eligibility(state, segment) == Eligibility::Complete && !is_referenced
 }
@@ -227,14 +230,14 @@ mod tests {
         manifest.append("test", vec![Edit::NextFile(20), values(1, 10), values(2, 11), table]).unwrap();
         let owner = |segment, file| DeadSegment { segment, file, is_owner: true, bytes: 4096 };
         let moved = |segment, file| DeadSegment { segment, file, is_owner: false, bytes: 0 };
-        assert_eq!(dead_segments(manifest.state()), [owner(2, 11)]);
+        assert_eq!(dead_segments(manifest.state(), &[].into()), [owner(2, 11)]);
         // Segments 1 and 2 are moved into the file of segment 3, which stays because a table points to
         // segment 1.
         let remap = |segment| Edit::RemapSegment { segment, file: 13 };
         manifest.append("test", vec![values(3, 13), remap(1), remap(2)]).unwrap();
-        assert_eq!(dead_segments(manifest.state()), [moved(2, 13)]);
+        assert_eq!(dead_segments(manifest.state(), &[].into()), [moved(2, 13)]);
         manifest.append("test", vec![Edit::RemoveTable { id: 12 }]).unwrap();
-        assert_eq!(dead_segments(manifest.state()), [moved(1, 13), moved(2, 13), owner(3, 13)]);
+        assert_eq!(dead_segments(manifest.state(), &[].into()), [moved(1, 13), moved(2, 13), owner(3, 13)]);
         // The manifest accepts that all three are dropped.
         let drops = [1, 2, 3].map(|segment| Edit::DropSegment { segment });
         manifest.append("test", drops.to_vec()).unwrap();

@@ -14,11 +14,13 @@ use parking_lot::{Mutex, RwLock};
 
 use super::change_list::ChangeList;
 use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, insert};
+use super::join::{find_joined, pointers_of_joins};
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
 use super::ownership::Ownership;
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker, visible_after};
 use super::sessions::{EntryEffect, Sessions, session_of};
+use super::taken_pointers::TakenPointers;
 use super::view::{ImmutableMemtable, Levels, Pin, Table, TableAge, TreeView};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
@@ -26,6 +28,7 @@ use crate::error::StoreError;
 use crate::journal::Journals;
 use crate::keeping::KeepRules;
 use crate::keeping::keeper::Keeper;
+use crate::keeping::plan::pointers_taken_by;
 use crate::key::{ReadPoint, Seq};
 use crate::memtable::{Disposal, Memtable};
 use crate::options::{Options, check_recorded};
@@ -98,6 +101,8 @@ pub(crate) struct LsmTree {
     pub(super) ownership: RwLock<Option<Arc<Ownership>>>,
     pub keeper: Keeper,
     pub journals: Journals,
+    /// Lock order: after all others but `view`.
+    pub taken_pointers: TakenPointers,
     /// Lock order: after `progress`, `flushed` and `read_points`.
     pub(super) changes: Mutex<ChangeList>,
     /// The last flushed entry.
@@ -158,6 +163,7 @@ impl LsmTree {
             ownership: RwLock::new(ownership),
             keeper: Keeper::default(),
             journals: Journals::default(),
+            taken_pointers: TakenPointers::default(),
             flushed: Mutex::new(applied),
             read_points: Mutex::new(read_points),
         };
@@ -315,6 +321,8 @@ impl LsmTree {
             view.frozen.clear();
             view.tables = Arc::new(tables);
         });
+        self.taken_pointers.flushed(at.index);
+        self.keeper.removed_runs.clear();
         drop((read_points, flushed, progress));
         self.journals.lose_all();
     }
@@ -394,7 +402,7 @@ impl LsmTree {
     pub(crate) fn set_flushed(&self, at: Position) {
         *self.flushed.lock() = Some(at);
         self.read_points.lock().history.flushed(at.index);
-        self.keeper.flushed(at.index);
+        self.taken_pointers.flushed(at.index);
     }
 
     /// Returns true if the active memtable should be frozen before the next entry.
@@ -590,13 +598,13 @@ impl LsmTree {
         };
         if let WriteOutcome::Done { .. } = evaluation.outcome {
             if !is_ruled {
-                insert(
-                    &view,
-                    entry,
-                    &evaluation.sums,
-                    Ownership::shift_of(ownership, entry.at.index),
-                    parts,
-                )?;
+                let take_parts =
+                    || TakenPointers::take(self, |view| find_joined(view, entry), pointers_of_joins);
+                let shift = Ownership::shift_of(ownership, entry.at.index);
+                insert(&view, entry, &evaluation.sums, shift, || parts.map_or_else(take_parts, Ok))?;
+                if Ownership::is_move(ops) {
+                    self.keeper.note_move(ops);
+                }
                 self.journals.note(&view, entry, time, None);
             }
             if let Some(next) = Ownership::set_by(entry) {
@@ -622,7 +630,11 @@ impl LsmTree {
     ) -> Result<Evaluation, StoreError> {
         let (evaluation, rows) = match known {
             Some(known) => (known.evaluation, known.rows),
-            None => self.keeper.decide(view, ownership, entry, time)?,
+            None => TakenPointers::take(
+                self,
+                |view| self.keeper.decide(self, view, ownership, entry, time),
+                |(_, rows)| pointers_taken_by(rows),
+            )?,
         };
         if matches!(evaluation.outcome, WriteOutcome::Done { .. }) {
             if self.keeper.insert(view, entry, &rows) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_fixture::dice::noise;
-use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
+use kv_lsm::gc::{Eligibility, GcOptions, Priority, file_usage};
 use kv_lsm::key::InternalValue;
 use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError, offline};
@@ -141,18 +141,19 @@ fn unfinished_value_leaves_nothing() {
     assert_eq!((db.get("key").unwrap().unwrap().value, live_bytes(&db)), ("old".into(), 0));
 }
 
-/// A join in a memtable has the pointers that its parts had in tables, and GC does not see memtables.
-///
-/// Catches: a compaction that changes these pointers, after which GC forgets the segments that they name.
+/// Catches: parts that keep their first segments in the manifest; a join that loses parts whose pointers have changed.
 #[test]
-fn pointers_of_parts_never_change() {
+fn pointers_of_parts_follow_their_values() {
     let (world, value) = (World::new(), noise(1, 150_000));
     let db = world.open(options());
     let pointers = || part_keys(db.store()).into_iter().map(|item| item.slot).collect::<Vec<InternalValue>>();
     let moving = OnRead(|| {
         let before = pointers();
+        db.flush().unwrap();
+        // Counts the parts, as the collector does each second.
+        db.store().gc_report(Priority::Normal).unwrap();
         (0..3).for_each(|_| collect_all(&db));
-        assert_eq!((before.len(), pointers()), (10, before));
+        assert_eq!(pointers().iter().filter(|now| !before.contains(now)).count(), 10);
         Ok(())
     });
     db.put_from("key", value[..100_000].chain(moving).chain(&value[100_000..])).unwrap();

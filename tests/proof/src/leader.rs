@@ -1,12 +1,12 @@
 //! A store that decides its own entries, as the only voter does.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use kv_lsm::{Options, ScanRange, Store, StoreError, StoreIdentity};
-use kv_vfs::Vfs;
-use kv_vlog::{Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position, UploadId};
+use kv_vfs::{Step, Vfs, Worker};
+use kv_vlog::{Entry, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position, UploadId};
 
 use crate::node::{entry, put};
 use crate::world::TestProcess;
@@ -79,6 +79,36 @@ impl SoleVoter {
 impl Drop for SoleVoter {
     fn drop(&mut self) {
         self.store.stop();
+    }
+}
+
+/// Worker that applies committed entries while the caller waits for the store.
+#[derive(Debug)]
+pub struct LateApplier {
+    store: Weak<Store>,
+    entries: Vec<Entry>,
+    turns: u32,
+}
+
+impl LateApplier {
+    /// Returns a worker that begins after the others have had so many turns.
+    #[must_use]
+    pub fn new(store: &Arc<Store>, entries: Vec<Entry>, turns: u32) -> Self {
+        Self { store: Arc::downgrade(store), entries, turns }
+    }
+}
+
+impl Worker for LateApplier {
+    fn step(&mut self) -> Step {
+        if self.turns > 0 {
+            self.turns -= 1;
+            return Step::More;
+        }
+        if let Some(store) = self.store.upgrade() {
+            // A failure stops the store, so the caller sees it.
+            _ = self.entries.iter().try_for_each(|entry| store.apply(entry).map(drop));
+        }
+        Step::Done
     }
 }
 

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Options};
-use kv_vfs::{Clock, ManualClock, MemObjects, MemVfs, SteppedExecutor, Vfs, planted_bug};
+use kv_vfs::{
+    Clock, Executor as _, ManualClock, MemObjects, MemVfs, SteppedExecutor, Vfs, Worker, WorkerHandle,
+    planted_bug,
+};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::lying_disk::LyingDisk;
@@ -183,6 +186,11 @@ impl<K> TestProcess<K> {
     pub fn skip(&self, time: Duration) {
         self.clock.advance(time);
         self.executor.run_timers();
+    }
+
+    /// Adds a worker to those of the engine.
+    pub fn spawn(&self, name: &str, worker: Box<dyn Worker>) -> Arc<dyn WorkerHandle> {
+        self.executor.spawn(name, worker)
     }
 
     /// Does background work until there is none left.

@@ -8,7 +8,7 @@ const CORRUPTION: &str = "sweeps::corruption::damaged_files_cause_errors_and_nev
 const DAMAGE: &str = "sweeps::damage::damage_never_becomes_a_wrong_answer";
 const ERRORS: &str = "sweeps::errors::failing_file_operations_lose_no_acknowledged_write";
 const FILL_CRASHES: &str = "transfer::staged::a_power_loss_during_the_fill_keeps_all_complete_batches";
-const KEPT_POINTER: &str = "transfer::versions::pointer_in_the_memtable_survives_a_compaction_and_gc";
+const KEPT_POINTER: &str = "transfer::taken_pointers::pointer_in_the_memtable_survives_a_compaction_and_gc";
 const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
 
 /// Each bug, with the tests that must find it.
@@ -65,9 +65,9 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("codec of a moved value lost", &[Scenario(26), LongProof(EMBEDDED_CRASHES)]),
     ("collections take the last room", &[Scenario(28)]),
     ("files that are still read are not reported", &[Scenario(29)]),
-    ("pointer of a part rewritten", &[Lsm("engine::long_values::pointers_of_parts_never_change")]),
-    ("pointer of a kept key rewritten", &[Proof(KEPT_POINTER)]),
-    ("compaction with older keep rules recorded", &[Proof(KEPT_POINTER)]),
+    ("taken pointer not listed", &[Proof(KEPT_POINTER)]),
+    ("pointer taken from a replaced table", &[Proof("transfer::taken_pointers::lookup_is_repeated_if_a_compaction_overtakes_it")]),
+    ("pointer of a shared part rewritten", &[Proof("transfer::taken_pointers::shared_part_keeps_its_pointer_while_it_is_shared")]),
     ("reference to a part left out", &[Lsm(PARTS_LIVE)]),
     ("keys of joined parts not deleted", &[Lsm(PARTS_LIVE)]),
 

@@ -126,12 +126,15 @@ pub fn contents(store: &Store) -> Result<Contents, StoreError> {
 /// # Errors
 /// A failed read.
 pub fn assert_parts_are_stored_once(store: &Store) -> Result<(), StoreError> {
+    // A part has two pointers if a compaction has rewritten one while an entry shared it.
+    let rewriter = store.pointer_rewriter();
     let mut locations = BTreeMap::new();
     for item in store.scan(ScanRange::default())? {
         let item = item?;
         for part in item.parts().into_iter().flat_map(PartPointers::iter) {
-            let first = *locations.entry((part.key, part.seq)).or_insert(part.pointer);
-            assert_eq!(part.pointer, first, "{:?} has its own copy of a part", item.key);
+            let location = rewriter.rewrite(&part.pointer);
+            let first = *locations.entry((part.key, part.seq)).or_insert(location);
+            assert_eq!(location, first, "{:?} has its own copy of a part", item.key);
         }
     }
     Ok(())

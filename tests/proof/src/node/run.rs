@@ -24,7 +24,7 @@ use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::dice::Dice;
-use crate::leader::SoleVoter;
+use crate::leader::{LateApplier, SoleVoter};
 use crate::transfer::LocalRound;
 use crate::world::{TestProcess, dir, options, shared};
 
@@ -337,8 +337,12 @@ impl Driver<'_> {
                 self.process.set_stage("compaction");
                 self.store.compact_range(&ScanRange::default())?;
             }
+            Step::CompactBehindEntries => {
+                self.process.set_stage("compaction");
+                self.compact_behind_entries()?;
+            }
             Step::Collect => {
-                self.process.set_stage("GC");
+                self.process.set_stage("gc");
                 match self.store.gc_run() {
                     Err(error) if is_lost(&error) && !self.process.known().damage.is_empty() => {}
                     collected => drop(collected?),
@@ -486,6 +490,22 @@ impl Driver<'_> {
         let (found, expected) = (contents(self.store)?, log.contents(next));
         assert!(found == expected, "{}", explain(&found, &expected));
         Ok(())
+    }
+
+    fn compact_behind_entries(&self) -> Result<(), StoreError> {
+        let next = self.process.known().log().entries.len() as u64;
+        self.process.known().committed = next;
+        let log = self.store.log();
+        log.set_committed(next);
+        let (bytes_max, with_values) = (0, false);
+        let mut entries = Vec::new();
+        for index in self.store.applied().map_or(0, |at| at.index + 1)..next {
+            entries.extend(log.entries(index..index + 1, bytes_max, with_values)?);
+        }
+        let _applier = self.process.spawn("applier", Box::new(LateApplier::new(self.store, entries, 0)));
+        self.store.compact_range(&ScanRange::default())?;
+        self.process.run_until_idle();
+        self.commit(0)
     }
 
     fn new_leader(&self, truncated_max: u64) -> Result<(), StoreError> {

@@ -72,6 +72,8 @@ pub enum Step {
     EndSegment,
     /// Compacts all tables.
     Compact,
+    /// Compacts all tables, and commits and applies all entries after the flush with which that begins.
+    CompactBehindEntries,
     /// Collects the files that have garbage.
     Collect,
     /// Flips a bit on the disk. The number selects it. This step and the following ones need a script with damage.
@@ -320,6 +322,10 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     let mut insert = |at: usize, more: Vec<Step>| drop(steps.splice(at..at, more));
     // From the end to the start, because each insertion moves the steps after it.
     insert(STEPS, vec![Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(2), Step::Close]);
+    insert(
+        STEPS,
+        super::versions::taken_during_compaction(UploadId([0xfd; _]), &mut Dice(dice.0.rotate_left(40))),
+    );
     insert(STEPS, super::versions::kept_through_maintenance(&mut Dice(dice.0.rotate_left(24))));
     insert(STEPS * 9 / 10, transfer(dice).into());
     insert(STEPS * 5 / 6, truncation_below_the_replay_position(dice).into());

@@ -154,6 +154,34 @@ pub fn kept_through_maintenance(dice: &mut Dice) -> Vec<Step> {
     steps
 }
 
+/// Lets GC move a value and two parts. A compaction rewrites their pointers while entries take these over, and GC runs again.
+pub fn taken_during_compaction(upload: UploadId, dice: &mut Dice) -> Vec<Step> {
+    let (kept, joined) = (object(1), object(2));
+    let append = |ops| Step::Append(vec![Payload::Ops(ops)]);
+    let mut filler = |key: &'static str, length| put(key.into(), dice.bytes(length, INCOMPRESSIBLE));
+    let moving = vec![
+        append(vec![put(kept.clone(), vec![7; 1_500].into()), filler("z", 9_000)]),
+        Step::Sync,
+        Step::EndSegment,
+        append(vec![filler("z", 1)]),
+        Step::Commit(u64::MAX),
+        Step::Compact,
+        Step::Purge(0),
+        Step::Collect,
+        // With the first and the last key, the compaction writes each table anew.
+        append(vec![filler("\0", 1), filler("z", 1)]),
+        Step::Commit(u64::MAX),
+        Step::Flush,
+        append(vec![Op::Delete { key: kept }]),
+    ];
+    let mut steps = vec![set_rule(KeepRule::default())];
+    steps.extend(upload_to(joined, upload, dice, moving));
+    // In place of the last commit.
+    steps.pop();
+    steps.extend([Step::CompactBehindEntries, Step::Collect, Step::Commit(0), Step::Flush]);
+    steps
+}
+
 /// Returns a script with many changes of few objects, between which the workers run.
 pub fn script(dice: &mut Dice) -> Vec<Step> {
     let first = (0..2).map(|number| overwrite(&object(number), dice)).collect();
@@ -181,6 +209,7 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
             18 => {
                 steps.push(Step::Append(vec![Payload::Ops(vec![Op::Add { key: key.clone(), summand: 1 }])]))
             }
+            23 | 24 => steps.extend(taken_during_compaction(UploadId([round; _]), dice)),
             _ => {}
         }
     }

@@ -3,11 +3,14 @@
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod adoption;
+mod removals;
 mod shared_parts;
 mod staged;
+mod taken_pointers;
 mod versions;
 
 use std::ops::{Deref, Range};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::transfer::RoundLimits;
@@ -17,7 +20,7 @@ use kv_proof::leader::SoleVoter;
 use kv_proof::node::{Contents, assert_parts_are_stored_once, contents, put};
 use kv_proof::transfer::{LocalRound, transfer};
 use kv_proof::world::{TestProcess, dir, shared};
-use kv_vfs::{MemVfs, Patience, Survival};
+use kv_vfs::{FaultVfs, MemVfs, Patience, Survival, Vfs};
 use kv_vlog::Op;
 
 const VALUE_BYTES: usize = 8_000;
@@ -54,6 +57,14 @@ impl Member {
         let process = TestProcess::new(());
         let options = Options { value_cache_bytes: 0, ..process.options() };
         Self { voter: SoleVoter::open(process, &shared(&disk), dir(), options).unwrap(), disk }
+    }
+
+    /// Returns a member with other options, and the layer that reports the operations on its disk.
+    fn observable(disk: MemVfs, change: fn(Options) -> Options) -> (Self, FaultVfs) {
+        let (process, observed) = (TestProcess::new(()), FaultVfs::new(shared(&disk)));
+        let options = change(Options { value_cache_bytes: 0, ..process.options() });
+        let vfs: Arc<dyn Vfs> = Arc::new(observed.clone());
+        (Self { voter: SoleVoter::open(process, &vfs, dir(), options).unwrap(), disk }, observed)
     }
 
     /// Returns a member with so many keys.

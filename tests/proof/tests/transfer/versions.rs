@@ -1,6 +1,4 @@
-//! Kept versions: their model, and what compactions, GC and transfers do with the pointers that they take over.
-
-use std::sync::Arc;
+//! Kept versions: their model, and what transfers and healing do with the pointers that they take over.
 
 use bytes::Bytes;
 use kv_lsm::keeping::{
@@ -11,8 +9,6 @@ use kv_lsm::{ScanRange, Store, WriteOutcome};
 use kv_proof::dice::key;
 use kv_proof::leader::join;
 use kv_proof::node::{entry, put, run_versions};
-use kv_proof::world::shared;
-use kv_vfs::{Step, Worker};
 use kv_vlog::{
     Compression, Entry, Expiry, Op, OpValue, Payload, Position, RangeCheck, StoredValue, UploadId,
 };
@@ -28,7 +24,7 @@ pub fn remove(key: Bytes, id: u64) -> Vec<Op> {
 }
 
 /// Commits an entry, and returns it for [`Store::apply`].
-fn commit(store: &Store, ops: Vec<Op>) -> Entry {
+pub fn commit(store: &Store, ops: Vec<Op>) -> Entry {
     let log = store.log();
     let index = log.state().last.unwrap().index + 1;
     log.append(vec![entry(Position { term: 1, index }, Payload::Ops(ops))], Box::new(|_| {})).unwrap();
@@ -48,55 +44,6 @@ fn versions_and_locks_follow_their_model() {
     for seed in 1..=scripts {
         eprintln!("seed {seed}");
         run_versions(seed).unwrap();
-    }
-}
-
-/// Applies entries after the other workers have had so many turns.
-struct LateWriter {
-    store: Arc<Store>,
-    turns: u32,
-    entries: Vec<Entry>,
-}
-
-impl Worker for LateWriter {
-    fn step(&mut self) -> Step {
-        if self.turns > 0 {
-            self.turns -= 1;
-            return Step::More;
-        }
-        for entry in &self.entries {
-            self.store.apply(entry).unwrap();
-        }
-        Step::Done
-    }
-}
-
-/// Catches: a compaction that gives the table the new location of a value, so that the segment is dropped to which the hidden
-/// key in the memtable points. It may have begun before the rule, or after the rule was removed.
-#[test]
-fn pointer_in_the_memtable_survives_a_compaction_and_gc() {
-    let moved = Member::with_keys(30);
-    moved.delete(1..30);
-    moved.settle().unwrap();
-    assert!(moved.store.gc_run().unwrap().iter().any(|run| run.done.values > 0));
-    for turns in 0..16 {
-        let member = moved.copy();
-        // So that the compaction must write the table of the value anew.
-        member.write(vec![put("a".into(), "1".into()), put("z".into(), "1".into())]).unwrap();
-        let no_rules = vec![KeepRules::put(&[].into())];
-        let writes = [keep(KeepRule::default()), vec![put(key(0), "new".into())], no_rules];
-        let entries = writes.map(|ops| commit(&member.store, ops)).into();
-        let executor = member.process.environment(&shared(&member.disk)).executor;
-        let _writer =
-            executor.spawn("writer", Box::new(LateWriter { store: member.store.clone(), turns, entries }));
-        member.store.compact_range(&ScanRange::default()).unwrap();
-        member.process.run_until_idle();
-        member.store.gc_run().unwrap();
-        member.store.flush().unwrap();
-        assert!(
-            member.copy().contents()[&kept_key(&key(0), NULL_VERSION)].1 == value(0),
-            "after {turns} turns"
-        );
     }
 }
 
