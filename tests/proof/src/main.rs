@@ -67,6 +67,9 @@ enum Command {
         /// Number of segment files.
         #[arg(long, default_value_t = model::FILES)]
         files: u64,
+        /// Measures only versions and buckets.
+        #[arg(long)]
+        versions: bool,
     },
     /// Measures transfers and GC on a simulated hard disk. Needs 5 GB of temporary space.
     SlowDisk,
@@ -100,7 +103,8 @@ fn main() -> anyhow::Result<ExitCode> {
             tally.failures.iter().for_each(|failure| println!("{failure}"));
             tally.failures.is_empty()
         }
-        Command::Scale { files } => measure(model::run, files)?,
+        Command::Scale { files, versions: false } => measure(model::run, files)?,
+        Command::Scale { files, versions: true } => measure(model::run_versions, files)?,
         Command::SlowDisk => measure(slow_disk::run, slow_disk::VALUES)?,
     };
     Ok(if done { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -23,7 +23,7 @@ fn transfers_gc_and_gets_rarely_seek() {
     assert_goals(&figures);
 }
 
-/// Catches: a job whose cost depends on what is stored, and not on what has changed.
+/// Catches: a job whose cost depends on what is stored, and not on what has changed; a manifest that grows with the log.
 #[test]
 #[ignore = "runs the scale model: `.ci/long` runs it"]
 fn jobs_cost_what_has_changed() {

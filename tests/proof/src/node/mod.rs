@@ -23,6 +23,7 @@ use crate::dice::Dice;
 use crate::world::{TestProcess, dir, shared};
 pub(crate) use check::explain;
 pub use check::{assert_parts_are_stored_once, contents};
+pub(crate) use model::FIRST_TIME;
 use model::Model;
 pub use model::{Contents, entry};
 pub use run::records_of;

@@ -1,12 +1,14 @@
 //! What a large store costs. Each figure is printed beside its goal.
 //!
-//! - [`model`]: a store with as many files and tables as one of 10 TB, but with short ones;
+//! - [`model`]: a store with as many files and tables as one of 10 TB, but with short ones; `versions.rs` adds buckets with
+//!   versions;
 //! - [`slow_disk`]: files of their real size, on a disk with one head.
 
 mod disk;
 mod gets;
 pub mod model;
 pub mod slow_disk;
+mod versions;
 
 use std::fmt;
 

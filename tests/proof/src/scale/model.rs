@@ -18,6 +18,7 @@ use kv_vlog::{Op, UploadId};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::disk::MeteredDisk;
+use super::versions::{BUCKETS, keep_rules};
 use super::{Goal, Report, ScaleFigure, random_key};
 use crate::allocator::allocated_bytes;
 use crate::dice::{Dice, INCOMPRESSIBLE};
@@ -29,13 +30,13 @@ use crate::world::TestProcess;
 /// Number of segment files of 10 TB.
 pub const FILES: u64 = 74_500;
 /// Number of values in a segment, and of tables at the full size.
-const STRIDES: u64 = 183;
+pub(super) const STRIDES: u64 = 183;
 const VALUE_BYTES: usize = 256;
 const BYTES_DIVISOR: u64 = 2_048;
 const KEYS_DIVISOR: u64 = 11;
 const TABLES_DIVISOR: u64 = 29;
 
-fn scaled_options() -> Options {
+pub(super) fn scaled_options() -> Options {
     let (real, segment_bytes) = (Options::default(), 64 << 10);
     let gc = GcOptions {
         emergency_bytes: real.gc.emergency_bytes / BYTES_DIVISOR,
@@ -71,12 +72,12 @@ fn key(segment: u64, stride: u64) -> Bytes {
 }
 
 /// The stores of one measurement.
-struct ScaleModel<'a> {
-    vfs: Arc<dyn Vfs>,
-    dir: PathBuf,
+pub(super) struct ScaleModel<'a> {
+    pub vfs: Arc<dyn Vfs>,
+    pub dir: PathBuf,
     disk: MeteredDisk,
-    files: u64,
-    value: Bytes,
+    pub files: u64,
+    pub value: Bytes,
     report: Report<'a>,
 }
 
@@ -85,8 +86,8 @@ struct ScaleModel<'a> {
 /// # Errors
 /// Those of the stores.
 pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Result<(), StoreError> {
-    let (disk, value) = (MeteredDisk::new(vfs.clone()), Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE));
-    let mut model = ScaleModel { vfs: vfs.clone(), dir: dir.into(), disk, files, value, report };
+    run_versions(vfs, dir, files, report)?;
+    let mut model = ScaleModel::new(vfs, dir, files, report);
     model.load()?;
     model.measure_rest()?;
     model.measure_parts()?;
@@ -96,12 +97,32 @@ pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Re
     model.measure_gc()
 }
 
-impl ScaleModel<'_> {
-    fn open(&self, name: &str, options: Options) -> Result<SoleVoter, StoreError> {
+/// Measures only the part of [`run`] that concerns versions and buckets.
+///
+/// # Errors
+/// Those of the stores.
+pub fn run_versions(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    files: u64,
+    report: Report<'_>,
+) -> Result<(), StoreError> {
+    let mut model = ScaleModel::new(vfs, dir, files, report);
+    model.measure_buckets()?;
+    model.measure_versions()
+}
+
+impl<'a> ScaleModel<'a> {
+    fn new(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'a>) -> Self {
+        let (disk, value) = (MeteredDisk::new(vfs.clone()), Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE));
+        Self { vfs: vfs.clone(), dir: dir.into(), disk, files, value, report }
+    }
+
+    pub(super) fn open(&self, name: &str, options: Options) -> Result<SoleVoter, StoreError> {
         SoleVoter::open(TestProcess::new(()), &self.disk.vfs(), &self.dir.join(name), options)
     }
 
-    fn note(&mut self, name: &'static str, value: f64, goal: Goal) {
+    pub(super) fn note(&mut self, name: &'static str, value: f64, goal: Goal) {
         (self.report)(ScaleFigure::new(name, value, goal));
     }
 
@@ -119,6 +140,7 @@ impl ScaleModel<'_> {
 
     fn load(&mut self) -> Result<(), StoreError> {
         let leader = self.open("leader", loading_options())?;
+        leader.write(vec![keep_rules(BUCKETS)])?;
         self.write(&leader, keys_of(0..self.files))?;
         leader.settle()?;
         let state = leader.store.state();
@@ -322,7 +344,7 @@ impl ScaleModel<'_> {
         Ok(files.iter().filter(|file| !is_manifest(&file.name)).map(|file| file.len).sum())
     }
 
-    fn remove(&self, name: &str) -> Result<(), StoreError> {
+    pub(super) fn remove(&self, name: &str) -> Result<(), StoreError> {
         let dir = self.dir.join(name);
         Ok(self.vfs.list(&dir)?.iter().try_for_each(|file| self.vfs.remove(&dir.join(&file.name)))?)
     }
@@ -356,7 +378,7 @@ fn assert_same_keys(original: &Store, copy: &Store) -> Result<(), StoreError> {
 }
 
 /// Runs `work`. Returns its result, and its processor time in seconds.
-fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
+pub(super) fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
     let began = processor_seconds();
     (work(), processor_seconds() - began)
 }
