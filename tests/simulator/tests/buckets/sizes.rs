@@ -226,12 +226,12 @@ fn sizes_are_shown_over_http_to_those_who_may_read_the_bucket() {
         let sizes = async |path: &str| node.http(1).send(&format!("GET {path}?sizes"), &[], "").await;
         let shop = r#"{"name":"shop","size":{"keys":2,"old_bytes":0,"old_versions":0,"value_bytes":3}}"#;
         let parsed = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
-        let all = parsed(&sizes("/").await.ok().text());
+        let all = parsed(sizes("/").await.ok().text());
         assert_eq!(
             (&all["buckets"][0], &all["buckets"][1]["size"]["value_bytes"]),
             (&parsed(shop), &2.into())
         );
-        assert_eq!(parsed(&sizes("/shop/").await.ok().text())["buckets"][0], parsed(shop));
+        assert_eq!(parsed(sizes("/shop/").await.ok().text())["buckets"][0], parsed(shop));
         assert_eq!(sizes("/shop/a/").await.status, 400);
 
         for (prefix, is_allowed) in [("shop/", true), ("shop/a", false), ("site/", false)] {

@@ -123,11 +123,17 @@ impl PassPage<'_> {
                 let page = history_page(call, &self.prefix, from, below).await?;
                 due.read = page.entries.len() as u64;
                 due.versions.extend(page.entries.into_iter().filter_map(|version| ages.add(version)));
-                if page.next.is_none() {
+                if page.next.as_ref().is_none_or(|(_, below)| below.is_none()) {
                     due.versions.extend(ages.end_key());
                 }
                 due.versions.retain(|aged| aged.due_rule(rules.clone(), now).is_some());
-                page.next.map(|(from, below)| PassCursor { below, ages, ..PassCursor::at(stage, from) })
+                // Clients may remove versions before the next turn. So only a key that fills a page keeps what is known of it.
+                page.next.map(|(from, below)| match below {
+                    Some(_) if from == self.cursor.from => {
+                        PassCursor { below, ages, ..PassCursor::at(stage, from) }
+                    }
+                    _ => PassCursor::at(stage, from),
+                })
             }
             PassStage::Uploads => {
                 let (uploads, next) = upload_page(call, &self.prefix, from, after).await?;

@@ -65,6 +65,7 @@ pub(super) struct BucketTurn {
     pub is_last_attempt: bool,
 }
 
+#[expect(clippy::large_enum_variant, reason = "nearly each turn is done")]
 pub(super) enum TurnResult {
     /// The page must be repeated.
     Failed,
