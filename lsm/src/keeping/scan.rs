@@ -253,9 +253,10 @@ impl VersionScan {
         } else {
             let unread = open.fill(&mut scan.hidden, form.limit(LOOK_BACK_VERSIONS))?;
             let is_left_out = |item: &mut ScanItem| VersionStamp::of(item).id >= below;
-            // In doubt, the version that the page before has returned still exists.
-            open.has_returned = open.waiting.extract_if(.., is_left_out).count() > 0
-                || unread.is_some_and(|id| id >= below.saturating_sub(1));
+            open.has_returned = open.waiting.extract_if(.., is_left_out).count() > 0;
+            // In doubt, the version that the page before has returned still exists. But none is newer than a current value.
+            let has_current = open.waiting.iter().any(|item| !item.key.starts_with(KEPT_PREFIX));
+            open.has_returned |= !has_current && unread.is_some_and(|id| id >= below.saturating_sub(1));
             open.may_need_stand_in &= !open.has_returned;
         }
         // No hidden key has the id 1, and 0 would name the null version.

@@ -16,7 +16,7 @@ use super::list_marker::ListMarker;
 use super::metadata::ObjectInfo;
 use super::multipart::upload_id;
 use super::request::{
-    LISTED_MAX, ListForm, OBJECT_BYTES_MAX, S3Request, decode_token, encode_token, url_encoded,
+    BucketView, LISTED_MAX, ListForm, OBJECT_BYTES_MAX, S3Request, decode_token, encode_token, url_encoded,
 };
 use super::xml_writer::XmlWriter;
 use crate::connection::answer_memory::LIST_BYTES;
@@ -83,7 +83,9 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
     // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
     let [prefix, after] = [list.prefix, &last].map(|name| request.key_of(name));
     let page_entries = limit as u32 + 1;
-    let budget = ListBudget::of_request();
+    // A position may have the name of a deleted object, which the public must not learn.
+    let budget =
+        if request.view == BucketView::Public { ListBudget::default() } else { ListBudget::of_request() };
     let mut entries = if let Some(time) = request.view.time() {
         let past = BrowseVersions::prefix(prefix).delimiter(list.delimiter).after(after, None).at(time);
         let past = past.resume(position).budget(&budget).page_entries(page_entries);
