@@ -144,7 +144,8 @@ impl<'a> BucketCalls<'a> {
         }
     }
 
-    async fn ask<T: Send>(
+    /// Makes a call on a leader.
+    pub(crate) async fn ask<T: Send>(
         self,
         sought: Sought<'_>,
         repeat: Repeat,

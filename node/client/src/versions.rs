@@ -20,11 +20,13 @@ use kv_api::{
 };
 
 use crate::{
-    Batch, Client, Download, Error, IntoBytes, Limits, ListBudget, ListPosition, PieceMemory, PutOptions,
-    Revision, Ttl, Upload, ValueStream,
+    Batch, BucketCalls, Client, Download, Error, IntoBytes, Limits, ListBudget, ListPosition, PieceMemory,
+    PutOptions, Revision, Ttl, Upload, ValueStream,
     download::FIRST_BYTES_MAX,
     group::call::{read_from_owner, reply_of},
+    group::retry::Repeat,
     prefix_end,
+    routing::Sought,
     scan::budget::is_one_group,
     upload::{ValueUpload, content::BoxedPartReader},
 };
@@ -193,10 +195,11 @@ impl<'a> VersionCalls<'a> {
             at_revision: None,
         };
         let request = OpenRequest { get, download: 0, whole_bytes_max: 0 };
-        let ask = |_: &Limits| {
-            Ok(KvRequest::OpenVersion { request: request.clone(), choice: VersionChoice::Versioning })
-        };
-        let Some(reply) = read_from_owner(self.client, key, &ask, reply_of!(OpenVersion)).await? else {
+        let ask = || KvRequest::OpenVersion { request: request.clone(), choice: VersionChoice::Versioning };
+        // A gateway asks because its own node lags. A read there would wait for that node.
+        let calls = BucketCalls::new(self.client);
+        let Some(reply) = calls.ask(Sought::Key(key), Repeat::Read, &ask, reply_of!(OpenVersion)).await?
+        else {
             return Ok(None);
         };
         let settings = BucketSettings::decode(&reply.opened.found.value);

@@ -11,8 +11,6 @@ use super::lag::{CATCH_UP_PATIENCE, LagState};
 
 /// Time between two checks whether a waiting request must be refused.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Lag up to which the applied state of a node counts as current. Several heartbeats arrive in this time.
-const CURRENT_LAG_MAX: Duration = Duration::from_millis(500);
 
 /// View of the lag of this node.
 #[derive(Clone, Copy)]
@@ -48,7 +46,7 @@ impl<'a> CatchUp<'a> {
 
     /// Returns true if this node has applied all that was committed a moment ago.
     pub(crate) fn is_current(self) -> bool {
-        self.behind().is_none() && self.core.health().lag().is_within(CURRENT_LAG_MAX)
+        self.behind().is_none() && self.core.health().lag().is_current()
     }
 
     /// Waits for `work`, which needs entries that this node may lack. Fails once the node is behind: it may be so for a day,

@@ -101,8 +101,13 @@ impl Lag {
         LagState::Behind { since, entries: (newest - applied_next).saturating_add(1) }
     }
 
+    /// Returns true if the lag, as of the last update, is at most half a timeout. Several heartbeats arrive in this time.
+    pub(super) fn is_current(&self) -> bool {
+        self.is_within(self.timeout / 2)
+    }
+
     /// Returns true if this node, as of the last update, has applied all that was committed `time` ago.
-    pub(super) fn is_within(&self, time: Duration) -> bool {
+    fn is_within(&self, time: Duration) -> bool {
         self.complete_at.is_some_and(|at| at.elapsed() <= time)
     }
 
