@@ -13,6 +13,8 @@ use tokio::time::Instant;
 use super::sum::{BucketSum, SumProgress};
 use crate::service::shared::Shared;
 
+const LOG: &str = "kvnode::service::buckets::usage";
+
 #[derive(Debug)]
 pub(in crate::service::buckets) struct BucketUse {
     name: String,
@@ -193,7 +195,7 @@ impl BucketUse {
             stepping.ended_bytes = self.shown.lock().begin_take();
             // Uploads first: one that is completed meanwhile then counts twice, and not never.
             if let Err(error) = shared.uploads.index().update(&shared.store) {
-                tracing::debug!(target: super::LOG, %error, "cannot read the unfinished uploads");
+                tracing::debug!(target: LOG, %error, "cannot read the unfinished uploads");
             }
             stepping.inputs = StepInputs::of(shared, &self.name);
         }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use kv_vlog::LogTime;
 
-use super::sum::Figures;
+use super::sum::SignedSize;
 
 /// A value stays in its slot until the time of the slot, which is its expiry, rounded up.
 #[derive(Debug, Default)]
 pub(super) struct ExpirySlots {
-    slots: BTreeMap<LogTime, Figures>,
+    slots: BTreeMap<LogTime, SignedSize>,
     /// The times of the slots are multiples of `1 << rounded_bits`.
     rounded_bits: u32,
 }
@@ -20,18 +20,18 @@ impl ExpirySlots {
     }
 
     /// Adds figures, which are negative for a value that is removed before its expiry.
-    pub(super) fn add(&mut self, expires: LogTime, figures: Figures) {
+    pub(super) fn add(&mut self, expires: LogTime, figures: SignedSize) {
         let time = expires.checked_next_multiple_of(1 << self.rounded_bits).unwrap_or(LogTime::MAX);
         let slot = self.slots.entry(time).or_default();
         *slot = slot.plus(figures);
-        if *slot == Figures::default() {
+        if *slot == SignedSize::default() {
             self.slots.remove(&time);
         }
     }
 
     /// Removes the slots up to `now`, and returns their sum.
-    pub(super) fn take_until(&mut self, now: LogTime) -> Figures {
-        let mut expired = Figures::default();
+    pub(super) fn take_until(&mut self, now: LogTime) -> SignedSize {
+        let mut expired = SignedSize::default();
         while let Some(first) = self.slots.first_entry().filter(|first| *first.key() <= now) {
             expired = expired.plus(first.remove());
         }
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn merged_slots_expire_late_and_lose_nothing() {
         let mut slots = ExpirySlots::default();
-        let value = Figures::of_object;
+        let value = SignedSize::of_object;
         (1..=100).for_each(|time| slots.add(time, value(time.into())));
         slots.limit(13);
         slots.add(9, value(9).negated());

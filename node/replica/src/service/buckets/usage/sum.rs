@@ -24,9 +24,9 @@ const STEP_VERSIONS: u64 = 8_192;
 
 /// The fields of a [`BucketSize`], or a difference of two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Figures([i64; 4]);
+pub(super) struct SignedSize([i64; 4]);
 
-impl Figures {
+impl SignedSize {
     pub(super) fn of_object(bytes: i64) -> Self {
         Self([1, bytes, 0, 0])
     }
@@ -58,10 +58,10 @@ impl Figures {
 }
 
 /// Contribution of one value to a sum, and its expiry.
-type Term = (Figures, Option<LogTime>);
+type Term = (SignedSize, Option<LogTime>);
 
 fn term_of(item: &ScanItem, is_added: bool) -> Term {
-    let figures = Figures::of(item);
+    let figures = SignedSize::of(item);
     (if is_added { figures } else { figures.negated() }, item.slot.expires().time())
 }
 
@@ -78,7 +78,7 @@ pub(super) struct BucketSum {
     journal: Arc<KeyJournal>,
     /// Stored keys, the hidden ones of old versions included.
     counted: SpanSet,
-    total: Figures,
+    total: SignedSize,
     expiries: ExpirySlots,
     taken: Option<TakenChanges>,
 }
@@ -99,7 +99,7 @@ impl BucketSum {
         Self {
             journal: Arc::new(KeyJournal::open(store, prefix)),
             counted: SpanSet::default(),
-            total: Figures::default(),
+            total: SignedSize::default(),
             expiries: ExpirySlots::default(),
             taken: None,
         }
