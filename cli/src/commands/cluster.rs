@@ -208,9 +208,10 @@ fn has_leader_and_majority(status: &ClusterStatus) -> bool {
     status.leader_id.is_some() && 2 * answering > status.nodes.len()
 }
 
-/// Returns true if the answering node knows a leader, and was not removed from the cluster.
+/// Returns true if the answering node knows a leader, has joined the cluster, and was not removed from it.
 fn is_current(health: &ClusterHealth) -> bool {
-    health.leader_id.is_some() && !is_removed(&health.problems)
+    let is_joining = |problem: &Problem| problem.node == Some(health.node_id) && problem.kind == "joining";
+    health.leader_id.is_some() && !is_removed(&health.problems) && !health.problems.iter().any(is_joining)
 }
 
 /// Returns true if the answering node was removed from the cluster: several other nodes refuse it.

@@ -200,6 +200,11 @@ impl Cluster {
         self.start(id).await;
     }
 
+    /// Makes a node start with `--join` from now on.
+    pub fn start_by_joining(&mut self, id: Host) {
+        self.joined.insert(id);
+    }
+
     /// Makes the operator remove a node, if the cluster is above its minimum size.
     pub fn shrink(&mut self, id: Host) {
         if self.nodes.len() > *SIZES.start() && self.absent.is_none() && self.leaving.is_none() {

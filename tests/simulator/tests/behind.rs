@@ -96,19 +96,44 @@ fn learner_that_is_behind_is_only_a_note() {
     });
 }
 
+fn with_slow_transfers(world: &World) -> SimulatedCluster {
+    world
+        .nodes(3)
+        .setting("engine.log_flush_bytes", "1MiB")
+        .setting("engine.segment_bytes_min", "1MiB")
+        .setting("engine.segment_bytes_max", "1MiB")
+        .setting("raft.retained_log_bytes", "64KiB")
+        .setting("raft.snapshot_bytes_per_second_max", "256KiB")
+}
+
+/// Catches: `healthy` from a node that knows no members yet, and so finds no problem.
+#[test]
+fn joining_node_does_not_call_the_cluster_healthy() {
+    simulate(async |world| {
+        let (mut cluster, _) = node_with_bucket(with_slow_transfers(&world)).await;
+        let client = cluster.client();
+        let leader = cluster.leader().await;
+        let new = next_node(leader);
+        for number in 0..40 {
+            client.put(format!("shop/{number}"), noise(number, 256 << 10)).await.unwrap();
+        }
+        cluster.wait_for_purge(leader, 30).await;
+        cluster.empty_disk(new);
+        client.admin().replace_node(new, new, &cluster.address(new)).await.unwrap();
+        cluster.join(new).await;
+        wait().until(async || world.log(), |log| log.contains("lacks data until its transfer")).await;
+        assert_eq!(problems(&cluster, new).await, [(Some(new), "joining".to_owned())]);
+        wait().until(async || problems(&cluster, new).await, Vec::is_empty).await;
+        assert!(cluster.status_of(new).applied > 30);
+    });
+}
+
 /// Catches: answers from the empty users and settings of a replaced node; requests that wait for its transfer; a log that
 /// alarms, and never says that the node has caught up.
 #[test]
 fn replaced_node_refuses_s3_at_once_until_it_has_caught_up() {
     simulate(async |world| {
-        let nodes = world
-            .nodes(3)
-            .setting("engine.log_flush_bytes", "1MiB")
-            .setting("engine.segment_bytes_min", "1MiB")
-            .setting("engine.segment_bytes_max", "1MiB")
-            .setting("raft.retained_log_bytes", "64KiB")
-            .setting("raft.snapshot_bytes_per_second_max", "256KiB");
-        let (mut cluster, s3) = node_with_bucket(nodes).await;
+        let (mut cluster, s3) = node_with_bucket(with_slow_transfers(&world)).await;
         let client = cluster.client();
         let leader = cluster.leader().await;
         let new = next_node(leader);

@@ -24,7 +24,7 @@ use self::state::{
     Answer, BEHIND, INTERVAL, Members, behind, committed, lacks_purged_entries, says_behind, stalled_writes,
 };
 use crate::raft::peer::{StatusReport, peer_call};
-use crate::raft::{CATCH_UP_PATIENCE, Core, Directories};
+use crate::raft::{CATCH_UP_PATIENCE, Core, Directories, problem_of};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
 const LOG: &str = "kvnode::raft::members";
@@ -228,6 +228,16 @@ impl MemberPoll {
                 }
             }
             problems.extend(stalled_writes(&voters, leader));
+        }
+        // A node that joins learns the members with its data. Until then, it can ask none for their problems.
+        let id = self.core.id();
+        if leader_id.is_some()
+            && answers.iter().all(|answer| answer.id != id)
+            && self.core.catch_up().check().is_err()
+        {
+            let message =
+                format!("node {id} is still joining, and does not know the members: ask another node");
+            problems.push(problem_of(id, "joining", message));
         }
         ClusterHealth {
             cluster_id: hex::encode(self.core.cluster_id()),

@@ -244,6 +244,12 @@ impl SimulatedCluster {
         self.machines.empty_disk(id);
     }
 
+    /// Starts a node with `--join` instead of the first member list.
+    pub async fn join(&mut self, id: Host) {
+        self.machines.start_by_joining(id);
+        self.launch(id).await;
+    }
+
     /// Empties the disk of a node, and does what an operator does until the node is a voter again.
     pub async fn replace_disk(&mut self, id: Host) {
         self.empty_disk(id);
