@@ -377,8 +377,8 @@ pub mod texts {
     pub fn quota_reached(bucket: &str, used_bytes: u64, quota_bytes: u64) -> KvError {
         KvError::Failed(format!(
             "{QUOTA_REACHED}{bucket} has no space for this write: {used_bytes} of {quota_bytes} bytes are \
-             used, by the last count and the puts since; delete objects (with versions: `kvadmin bucket prune {bucket}`) and \
-             wait for the next count, or raise it with `kvadmin bucket set {bucket} --quota SIZE`"
+             used; delete objects (with versions: `kvadmin bucket prune {bucket}`), end unfinished uploads (`kvadmin uploads`), \
+             or raise it with `kvadmin bucket set {bucket} --quota SIZE`"
         ))
     }
 

@@ -53,3 +53,36 @@ fn refused_value_leaves_its_space_to_the_next() {
         s3.send("PUT /shop/short", &[], noise(2, 3 << 20)).await.ok();
     });
 }
+
+/// Catches: a full bucket whose keys cannot get a longer life, or a shorter value; counters that no quota limits.
+#[test]
+fn full_bucket_takes_only_writes_that_add_nothing() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let client = node.client();
+        client.put("shop/a", noise(1, 600)).await.unwrap();
+        client.add("shop/sum", 1).await.unwrap();
+        change(&client, BucketChange::Quota(Some(601))).await;
+        node.http(1).send("PUT /shop/a?touch&ttl=1h", &[], "").await.ok();
+        client.add("shop/sum", 1).await.unwrap();
+        assert_eq!(client.add("shop/other", 1).await.unwrap_err().cause(), Some(Cause::QuotaReached));
+        s3.send("PUT /shop/a", &[], noise(2, 601)).await.fails(507, "InsufficientStorage");
+        s3.send("PUT /shop/a", &[], noise(2, 599)).await.ok();
+        change(&client, BucketChange::Versioning(true)).await;
+        s3.send("PUT /shop/a", &[], noise(3, 599)).await.fails(507, "InsufficientStorage");
+    });
+}
+
+/// Catches: versions that fill a bucket beyond its quota, because they bring no bytes of their own.
+#[test]
+fn version_with_the_parts_of_another_needs_space() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1).setting("limits.value_bytes_max", "4KiB")).await;
+        change(&node.client(), BucketChange::Versioning(true)).await;
+        change(&node.client(), BucketChange::Quota(Some(15_000))).await;
+        s3.send("PUT /shop/a", &[], noise(1, 6_000)).await.ok();
+        let headers = [("x-amz-copy-source", "shop/a"), ("x-amz-metadata-directive", "REPLACE")];
+        s3.send("PUT /shop/a", &headers, "").await.ok();
+        s3.send("PUT /shop/a", &headers, "").await.fails(507, "InsufficientStorage");
+    });
+}

@@ -1,15 +1,17 @@
 //! Quotas of buckets. A leader admits a put if it fits beside the [use](super::usage) of the bucket in all groups.
 //!
 //! An admitted put counts in full until the sum shows its effect. So that use is too high after overwrites and deletes, and
-//! a put that does not fit first has the sum catch up.
+//! a put that does not fit first has the sum catch up. If it still does not fit, it counts only by what it adds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, KeyChange};
+use kv_lsm::Store;
 use tokio::time::timeout;
 
 use super::BucketTable;
@@ -29,6 +31,47 @@ pub(in crate::service) struct Quotas {
     refused_writes: AtomicU64,
 }
 
+/// The changes of one write in one bucket with a quota.
+#[derive(Default)]
+struct BucketWrite {
+    quota_bytes: u64,
+    has_versions: bool,
+    /// Length of the new values and parts.
+    bytes: u64,
+    /// Keys that get a further version with their present value.
+    repeated: Vec<Bytes>,
+    /// Keys that lose their present value.
+    replaced: BTreeSet<Bytes>,
+}
+
+impl BucketWrite {
+    fn add(&mut self, change: &KeyChange) {
+        self.bytes += match change {
+            KeyChange::Put { value, .. } | KeyChange::PutPart { value, .. } => value.len() as u64,
+            // The shortest counter.
+            KeyChange::Add { .. } => 1,
+            _ => 0,
+        };
+        match change {
+            KeyChange::Touch { key, .. } if self.has_versions => self.repeated.push(key.clone()),
+            KeyChange::Put { key, .. } | KeyChange::Add { key, .. } if !self.has_versions => {
+                self.replaced.insert(key.clone());
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns the length of the present values of these keys.
+async fn value_bytes(call: &ClientCall, keys: Vec<Bytes>) -> Result<u64, KvError> {
+    if keys.is_empty() {
+        return Ok(0);
+    }
+    let length_in =
+        |store: &Store, key: &Bytes| Ok(store.find(key)?.map_or(0, |item| item.slot.value_bytes()));
+    call.read_store(move |store| keys.iter().map(|key| length_in(store, key)).sum()).await
+}
+
 impl Quotas {
     /// Refuses a write that exceeds a quota, and counts the others.
     pub(in crate::service) async fn admit(
@@ -37,39 +80,45 @@ impl Quotas {
         table: &BucketTable,
         write: &AtomicWrite,
     ) -> Result<Vec<AdmittedBytes>, KvError> {
-        let mut added = BTreeMap::<&str, (u64, u64)>::new();
+        let mut by_bucket = BTreeMap::<&str, BucketWrite>::new();
         for change in &write.changes {
-            if let KeyChange::Put { value, .. } | KeyChange::PutPart { value, .. } = change
-                && !value.is_empty()
-                && let Some((name, settings)) = table.of_key(change.key())
+            if let Some((name, settings)) = table.of_key(change.key())
                 && let Some(quota_bytes) = settings.quota_bytes
             {
-                added.entry(name).or_insert((0, quota_bytes)).0 += value.len() as u64;
+                let new = || BucketWrite {
+                    quota_bytes,
+                    has_versions: settings.versioning.is_some(),
+                    ..Default::default()
+                };
+                by_bucket.entry(name).or_insert_with(new).add(change);
             }
         }
         let mut admitted = Vec::new();
-        for (name, (bytes, quota_bytes)) in added {
-            admitted.push(Box::pin(self.admit_bytes(call, name, bytes, quota_bytes)).await?);
+        for (name, part) in
+            by_bucket.into_iter().filter(|(_, part)| part.bytes > 0 || !part.repeated.is_empty())
+        {
+            admitted.push(Box::pin(self.admit_part(call, name, part)).await?);
         }
         Ok(admitted)
     }
 
-    async fn admit_bytes(
+    async fn admit_part(
         &self,
         call: &ClientCall,
         name: &str,
-        bytes: u64,
-        quota_bytes: u64,
+        part: BucketWrite,
     ) -> Result<AdmittedBytes, KvError> {
+        let BucketWrite { quota_bytes, bytes, repeated, replaced, .. } = part;
+        let bytes = bytes + value_bytes(call, repeated).await?;
         let core = call.raft.core();
         let term = core.leading_term().ok_or_else(|| core.not_leading())?;
         let bucket = call.buckets.uses.of(call, name);
         let other_bytes = call.ranges.buckets().other_bytes(name);
-        let admit = || bucket.admit(bytes, quota_bytes.saturating_sub(other_bytes));
+        let admit = |bytes| bucket.admit(bytes, quota_bytes.saturating_sub(other_bytes));
         if !bucket.has_caught_up_in(term) {
             // Waits for the entries of earlier leaders, whose puts this node has not admitted.
             call.raft.log_time().await?;
-        } else if let Ok(admitted) = admit() {
+        } else if let Ok(admitted) = admit(bytes) {
             return Ok(admitted);
         }
         _ = timeout(CATCH_UP_TIME_MAX, call.buckets.uses.catch_up(call, &bucket)).await;
@@ -77,7 +126,12 @@ impl Quotas {
             bucket.caught_up_in(term);
             self.exchange(call);
         }
-        admit().map_err(|own_bytes| {
+        if let Ok(admitted) = admit(bytes) {
+            return Ok(admitted);
+        }
+        // Only now, because it costs a lookup for each key.
+        let growth = bytes.saturating_sub(value_bytes(call, Vec::from_iter(replaced)).await?);
+        admit(growth).map_err(|own_bytes| {
             self.refused_writes.fetch_add(1, Relaxed);
             texts::quota_reached(name, own_bytes.saturating_add(other_bytes), quota_bytes)
         })

@@ -132,14 +132,14 @@ impl BucketUse {
         self.shown.lock().whole_bytes
     }
 
-    /// Counts a write if the bucket then has at most `bytes_max`. Otherwise returns the bytes that it has.
+    /// Counts a write if it adds nothing, or the bucket then has at most `bytes_max`. Otherwise returns the bytes that it has.
     pub(in crate::service::buckets) fn admit(
         self: &Arc<Self>,
         bytes: u64,
         bytes_max: u64,
     ) -> Result<AdmittedBytes, u64> {
         let mut shown = self.shown.lock();
-        if shown.used_bytes().saturating_add(bytes) > bytes_max {
+        if bytes > 0 && shown.used_bytes().saturating_add(bytes) > bytes_max {
             return Err(shown.used_bytes());
         }
         shown.admitted_bytes += bytes;
