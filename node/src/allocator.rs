@@ -27,7 +27,7 @@ const MARK_BYTES: usize = 16_381;
 /// has the same marks when it is freed, so errors do not add up.
 static MARKS: AtomicUsize = AtomicUsize::new(0);
 
-/// mimalloc, counted by [`heap_bytes`].
+/// mimalloc, counted for the metric `kvnode_heap_bytes`.
 #[derive(Debug)]
 pub struct CountingAllocator;
 
