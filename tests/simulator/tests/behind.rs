@@ -128,8 +128,8 @@ fn joining_node_does_not_call_the_cluster_healthy() {
     });
 }
 
-/// Catches: answers from the empty users and settings of a replaced node; requests that wait for its transfer; a log that
-/// alarms, and never says that the node has caught up.
+/// Catches: answers from the empty users and settings of a replaced node; requests that wait for its transfer. Also a log
+/// that alarms, and never says that the node has caught up.
 #[test]
 fn replaced_node_refuses_s3_at_once_until_it_has_caught_up() {
     simulate(async |world| {

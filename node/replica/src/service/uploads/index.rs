@@ -176,7 +176,9 @@ fn read_uploads(
     range: ScanRange,
 ) -> Result<Vec<(UploadId, IndexedUpload)>, StoreError> {
     let mut found = Vec::new();
-    let (mut current, mut bytes, mut outdated_at) = (None, 0, LogTime::MAX);
+    let mut current = None;
+    let mut bytes = 0;
+    let mut outdated_at = LogTime::MAX;
     for item in state.scan(range)? {
         let item = item?;
         let Some((id, number)) = UploadId::of_key(&item.key) else { continue };

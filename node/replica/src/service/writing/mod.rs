@@ -304,7 +304,9 @@ async fn propose(
     // The write begins here: up to now, it ends with its caller. Run to the end even if the caller stops waiting: a write
     // must not be abandoned halfway.
     run_to_end(async move {
-        let (_counted, compression) = ((counted, within_quotas), call.store.options().compression);
+        // The write counts for uploads and quotas until it is applied, or has failed.
+        let _admitted = (counted, within_quotas);
+        let compression = call.store.options().compression;
         if let WriteTime::Kept(written_at) = write_time {
             context.written_at = written_at;
         } else if has_versions
