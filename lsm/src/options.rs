@@ -171,7 +171,7 @@ pub struct Options {
     #[doc(hidden)]
     pub direct_reads: bool,
     /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its
-    /// key and 72 bytes. Default 0: none are kept.
+    /// key and 28 bytes. Default 0: none are kept.
     pub change_list_bytes: u64,
     /// Maximum number of open table files. Others are opened when they are read. Default 512.
     pub open_tables_max: usize,

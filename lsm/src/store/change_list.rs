@@ -13,11 +13,11 @@ use super::sessions::EntryEffect;
 use crate::keeping::plan::PlannedRows;
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
 
-/// Memory of a change without its key.
-const CHANGE_BYTES: u64 = size_of::<(StoredChange, LogTime)>() as u64;
-/// Size of the blocks into which keys are copied. A key of an entry may be a slice of a long message.
+/// Length of an encoded change without its key.
+const CHANGE_BYTES: usize = 28;
+/// Size of a block of changes, unless one change is longer. The list grows by blocks, so it has little unused memory.
 const BLOCK_BYTES: usize = 16 << 10;
-/// Length of the value of a delete, in the file.
+/// Encoded length of the value of a delete.
 const DELETED: u64 = u64::MAX;
 
 /// A put or a delete that has taken effect.
@@ -31,14 +31,54 @@ pub struct StoredChange {
     pub put: Option<(u64, Expiry)>,
 }
 
+/// A change as the list and its file store it. `docs/dev/format/manifest.md` has the bytes.
+#[derive(Clone, Copy)]
+struct PackedChange<'a> {
+    key: &'a [u8],
+    revision: Seq,
+    put: Option<(u64, Expiry)>,
+    time: LogTime,
+}
+
+impl<'a> PackedChange<'a> {
+    /// Removes the first change from `bytes`. Returns `None` if they have no whole one.
+    fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+        let revision = bytes.try_get_u64_le().ok()?;
+        let value_bytes = bytes.try_get_u64_le().ok()?;
+        let expires = Expiry::from_stored(bytes.try_get_u32_le().ok()?);
+        let time = bytes.try_get_u32_le().ok()?;
+        let key_bytes = bytes.try_get_u32_le().ok()? as usize;
+        let put = (value_bytes != DELETED).then_some((value_bytes, expires));
+        Some(Self { key: bytes.split_off(..key_bytes)?, revision, put, time })
+    }
+
+    fn first_of(mut bytes: &'a [u8]) -> Option<Self> {
+        Self::take(&mut bytes)
+    }
+
+    fn append_to(self, block: &mut BytesMut) {
+        let (value_bytes, expires) = self.put.unwrap_or((DELETED, Expiry::NEVER));
+        block.put_u64_le(self.revision);
+        block.put_u64_le(value_bytes);
+        block.put_u32_le(expires.stored());
+        block.put_u32_le(self.time);
+        block.put_u32_le(self.key.len() as u32);
+        block.put_slice(self.key);
+    }
+
+    fn bytes(self) -> usize {
+        CHANGE_BYTES + self.key.len()
+    }
+}
+
 /// Invariant: has all changes after the revision `oldest`, in order.
 #[derive(Debug, Default)]
 pub(super) struct ChangeList {
-    pub(super) changes: VecDeque<(StoredChange, LogTime)>,
+    /// Each block has one or more whole [`PackedChange`]s.
+    blocks: VecDeque<BytesMut>,
     pub(super) oldest: Seq,
     pub(super) bytes: u64,
     pub(super) bytes_max: u64,
-    block: BytesMut,
 }
 
 impl ChangeList {
@@ -78,7 +118,7 @@ impl ChangeList {
                 Op::EditVersion { .. } | Op::Keeping { .. } | Op::PartsOf { .. } => continue,
             };
             if !op.key().starts_with(RESERVED_PREFIX) {
-                self.push(op.key(), revision, put, time);
+                self.push(PackedChange { key: op.key(), revision, put, time });
             }
         }
     }
@@ -94,36 +134,67 @@ impl ChangeList {
         for (key, row) in rows {
             let put = (row.value != InternalValue::Tombstone)
                 .then(|| (row.value.value_bytes(), row.value.expires()));
-            self.push(key, row.seq, put, time);
+            self.push(PackedChange { key, revision: row.seq, put, time });
         }
     }
 
     /// Adds a change, and removes the oldest ones if the list is full.
-    fn push(&mut self, key: &[u8], revision: Seq, put: Option<(u64, Expiry)>, time: LogTime) {
-        if self.block.capacity() < key.len() {
-            self.block = BytesMut::with_capacity(BLOCK_BYTES.max(key.len()));
+    fn push(&mut self, change: PackedChange<'_>) {
+        match self.blocks.back_mut().filter(|block| block.capacity() - block.len() >= change.bytes()) {
+            Some(block) => change.append_to(block),
+            None => {
+                let mut block = BytesMut::with_capacity(BLOCK_BYTES.max(change.bytes()));
+                change.append_to(&mut block);
+                self.blocks.push_back(block);
+            }
         }
-        self.block.put_slice(key);
-        self.bytes += CHANGE_BYTES + key.len() as u64;
-        self.changes.push_back((StoredChange { key: self.block.split().freeze(), revision, put }, time));
+        self.bytes += change.bytes() as u64;
         while self.bytes > self.bytes_max
-            && let Some((removed, _)) = self.changes.pop_front()
+            && let Some(block) = self.blocks.front_mut()
+            && let Some(removed) = PackedChange::first_of(block)
         {
-            self.bytes -= CHANGE_BYTES + removed.key.len() as u64;
+            let bytes = removed.bytes();
             self.oldest = removed.revision;
+            self.bytes -= bytes as u64;
+            block.advance(bytes);
+            if block.is_empty() {
+                self.blocks.pop_front();
+            }
         }
+    }
+
+    /// Calls `each` with the changes after the revision `after`, in order, until it returns false.
+    pub(super) fn visit(&self, after: Seq, each: &mut dyn FnMut(&StoredChange) -> bool) {
+        let is_old =
+            |bytes: &[u8]| PackedChange::first_of(bytes).is_some_and(|change| change.revision <= after);
+        let first = self.blocks.partition_point(|block| is_old(block)).saturating_sub(1);
+        for block in self.blocks.range(first..) {
+            let mut rest = &block[..];
+            while is_old(rest) {
+                PackedChange::take(&mut rest);
+            }
+            // One copy for all keys: the block may still grow.
+            let copy = Bytes::copy_from_slice(rest);
+            let mut rest = &copy[..];
+            while let Some(PackedChange { key, revision, put, .. }) = PackedChange::take(&mut rest) {
+                if !each(&StoredChange { key: copy.slice_ref(key), revision, put }) {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Returns the log time of the oldest change.
+    pub(super) fn since(&self) -> Option<LogTime> {
+        PackedChange::first_of(self.blocks.front()?).map(|change| change.time)
     }
 
     /// Returns the contents of the file, as `docs/dev/format/manifest.md` describes them.
     pub(super) fn encode(&self, head: &[u8]) -> Vec<u8> {
         let mut out = head.to_vec();
         out.put_u64_le(self.oldest);
-        for (StoredChange { key, revision, put }, time) in &self.changes {
-            let (value_bytes, expires) = put.unwrap_or((DELETED, Expiry::NEVER));
-            out.put_u64_le(*revision);
-            out.put_u64_le(value_bytes);
-            [expires.stored(), *time, key.len() as u32].into_iter().for_each(|field| out.put_u32_le(field));
-            out.put_slice(key);
+        for block in &self.blocks {
+            out.put_slice(block);
         }
         let crc = crc32fast::hash(&out);
         out.put_u32_le(crc);
@@ -137,10 +208,7 @@ impl ChangeList {
             covered.strip_prefix(head).filter(|_| crc32fast::hash(covered).to_le_bytes() == *crc)?;
         let mut list = Self { oldest: rest.try_get_u64_le().ok()?, bytes_max, ..Self::default() };
         while !rest.is_empty() {
-            let (revision, value_bytes) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
-            let [expires, time, key_bytes] = [(); 3].map(|()| rest.try_get_u32_le().ok());
-            let put = Some((value_bytes, Expiry::from_stored(expires?))).filter(|_| value_bytes != DELETED);
-            list.push(rest.split_off(..key_bytes? as usize)?, revision, put, time?);
+            list.push(PackedChange::take(&mut rest)?);
         }
         Some(list)
     }
@@ -152,24 +220,64 @@ mod tests {
 
     fn list(bytes_max: u64) -> ChangeList {
         let mut list = ChangeList::new(None, bytes_max);
-        list.push(b"a", 5, Some((3, Expiry::at(9))), 7);
-        list.push(b"bb", 6, None, 8);
+        list.push(PackedChange { key: b"a", revision: 5, put: Some((3, Expiry::at(9))), time: 7 });
+        list.push(PackedChange { key: b"bb", revision: 6, put: None, time: 8 });
         list
+    }
+
+    fn changes_after(list: &ChangeList, after: Seq) -> Vec<StoredChange> {
+        let mut changes = Vec::new();
+        list.visit(after, &mut |change| {
+            changes.push(change.clone());
+            true
+        });
+        changes
     }
 
     #[test]
     fn full_list_loses_its_oldest_changes() {
-        let kept = |bytes_max| (list(bytes_max).oldest, list(bytes_max).changes.len());
-        assert_eq!([2 * CHANGE_BYTES + 3, 2 * CHANGE_BYTES + 2, 1].map(kept), [(0, 2), (5, 1), (6, 0)]);
+        let kept = |list: ChangeList| (list.oldest, changes_after(&list, 0).len(), list.since());
+        let lists = [2 * CHANGE_BYTES as u64 + 3, 2 * CHANGE_BYTES as u64 + 2, 1].map(list);
+        assert_eq!(lists.map(kept), [(0, 2, Some(7)), (5, 1, Some(8)), (6, 0, None)]);
+    }
+
+    #[test]
+    fn visit_begins_after_any_revision_in_any_block() {
+        let bytes_max = 5 * BLOCK_BYTES;
+        let mut list = ChangeList::new(None, bytes_max as u64);
+        let mut all = Vec::new();
+        for number in 0..900 {
+            // Three changes share a revision, and one key is longer than a block.
+            let key = vec![number as u8; if number == 800 { BLOCK_BYTES } else { number % 400 }];
+            let revision = 1 + number as u64 / 3;
+            list.push(PackedChange { key: &key, revision, put: None, time: 0 });
+            all.push(StoredChange { key: key.into(), revision, put: None });
+        }
+        assert!(list.oldest > 0 && list.blocks.len() > 4);
+        for after in list.oldest..=301 {
+            let expected: Vec<_> = all.iter().filter(|change| change.revision > after).cloned().collect();
+            assert_eq!(changes_after(&list, after), expected, "after {after}");
+        }
+    }
+
+    #[test]
+    fn memory_exceeds_the_limit_by_at_most_two_blocks() {
+        let bytes_max = 20 * BLOCK_BYTES;
+        let mut list = ChangeList::new(None, bytes_max as u64);
+        for revision in 1..50_000 {
+            list.push(PackedChange { key: b"a/b/c/d", revision, put: None, time: 0 });
+            assert!(list.blocks.len() <= 22, "{} blocks", list.blocks.len());
+        }
     }
 
     #[test]
     fn file_is_used_only_if_it_is_whole_and_has_the_same_head() {
         let (list, head) = (list(1000), b"head");
-        let decode =
-            |bytes: &[u8], head: &[u8]| ChangeList::decode(bytes, head, 1000).map(|list| list.changes);
+        let decode = |bytes: &[u8], head: &[u8]| {
+            ChangeList::decode(bytes, head, 1000).map(|list| changes_after(&list, 0))
+        };
         let bytes = list.encode(head);
-        assert_eq!((decode(&bytes, head), decode(&bytes, b"else")), (Some(list.changes), None));
+        assert_eq!((decode(&bytes, head), decode(&bytes, b"else")), (Some(changes_after(&list, 0)), None));
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1;

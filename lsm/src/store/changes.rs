@@ -50,7 +50,7 @@ impl LsmTree {
         if bytes_max == 0 || !self.vfs.exists(&path).unwrap_or(false) {
             return;
         }
-        // A change takes less space in the file than in memory.
+        // A change takes as much space in the file as in memory.
         let bytes = self.vfs.read_all(&path, bytes_max.saturating_add(64)).unwrap_or_default();
         match self.changes_head().and_then(|head| ChangeList::decode(&bytes, &head, bytes_max)) {
             Some(list) => *self.changes.lock() = list,
@@ -60,7 +60,7 @@ impl LsmTree {
 
     /// Writes the file, without a sync. Call this after the last entry was applied and flushed.
     pub(super) fn save_changes(&self) -> io::Result<()> {
-        let Some(head) = self.changes_head().filter(|_| !self.changes.lock().changes.is_empty()) else {
+        let Some(head) = self.changes_head().filter(|_| self.changes.lock().bytes > 0) else {
             return Ok(());
         };
         let contents = self.changes.lock().encode(&head);
@@ -91,8 +91,7 @@ pub fn visit_changes_with_kept(
     if after < oldest {
         return Err(StoreError::Compacted { asked: after, oldest });
     }
-    let first = list.changes.partition_point(|(change, _)| change.revision <= after);
-    list.changes.range(first..).all(|(change, _)| each(change));
+    list.visit(after, &mut each);
     Ok(())
 }
 
@@ -121,6 +120,6 @@ impl Store {
     #[must_use]
     pub fn change_list_stats(&self) -> ChangeListStats {
         let list = self.shared.tree.changes.lock();
-        ChangeListStats { bytes: list.bytes, since: list.changes.front().map(|(_, time)| *time) }
+        ChangeListStats { bytes: list.bytes, since: list.since() }
     }
 }

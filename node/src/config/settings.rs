@@ -294,7 +294,7 @@ section! {
     /// fills it. Turn this off if the disk is slow and most values are read twice. A file system without direct I/O
     /// always uses the page cache.
     direct_reads: bool = true, SettingKind::Switch;
-    /// Memory for the newest changes, from which watchers read. A change takes its key and 72 bytes. A watcher that is
+    /// Memory for the newest changes, from which watchers read. A change takes its key and 28 bytes. A watcher that is
     /// further behind gets a gap. 0: watching is off.
     change_list_bytes: u64 = 32 * MIB, SettingKind::bytes(0, 16 * GIB);
     /// Maximum number of open table files.

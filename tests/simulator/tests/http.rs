@@ -249,7 +249,7 @@ fn lists_batches_and_events_continue_where_they_ended() {
         let resume = [("last-event-id", &*first_change)];
         let second_change = http.begin(&watch, &resume).await.field("data: ").await.unwrap();
         assert!(second_change.contains(r#""key_base64":"cC//""#), "{second_change}");
-        batch(&http, json!({"ops": vec![json!({"delete": "q"}); 20]})).await.ok();
+        batch(&http, json!({"ops": vec![json!({"delete": "q"}); 40]})).await.ok();
         assert_eq!(http.send("GET /p/?watch", &resume, "").await.status, 410);
     });
 }

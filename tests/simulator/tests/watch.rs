@@ -134,7 +134,7 @@ fn watchers_get_each_change_once_while_nodes_fail() {
         let total = number_from_env("KV_CHANGES", 2_400);
         let cluster = world.nodes(3);
         // Enough for half of the changes.
-        let mut cluster = cluster.setting("engine.change_list_bytes", total * 40).start().await;
+        let mut cluster = cluster.setting("engine.change_list_bytes", total * 18).start().await;
         let client = || cluster.client().with_deadline(Duration::from_secs(60));
         let (reader, written) = (client(), Arc::new(watch::Sender::new(Changes::new())));
         let (begin, range) = (now(&reader).await.revision, Scan::prefix("k/"));

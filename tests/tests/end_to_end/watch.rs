@@ -74,7 +74,7 @@ async fn kvadmin_watches_through_restarts_and_reports_a_gap() {
     let (kept, before_gap) =
         (client.put("k/kept", "").await.unwrap(), client.put("k/gone", "").await.unwrap());
     catch_up(&mut events, &mut keys, before_gap).await;
-    let batch = (0..20).fold(Batch::new().delete("k/gone"), |batch, _| batch.put("other", ""));
+    let batch = (0..40).fold(Batch::new().delete("k/gone"), |batch, _| batch.put("other", ""));
     client.commit(batch).await.unwrap();
     node.kvadmin(["watch", "--after", &before_gap.to_string()])
         .fails_with_code(1, &["changes are missing", "--after"]);

@@ -43,7 +43,7 @@ struct Told {
 #[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn follow(seed: u64) {
     if seed % 2 == 1 {
-        settings::OF_SCENARIO.get_or_init(|| &[("KVNODE_ENGINE_CHANGE_LIST_BYTES", "4KiB")]);
+        settings::OF_SCENARIO.get_or_init(|| &[("KVNODE_ENGINE_CHANGE_LIST_BYTES", "2KiB")]);
     }
     let (mut cluster, clients, checking) = start(seed).await;
     let client = clients.first().expect("a client");

@@ -80,7 +80,7 @@ impl Flavour {
         match self {
             Self::LongValues => &[],
             Self::Cold => &crate::runs::cold::SETTINGS,
-            Self::ShortChangeList => &[SHORT_VALUES, ("KVNODE_ENGINE_CHANGE_LIST_BYTES", "2KiB")],
+            Self::ShortChangeList => &[SHORT_VALUES, ("KVNODE_ENGINE_CHANGE_LIST_BYTES", "1KiB")],
             _ => &[SHORT_VALUES],
         }
     }
