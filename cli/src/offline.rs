@@ -72,12 +72,29 @@ impl OfflineDirectory {
         self.state().cold.object_of(file).is_some()
     }
 
-    /// Applies the log after the tables in memory.
+    /// Applies the log after the tables in memory. Damaged and missing files fail only the reads that need them.
     ///
     /// # Errors
-    /// Damage; a failed read.
+    /// Log entries that are not in tables are lost; a failed read.
     pub fn replay(&self) -> Result<ReplayedDirectory<'_>, StoreError> {
         ReplayedDirectory::open(&self.vfs, &self.path, self.state())
+    }
+
+    /// Does the same as [`Self::replay`], but only warns of lost entries. Also returns the exit code for a command that
+    /// otherwise succeeds.
+    ///
+    /// # Errors
+    /// A failed read; a running node has dropped files meanwhile.
+    pub fn replay_up_to_damage(&self) -> Result<(ReplayedDirectory<'_>, Exit), Failure> {
+        let replayed =
+            ReplayedDirectory::open_up_to_damage(&self.vfs, &self.path, self.state()).map_err(failure)?;
+        let Some(lost) = replayed.lost_entries() else { return Ok((replayed, Exit::Ok)) };
+        let lost = self.unless_outdated(Failure::new(Exit::Corruption, lost));
+        if lost.exit != Exit::Corruption {
+            return Err(lost);
+        }
+        message(&format!("damaged: {lost}; the result may be outdated"));
+        Ok((replayed, Exit::Corruption))
     }
 
     /// Calls `read` with the result of [`Self::replay`]. If a running node drops a file meanwhile, begins again with the
@@ -388,7 +405,8 @@ mod tests {
         db.put(b"key", "new").unwrap();
         db.store().flush().unwrap();
         db.store().compact_range(&ScanRange::default()).unwrap();
-        kv_testkit::wait().block_until(|| directory.replay().err(), Option::is_some);
+        let read_old_state = || directory.replay()?.visit(&ScanRange::default(), |_| {});
+        kv_testkit::wait().block_until(|| read_old_state().err(), Option::is_some);
 
         let value = directory.read_keys(|replayed| replayed.pieces(b"key")?.next().transpose());
         assert_eq!(value.unwrap().unwrap(), "new");

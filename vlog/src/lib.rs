@@ -82,6 +82,10 @@ pub use read::lost::DamagedEntry;
 pub use read::recycler::{FileRecycler, RecyclableFile};
 pub use read::segment_files::{LocatedValue, SegmentFiles};
 pub use recover::{RecoverInput, Recovered, ReplayHandler, recover, scan_newest_change_set};
+#[doc(hidden)]
+pub use salvage::inspector::{InspectedGroup, SegmentDamage, SegmentInspector};
+#[doc(hidden)]
+pub use salvage::replay::replay_up_to_damage;
 pub use salvage::values::{SalvageError, SalvageReader};
 pub use salvage::{SalvageFile, Salvaged, SalvagedValueInfo, SegmentStamp};
 pub use scan::verify::{Verified, verify_segment, walk_segment, walk_segment_in_short_reads};

@@ -1,23 +1,26 @@
 //! Contents of a directory that is not open: its tables, and the committed log after them.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_manifest::ManifestState;
+use kv_manifest::{ManifestState, TableMeta};
 use kv_vfs::Vfs;
-use kv_vlog::{Entry, Recovered, SegmentFiles};
+use kv_vlog::{Entry, SegmentFiles, VlogError};
 
 use super::contents::{OPEN_SEGMENTS_MAX, UnflushedKey, read_record, undecided_reason};
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
 use crate::keeping::{KeepRules, record_name};
-use crate::key::{InternalValue, Seq};
+use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::options::Options;
 use crate::parts::PartPointers;
 use crate::read::values::ScanRange;
 use crate::read::versions::{KeptVersion, PassState};
-use crate::store::{LsmTree, Ownership, recover};
+use crate::store::view::{Table, TableAge};
+use crate::store::{LsmTree, Ownership, recover, recover_input, recover_up_to_damage};
+use crate::table::{TableError, TableReader};
 
 /// Contents of the edit `Sessions` of a manifest.
 #[derive(Debug)]
@@ -49,24 +52,67 @@ pub fn ownership_detail(value: &[u8]) -> Option<Vec<u8>> {
     Ownership::decode(0, value).map(|ownership| ownership.detail().to_vec())
 }
 
-/// A directory whose committed entries are applied in memory, as in a starting node.
+/// A directory whose committed entries are applied in memory, as in a starting node. Unlike a node, it opens although
+/// files are damaged or missing. Only the reads that need such a file fail.
 pub struct ReplayedDirectory<'a> {
     state: &'a ManifestState,
     tree: LsmTree,
-    recovered: Recovered,
+    files: SegmentFiles,
+    /// Entries below this index are committed.
+    committed_next: u64,
     pending: Vec<Entry>,
+    /// Damage that has destroyed entries which are not in tables.
+    log_damage: Option<String>,
 }
 
 impl<'a> ReplayedDirectory<'a> {
     /// Opens the tables, and reads the log after them.
     ///
     /// # Errors
-    /// Damage; a failed read.
+    /// Entries that are not in tables are lost; a failed read.
     pub fn open(vfs: &Arc<dyn Vfs>, dir: &Path, state: &'a ManifestState) -> Result<Self, StoreError> {
-        let (tree, mut applier) = LsmTree::open(vfs.clone(), dir, Options::default(), state)?;
+        let replayed = Self::open_up_to_damage(vfs, dir, state)?;
+        match replayed.lost_entries() {
+            Some(why) => Err(StoreError::Damaged(why)),
+            None => Ok(replayed),
+        }
+    }
+
+    /// Does the same as [`Self::open`], but applies the log up to its first lost entry. The contents are then those of an
+    /// earlier time, so the caller must report [`Self::lost_entries`].
+    ///
+    /// # Errors
+    /// A failed read.
+    #[doc(hidden)]
+    pub fn open_up_to_damage(
+        vfs: &Arc<dyn Vfs>,
+        dir: &Path,
+        state: &'a ManifestState,
+    ) -> Result<Self, StoreError> {
+        let open_tree = || LsmTree::open_with(vfs.clone(), dir, Options::default(), state, open_table_or_lost);
+        let (mut tree, mut applier) = open_tree()?;
+        let input = recover_input(&tree, dir, state);
         let manifest_to_change = None;
-        let (recovered, pending) = recover(&tree, &mut applier, manifest_to_change, dir, state)?;
-        Ok(Self { state, tree, recovered, pending })
+        let (committed_next, pending, log_damage) =
+            match recover(&tree, &mut applier, manifest_to_change, dir, state) {
+                Ok((recovered, pending)) => (recovered.end.committed_next, pending, None),
+                Err(error) if is_loss(&error) => {
+                    (tree, applier) = open_tree()?;
+                    recover_up_to_damage(&tree, &mut applier, &input)?
+                }
+                Err(error) => return Err(error),
+            };
+        let files = SegmentFiles::unopened(vfs, &input.segments, OPEN_SEGMENTS_MAX)?;
+        Ok(Self { state, tree, files, committed_next, pending, log_damage })
+    }
+
+    /// Describes the damage that has ended the replay early. Any key may have a later write.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lost_entries(&self) -> Option<String> {
+        let damage = self.log_damage.as_ref()?;
+        let first = self.tree.applied().map_or(0, |applied| applied.index + 1);
+        Some(format!("the writes from log entry {first} on are unknown: {damage}"))
     }
 
     /// Returns the bytes that a flush would now store in the edit `Sessions`.
@@ -90,7 +136,7 @@ impl<'a> ReplayedDirectory<'a> {
         let first_change =
             self.pending.iter().filter(|entry| Some(entry.at.index) > applied).find(changes_key);
         if let Some(change) =
-            first_change.filter(|change| change.at.index < self.recovered.end.committed_next)
+            first_change.filter(|change| change.at.index < self.committed_next)
         {
             return Err(StoreError::Damaged(format!(
                 "the committed entry {} writes this key, but {}",
@@ -128,7 +174,7 @@ impl<'a> ReplayedDirectory<'a> {
             (Some(parts), _) => return self.parts(&parts),
             (None, InternalValue::Pointer(at, _)) => {
                 let (key, seq) = record_name(key, version.seq, &version.extras.metadata);
-                Some(read_record(self.state, &self.files()?, &key, seq, &at))
+                Some(self.read(&key, seq, &at))
             }
             (None, InternalValue::Inline(value, _)) => Some(Ok(value)),
             (None, InternalValue::Tombstone) => None,
@@ -139,18 +185,41 @@ impl<'a> ReplayedDirectory<'a> {
     /// Returns the contents of these parts.
     ///
     /// # Errors
-    /// A segment cannot be opened.
+    /// None: each piece has its own.
     pub fn parts(&self, parts: &PartPointers) -> Result<OfflinePieces<'_>, StoreError> {
-        let files = self.files()?;
         let parts = Vec::from_iter(parts.iter()).into_iter();
-        Ok(Box::new(
-            parts.map(move |part| read_record(self.state, &files, &part.key, part.seq, &part.pointer)),
-        ))
+        Ok(Box::new(parts.map(move |part| self.read(&part.key, part.seq, &part.pointer))))
     }
 
-    fn files(&self) -> Result<SegmentFiles, StoreError> {
-        Ok(SegmentFiles::open(&self.tree.vfs, &self.recovered, OPEN_SEGMENTS_MAX)?)
+    fn read(&self, key: &[u8], seq: Seq, at: &ValuePointer) -> Result<Bytes, StoreError> {
+        read_record(self.state, &self.files, key, seq, at).map_err(|error| {
+            if is_missing_file(&error) { StoreError::Damaged(format!("a segment is missing: {error}")) } else { error }
+        })
     }
+}
+
+fn is_missing_file(error: &StoreError) -> bool {
+    matches!(
+        error,
+        StoreError::Io(error) | StoreError::Table(TableError::Io(error)) | StoreError::Vlog(VlogError::Io(error))
+            if error.kind() == ErrorKind::NotFound
+    )
+}
+
+/// Returns true if stored data is damaged, missing, or in a bad sector.
+fn is_loss(error: &StoreError) -> bool {
+    error.is_damage() || is_missing_file(error) || matches!(error, StoreError::Vlog(error) if error.is_lost())
+}
+
+fn open_table_or_lost(tree: &LsmTree, meta: TableMeta) -> Result<Arc<Table>, StoreError> {
+    let why = match tree.open_table(meta.clone()) {
+        Err(error) if is_missing_file(&error) => "the file is missing".to_owned(),
+        Err(StoreError::Table(TableError::Corruption { why, .. })) => why,
+        Err(StoreError::Table(TableError::Foreign { .. })) => "the file holds another table".to_owned(),
+        opened => return opened,
+    };
+    let reader = TableReader::lost(&tree.vfs, &tree.dir, &tree.table_identity(meta.id), &meta, why)?;
+    Ok(Arc::new(Table::new(meta, reader, TableAge::default())))
 }
 
 /// Verified and decompressed pieces of a value, in order. Each is read when it is requested.

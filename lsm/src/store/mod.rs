@@ -86,7 +86,7 @@ pub use import::StateImport;
 pub use log_garbage::LogGarbage;
 pub(crate) use manifest::{decode_membership, segment_input};
 pub use open::{Environment, StoreIdentity};
-pub(crate) use open::{later_change_set, recover};
+pub(crate) use open::{later_change_set, recover, recover_input, recover_up_to_damage};
 pub use ownership::Ownership;
 pub use progress::WorkProgress;
 pub(crate) use read_points::visible_after;

@@ -311,13 +311,7 @@ pub(crate) fn recover(
     dir: &Path,
     state: &ManifestState,
 ) -> Result<(Recovered, Vec<Entry>), StoreError> {
-    let input = RecoverInput {
-        segments: state.segments.values().map(|segment| recovery_input(dir, state, segment)).collect(),
-        replay_from: state.replay_from.unwrap_or_default(),
-        purged: state.purge_floor.as_ref().map(from_manifest),
-        separate_bytes_min: tree.options.separate_bytes_min,
-        durable: manifest.is_some(),
-    };
+    let input = RecoverInput { durable: manifest.is_some(), ..recover_input(tree, dir, state) };
     let newest = input.segments.iter().rfind(|segment| segment.kind == SegmentKind::Log).cloned();
     let pending = VecDeque::new();
     let mut replayer = Replayer { tree, applier, manifest, newest, pending, is_undecided: false };
@@ -325,6 +319,33 @@ pub(crate) fn recover(
     let recovered = kv_vlog::recover(&tree.vfs, input, &mut replayer)?;
     tree.view().active.sort();
     Ok((recovered, replayer.pending.into_iter().map(|(entry, _)| entry).collect()))
+}
+
+/// Does the same as [`recover`] without a manifest, for a log that it refuses. Returns the index below which entries are
+/// committed, the entries that are not applied, and the damage that has ended the replay early.
+pub(crate) fn recover_up_to_damage(
+    tree: &LsmTree,
+    applier: &mut Applier,
+    input: &RecoverInput,
+) -> Result<(u64, Vec<Entry>, Option<String>), StoreError> {
+    let needed_from = tree.applied().map_or(0, |flushed| flushed.index.saturating_add(1));
+    let pending = VecDeque::new();
+    let mut replayer = Replayer { tree, applier, manifest: None, newest: None, pending, is_undecided: false };
+    tree.view().active.defer_sorting();
+    let (committed_next, damage) = kv_vlog::replay_up_to_damage(&*tree.vfs, input, needed_from, &mut replayer)?;
+    tree.view().active.sort();
+    Ok((committed_next, replayer.pending.into_iter().map(|(entry, _)| entry).collect(), damage))
+}
+
+/// Returns the input of a recovery that changes nothing.
+pub(crate) fn recover_input(tree: &LsmTree, dir: &Path, state: &ManifestState) -> RecoverInput {
+    RecoverInput {
+        segments: state.segments.values().map(|segment| recovery_input(dir, state, segment)).collect(),
+        replay_from: state.replay_from.unwrap_or_default(),
+        purged: state.purge_floor.as_ref().map(from_manifest),
+        separate_bytes_min: tree.options.separate_bytes_min,
+        durable: false,
+    }
 }
 
 /// Returns [`segment_input`], but a remapped segment keeps its own number, and names the segment that has its

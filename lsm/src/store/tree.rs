@@ -121,6 +121,17 @@ impl LsmTree {
         options: Options,
         state: &ManifestState,
     ) -> Result<(Self, Applier), StoreError> {
+        Self::open_with(vfs, dir, options, state, Self::open_table)
+    }
+
+    /// [`LsmTree::open`] with another function that opens each table.
+    pub(crate) fn open_with(
+        vfs: Arc<dyn Vfs>,
+        dir: &Path,
+        options: Options,
+        state: &ManifestState,
+        open_table: fn(&Self, TableMeta) -> Result<Arc<Table>, StoreError>,
+    ) -> Result<(Self, Applier), StoreError> {
         // Refuses a directory with another order of keys, or with unknown options.
         check_recorded(&state.identity.options)?;
         let identity = TableIdentity {
@@ -175,7 +186,7 @@ impl LsmTree {
                 let why = format!("table {id} is of level {level}, this program has levels below {LEVELS}");
                 return Err(StoreError::Invalid(why));
             }
-            match tree.open_table(meta.clone()) {
+            match open_table(&tree, meta.clone()) {
                 // A transfer sends its values again. `Store::open` removes it from the manifest.
                 Err(error) if meta.is_staged() && error.is_damage() => {}
                 opened => tables.add(opened?),

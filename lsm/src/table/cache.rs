@@ -1,7 +1,7 @@
 //! Caches that all tables of a store share: cached blocks, and a limited number of open files.
 
 use std::cell::Cell;
-use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,6 +11,7 @@ use quick_cache::{OptionsBuilder, Weighter};
 
 use super::block::Block;
 use super::index::Partition;
+use crate::error::TableError;
 
 /// Approximate memory of a cache entry in addition to its content, in bytes.
 const ENTRY_OVERHEAD: u64 = 128;
@@ -188,21 +189,24 @@ pub(super) enum TableFile {
     Alone(Arc<dyn File>),
     /// File that may be closed when too many files are open, and is reopened by the next read.
     Shared { file: SharedFile, caches: Arc<TableCaches> },
+    /// File that is missing, or has no readable block, with the reason. Only tools open such tables.
+    Lost(PathBuf, String),
 }
 
 impl TableFile {
     pub(super) fn caches(&self) -> Option<&TableCaches> {
         match self {
-            TableFile::Alone(_) => None,
+            TableFile::Alone(_) | TableFile::Lost(..) => None,
             TableFile::Shared { caches, .. } => Some(caches),
         }
     }
 
     /// Returns the open file. Reopens it if it was closed.
-    pub(super) fn get(&self) -> io::Result<Arc<dyn File>> {
+    pub(super) fn get(&self) -> Result<Arc<dyn File>, TableError> {
         match self {
             TableFile::Alone(file) => Ok(file.clone()),
-            TableFile::Shared { file, .. } => file.get(),
+            TableFile::Shared { file, .. } => Ok(file.get()?),
+            TableFile::Lost(path, why) => Err(TableError::corruption(path, 0, why)),
         }
     }
 }

@@ -422,39 +422,38 @@ impl TableReader {
         let (data_start, last) = (0, (&*meta.largest, 0));
         let Some(rescued) = rescue(data, data_start, identity.table_id, last) else { return Err(error) };
         let Rescued { partition, mut builder, holes, end } = rescued;
-        let properties = Properties {
-            entries: meta.entries,
-            tombstones: meta.tombstones,
-            smallest: meta.smallest.clone(),
-            largest: meta.largest.clone(),
-            seq_min: meta.seq_min,
-            seq_max: meta.seq_max,
-            blocks: partition.index.len() as u64,
-            gaps: holes,
-            ..std::mem::take(&mut builder.properties)
-        };
-        // Filter, references, properties and index are in memory, and are not read from the file.
-        let unused = BlockHandle { offset: end, len: 0 };
-        let footer = Footer {
-            filter: unused,
-            refs: unused,
-            properties: unused,
-            index: unused,
-            levels: IndexLevels::One,
-            identity: *identity,
-            has_gaps: holes > 0,
-            has_parts: builder.has_parts,
-            // Only a footer that is written needs these.
-            needs_format_4: false,
-            has_revisions: false,
-            has_stamps: false,
-        };
+        let blocks = partition.index.len() as u64;
+        let properties =
+            properties_in(meta, Properties { blocks, gaps: holes, ..std::mem::take(&mut builder.properties) });
+        let footer = Footer { has_gaps: holes > 0, has_parts: builder.has_parts, ..computed_footer(identity, end) };
         let block_index = BlockIndex::Whole(Arc::new(partition));
         let file = TableFile::Shared { file, caches: caches.clone() };
         let mut table = Self::new(vfs, path, file, meta.bytes, footer, properties, block_index);
         table.refs_found = Some(builder.refs.sorted());
         table.record_rescue(error);
         Ok(Arc::new(table))
+    }
+
+    /// Returns a table that stands for a lost file: each read between its smallest and its largest key fails with `why`.
+    pub(crate) fn lost(
+        vfs: &Arc<dyn Vfs>,
+        dir: &Path,
+        identity: &TableIdentity,
+        meta: &TableMeta,
+        why: String,
+    ) -> Result<Arc<Self>, TableError> {
+        let path = dir.join(names::table_name(identity.table_id));
+        let only_block = BlockHandle { offset: 0, len: 1 };
+        let mut index = IndexBuilder::default();
+        index.add(&meta.largest, 0, only_block);
+        index.end();
+        let partition = Index::parse(&index.finish(), 0..1).ok().zip(Filter::parse(containing_every_key().into()));
+        let Some((index, filter)) = partition else { return Err(TableError::corruption(&path, 0, why)) };
+        let block_index = BlockIndex::Whole(Arc::new(Partition { index, filter }));
+        let properties = properties_in(meta, Properties { blocks: 1, gaps: 1, ..Properties::default() });
+        let footer = Footer { has_gaps: true, ..computed_footer(identity, 1) };
+        let file = TableFile::Lost(path.clone(), why);
+        Ok(Arc::new(Self::new(vfs, path, file, meta.bytes, footer, properties, block_index)))
     }
 
     /// Computes a partition from its data blocks. `error` is the damage of its stored filter or index.
@@ -483,6 +482,39 @@ impl TableReader {
         };
         tracing::warn!(%error, "finding keys of the table by its data blocks until a compaction rewrites it");
         self.record_damage(error);
+    }
+}
+
+/// Returns the properties that the manifest has, and those of `others` for the rest.
+fn properties_in(meta: &TableMeta, others: Properties) -> Properties {
+    Properties {
+        entries: meta.entries,
+        tombstones: meta.tombstones,
+        smallest: meta.smallest.clone(),
+        largest: meta.largest.clone(),
+        seq_min: meta.seq_min,
+        seq_max: meta.seq_max,
+        ..others
+    }
+}
+
+/// Returns the footer of a table whose filter, references, properties and index are in memory, and are not read from
+/// the file.
+fn computed_footer(identity: &TableIdentity, data_end: u64) -> Footer {
+    let unused = BlockHandle { offset: data_end, len: 0 };
+    Footer {
+        filter: unused,
+        refs: unused,
+        properties: unused,
+        index: unused,
+        levels: IndexLevels::One,
+        identity: *identity,
+        has_gaps: false,
+        has_parts: false,
+        // Only a footer that is written needs these.
+        needs_format_4: false,
+        has_revisions: false,
+        has_stamps: false,
     }
 }
 

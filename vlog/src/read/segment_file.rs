@@ -72,12 +72,24 @@ impl SegmentFile {
         identity: SegmentIdentity,
         written: u64,
     ) -> Result<Arc<Self>, VlogError> {
+        let file = Self::unopened(vfs, open, path, identity, written);
+        file.file.get()?;
+        Ok(file)
+    }
+
+    /// Creates a reader whose first read opens the file.
+    pub(crate) fn unopened(
+        vfs: &Arc<dyn Vfs>,
+        open: &Arc<OpenFiles>,
+        path: PathBuf,
+        identity: SegmentIdentity,
+        written: u64,
+    ) -> Arc<Self> {
         let file = SharedFile::new(open, vfs, identity.file, &path);
-        file.get()?;
         let (written, identified) = (AtomicU64::new(written), AtomicBool::new(false));
         let (remap, obsolete) = (OnceLock::new(), OnceLock::new());
         let (reads, holders) = Default::default();
-        Ok(Arc::new(Self { path, file, written, reads, identity, identified, remap, obsolete, holders }))
+        Arc::new(Self { path, file, written, reads, identity, identified, remap, obsolete, holders })
     }
 
     /// Marks the file as obsolete. When its last reader is done, the file is recycled or deleted. Until then,

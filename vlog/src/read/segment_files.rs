@@ -16,7 +16,7 @@ use crate::entry::Pointer;
 use crate::error::VlogError;
 use crate::format::footer::RemapCache;
 use crate::format::header::SegmentIdentity;
-use crate::options::SegmentKind;
+use crate::options::{SegmentDescriptor, SegmentKind};
 use crate::read::segment_file::{SegmentFile, record_range};
 use crate::recover::Recovered;
 use crate::value::StoredValue;
@@ -68,12 +68,32 @@ impl SegmentFiles {
                 files.insert(segment.identity.segment, file, segment.kind);
             }
         }
-        for segment in &recovered.segments {
+        files.with_remapped(&recovered.segments)
+    }
+
+    /// Creates the set for a tool that reads values. Opens no file, so a missing one fails only the reads that need it.
+    #[doc(hidden)]
+    pub fn unopened(
+        vfs: &Arc<dyn Vfs>,
+        segments: &[SegmentDescriptor],
+        open_max: usize,
+    ) -> Result<Self, VlogError> {
+        let files = Self::new(vfs, open_max);
+        for segment in segments.iter().filter(|segment| !matches!(segment.kind, SegmentKind::Remapped { .. })) {
+            let end = segment.sealed.as_ref().map_or(0, |summary| summary.end);
+            let file = SegmentFile::unopened(vfs, &files.open, segment.path.clone(), segment.identity, end);
+            files.insert(segment.identity.segment, file, segment.kind);
+        }
+        files.with_remapped(segments)
+    }
+
+    fn with_remapped(self, segments: &[SegmentDescriptor]) -> Result<Self, VlogError> {
+        for segment in segments {
             if let SegmentKind::Remapped { into } = segment.kind {
-                files.move_into(files.get_required(into)?, &[segment.identity.segment]);
+                self.move_into(self.get_required(into)?, &[segment.identity.segment]);
             }
         }
-        Ok(files)
+        Ok(self)
     }
 
     /// Opens a file without making it visible to lookups. `written` is the end of its groups.

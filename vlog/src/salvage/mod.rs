@@ -4,6 +4,9 @@
 //! the damage, and continues after it. So a group needs only a valid header, even if the group before it is
 //! damaged. A value needs valid checksums, and the expected key and version. Salvage writes nothing.
 
+pub(crate) mod inspector;
+mod records;
+pub(crate) mod replay;
 pub(crate) mod values;
 
 use std::ops::Range;

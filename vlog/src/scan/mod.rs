@@ -283,7 +283,7 @@ impl SegmentScanner {
     }
 }
 
-fn parse_records(
+pub(crate) fn parse_records(
     header: &GroupHeader,
     offset: u64,
     bytes: &Bytes,
@@ -315,7 +315,7 @@ fn parse_records(
 
 /// Converts a record that begins at offset `start` of the segment. Offsets in the record become offsets in
 /// the segment.
-fn to_record(parsed: Parsed, start: u32) -> Record {
+pub(crate) fn to_record(parsed: Parsed, start: u32) -> Record {
     match parsed {
         Parsed::Entry(entry, ops) => Record::Entry(entry, ops.into_iter().map(|at| start + at).collect()),
         Parsed::Vote(vote) => Record::Vote(vote),
