@@ -89,7 +89,8 @@ impl<'a> ReplayedDirectory<'a> {
         dir: &Path,
         state: &'a ManifestState,
     ) -> Result<Self, StoreError> {
-        let open_tree = || LsmTree::open_with(vfs.clone(), dir, Options::default(), state, open_table_or_lost);
+        let open_tree =
+            || LsmTree::open_with(vfs.clone(), dir, Options::default(), state, open_table_or_lost);
         let (mut tree, mut applier) = open_tree()?;
         let input = recover_input(&tree, dir, state);
         let manifest_to_change = None;
@@ -135,9 +136,7 @@ impl<'a> ReplayedDirectory<'a> {
             |entry: &&Entry| entry.payload.ops().iter().any(|op| op.is_change() && op.key() == key);
         let first_change =
             self.pending.iter().filter(|entry| Some(entry.at.index) > applied).find(changes_key);
-        if let Some(change) =
-            first_change.filter(|change| change.at.index < self.committed_next)
-        {
+        if let Some(change) = first_change.filter(|change| change.at.index < self.committed_next) {
             return Err(StoreError::Damaged(format!(
                 "the committed entry {} writes this key, but {}",
                 change.at.index,
@@ -146,6 +145,28 @@ impl<'a> ReplayedDirectory<'a> {
         }
         let has_uncommitted_change = first_change.is_some();
         Ok(UnflushedKey { version, parts, metadata, time: self.tree.progress().time, has_uncommitted_change })
+    }
+
+    /// Returns the newest version of a key and the id of its table, if a table has that version.
+    ///
+    /// # Errors
+    /// Damage in a table that may have the version; a failed read.
+    #[doc(hidden)]
+    pub fn flushed(
+        &self,
+        key: &[u8],
+    ) -> Result<Option<(u64, Seq, InternalValue, VersionExtras)>, StoreError> {
+        let view = self.tree.view();
+        let Some(found) = view.find(key, Seq::MAX)? else { return Ok(None) };
+        let has_it = |table: &&Arc<Table>| {
+            (&table.meta.smallest[..]..=&table.meta.largest[..]).contains(&key)
+                && table
+                    .reader
+                    .get(key, found.seq)
+                    .is_ok_and(|version| version.is_some_and(|(seq, _)| seq == found.seq))
+        };
+        let table = view.tables.iter().find(has_it).map(|table| table.meta.id);
+        Ok(table.map(|id| (id, found.seq, found.value, found.extras)))
     }
 
     /// Calls `each` with all stored versions of these keys, the newest one of a key first.
@@ -193,7 +214,11 @@ impl<'a> ReplayedDirectory<'a> {
 
     fn read(&self, key: &[u8], seq: Seq, at: &ValuePointer) -> Result<Bytes, StoreError> {
         read_record(self.state, &self.files, key, seq, at).map_err(|error| {
-            if is_missing_file(&error) { StoreError::Damaged(format!("a segment is missing: {error}")) } else { error }
+            if is_missing_file(&error) {
+                StoreError::Damaged(format!("a segment is missing: {error}"))
+            } else {
+                error
+            }
         })
     }
 }

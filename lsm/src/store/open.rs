@@ -332,7 +332,8 @@ pub(crate) fn recover_up_to_damage(
     let pending = VecDeque::new();
     let mut replayer = Replayer { tree, applier, manifest: None, newest: None, pending, is_undecided: false };
     tree.view().active.defer_sorting();
-    let (committed_next, damage) = kv_vlog::replay_up_to_damage(&*tree.vfs, input, needed_from, &mut replayer)?;
+    let (committed_next, damage) =
+        kv_vlog::replay_up_to_damage(&*tree.vfs, input, needed_from, &mut replayer)?;
     tree.view().active.sort();
     Ok((committed_next, replayer.pending.into_iter().map(|(entry, _)| entry).collect(), damage))
 }

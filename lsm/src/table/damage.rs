@@ -423,9 +423,12 @@ impl TableReader {
         let Some(rescued) = rescue(data, data_start, identity.table_id, last) else { return Err(error) };
         let Rescued { partition, mut builder, holes, end } = rescued;
         let blocks = partition.index.len() as u64;
-        let properties =
-            properties_in(meta, Properties { blocks, gaps: holes, ..std::mem::take(&mut builder.properties) });
-        let footer = Footer { has_gaps: holes > 0, has_parts: builder.has_parts, ..computed_footer(identity, end) };
+        let properties = properties_in(
+            meta,
+            Properties { blocks, gaps: holes, ..std::mem::take(&mut builder.properties) },
+        );
+        let footer =
+            Footer { has_gaps: holes > 0, has_parts: builder.has_parts, ..computed_footer(identity, end) };
         let block_index = BlockIndex::Whole(Arc::new(partition));
         let file = TableFile::Shared { file, caches: caches.clone() };
         let mut table = Self::new(vfs, path, file, meta.bytes, footer, properties, block_index);
@@ -447,7 +450,8 @@ impl TableReader {
         let mut index = IndexBuilder::default();
         index.add(&meta.largest, 0, only_block);
         index.end();
-        let partition = Index::parse(&index.finish(), 0..1).ok().zip(Filter::parse(containing_every_key().into()));
+        let partition =
+            Index::parse(&index.finish(), 0..1).ok().zip(Filter::parse(containing_every_key().into()));
         let Some((index, filter)) = partition else { return Err(TableError::corruption(&path, 0, why)) };
         let block_index = BlockIndex::Whole(Arc::new(Partition { index, filter }));
         let properties = properties_in(meta, Properties { blocks: 1, gaps: 1, ..Properties::default() });

@@ -79,7 +79,8 @@ impl SegmentFiles {
         open_max: usize,
     ) -> Result<Self, VlogError> {
         let files = Self::new(vfs, open_max);
-        for segment in segments.iter().filter(|segment| !matches!(segment.kind, SegmentKind::Remapped { .. })) {
+        for segment in segments.iter().filter(|segment| !matches!(segment.kind, SegmentKind::Remapped { .. }))
+        {
             let end = segment.sealed.as_ref().map_or(0, |summary| summary.end);
             let file = SegmentFile::unopened(vfs, &files.open, segment.path.clone(), segment.identity, end);
             files.insert(segment.identity.segment, file, segment.kind);

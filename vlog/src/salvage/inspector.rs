@@ -16,13 +16,13 @@ use bytes::Bytes;
 use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, is_bad_sector};
 
 use super::records::{DamagedGroup, RecordStarts};
-use crate::entry::Position;
 use crate::error::{VlogError, file_name};
 use crate::format::footer::{RemapEntry, decode_remap};
 use crate::format::header::{GroupHeader, SegmentHeader};
 use crate::format::newer::find_unknown;
 use crate::format::{
-    Fields, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_MAGIC, kind, round_up,
+    Fields, GROUP_BYTES_MAX, GROUP_HEADER_BYTES, GROUP_MAGIC, RECORD_HEADER_BYTES, SEGMENT_MAGIC, kind,
+    round_up,
 };
 use crate::options::{SegmentDescriptor, SegmentKind};
 use crate::scan::{Record, parse_records};
@@ -102,8 +102,8 @@ pub struct SegmentInspector {
     at: u64,
     /// Checksum of the header before the next group, unless that header is damaged.
     previous_crc: Option<u32>,
-    /// Highest entry so far. Those of earlier uses of the file are lower.
-    newest: Option<Position>,
+    /// Index after the last entry so far; 0 if it is unknown. Entries of earlier uses of the file are lower.
+    next_index: u64,
     /// Highest durable end that a later group is known to name.
     durable_end: u64,
     /// Read at the first damage.
@@ -121,7 +121,11 @@ impl SegmentInspector {
     ///
     /// # Errors
     /// The file cannot be read, or a newer program wrote it.
-    pub fn open(vfs: &dyn Vfs, path: &Path, described: Option<&SegmentDescriptor>) -> Result<Self, VlogError> {
+    pub fn open(
+        vfs: &dyn Vfs,
+        path: &Path,
+        described: Option<&SegmentDescriptor>,
+    ) -> Result<Self, VlogError> {
         let mut file = BlockWindow::new(vfs.open_read(path, IoMode::Direct)?)?;
         let block = Bytes::copy_from_slice(file.read(0, BLOCK_BYTES)?);
         let (header, mut header_damage) = match SegmentHeader::decode(path, &block) {
@@ -171,7 +175,7 @@ impl SegmentInspector {
             known_end,
             at: BLOCK_BYTES,
             previous_crc: header.map(|header| header.crc),
-            newest: header.and_then(|header| header.log_state.last),
+            next_index: header.and_then(|header| header.log_state.last).map_or(0, |last| last.index + 1),
             durable_end: 0,
             starts: None,
             is_done: stamp.is_none(),
@@ -256,7 +260,8 @@ impl SegmentInspector {
         self.at += group.header.map_or(0, |header| u64::from(header.length));
         for (_, _, record) in &group.records {
             match record {
-                Record::Entry(entry, _) => self.newest = self.newest.max(Some(entry.at)),
+                Record::Entry(entry, _) => self.next_index = entry.at.index + 1,
+                Record::Truncate(next) => self.next_index = self.next_index.min(*next),
                 Record::Footer => self.has_footer = true,
                 _ => {}
             }
@@ -329,7 +334,12 @@ impl SegmentInspector {
             let why = format!("at offset {offset} is {what} of a newer version: upgrade the program");
             return Err(VlogError::Unsupported { file: file_name(self.file.file.path()), why });
         }
-        Ok(records.map(|records| InspectedGroup { offset, header: Some(header), records, ..Default::default() }))
+        Ok(records.map(|records| InspectedGroup {
+            offset,
+            header: Some(header),
+            records,
+            ..Default::default()
+        }))
     }
 
     fn is_recycled(&self) -> bool {
@@ -345,6 +355,16 @@ impl SegmentInspector {
         Ok(is_zero || self.is_recycled())
     }
 
+    /// Returns true if the next bytes are a damaged group header. Old content has a valid one, or none.
+    fn resembles_own_header(&mut self) -> Result<bool, VlogError> {
+        let bytes = self.file.read(self.at, GROUP_HEADER_BYTES.into())?;
+        let f = Fields(bytes);
+        let has_stamp = self.stamp.is_some_and(|(segment, generation, epoch)| {
+            (f.u64(8), f.u32(16), f.u64(24)) == (Some(segment), Some(generation), Some(epoch))
+        });
+        Ok(GroupHeader::decode(bytes).is_err() && (has_stamp || f.array(0) == Some(GROUP_MAGIC)))
+    }
+
     /// Returns false if the invalid bytes of the next group are unused space, or were never acknowledged.
     fn is_damage(&mut self, is_unused: bool) -> Result<bool, VlogError> {
         if self.file.bad_blocks.contains(&self.at) {
@@ -353,7 +373,9 @@ impl SegmentInspector {
         match self.known_end {
             KnownEnd::Sealed { .. } => Ok(true),
             // Only the manifest could show that the write is unfinished.
-            KnownEnd::Unknown => Ok(!is_unused || self.next_own_header(self.at)?.is_some()),
+            KnownEnd::Unknown => {
+                Ok(!is_unused || self.resembles_own_header()? || self.next_own_header(self.at)?.is_some())
+            }
             KnownEnd::Open => {
                 // A valid later group alone proves nothing: the log writes a group while the one before it is synced.
                 let mut at = self.at;
@@ -394,7 +416,7 @@ impl SegmentInspector {
             bytes,
             length,
             starts: self.starts.as_ref(),
-            stale_up_to: self.is_recycled().then_some(self.newest),
+            stale_below: self.is_recycled().then_some(self.next_index),
             pointers_into: self.segment().filter(|_| self.wants_whole_entries),
             found: InspectedGroup { offset, header, ..InspectedGroup::default() },
         };
@@ -465,6 +487,9 @@ impl BlockWindow {
     fn read(&mut self, offset: u64, length: u64) -> io::Result<&[u8]> {
         let left = self.bytes.saturating_sub(offset);
         let length = length.min(left);
+        if length == 0 {
+            return Ok(&[]);
+        }
         if offset < self.buffer_at || offset + length > self.buffer_at + self.buffer.len() as u64 {
             // A cold file has its header in the stub, so a read of the header alone needs no object store.
             let ahead = if offset == 0 { 0 } else { WINDOW_BYTES };

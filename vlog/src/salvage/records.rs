@@ -20,6 +20,7 @@ use crate::value::Codec;
 
 const GROUP_HEAD: usize = GROUP_HEADER_BYTES as usize;
 const RECORD_HEAD: usize = RECORD_HEADER_BYTES as usize;
+const STALE: &str = "old content of the file stands in place of records";
 
 /// Offsets in the file that its footer names, ascending.
 #[derive(Debug, Default)]
@@ -46,8 +47,8 @@ pub(super) struct DamagedGroup<'a> {
     /// Length that `bytes` should have.
     pub length: u64,
     pub starts: Option<&'a RecordStarts>,
-    /// For a recycled file, the highest entry before the group. A lost write leaves lower ones in its place.
-    pub stale_up_to: Option<Option<Position>>,
+    /// For a recycled file, the lowest index that the next entry can have. A lost write leaves lower ones in its place.
+    pub stale_below: Option<u64>,
     /// The segment, if entries must be whole, with pointers in place of damaged values.
     pub pointers_into: Option<u64>,
     pub found: InspectedGroup,
@@ -58,7 +59,7 @@ impl DamagedGroup<'_> {
     pub(super) fn salvage(mut self, why: String) -> InspectedGroup {
         let are_lengths_proven = self.matches_header();
         if are_lengths_proven {
-            self.stale_up_to = None;
+            self.stale_below = None;
         }
         self.found.lacks_records = !are_lengths_proven;
         if self.found.header.is_none() {
@@ -76,7 +77,7 @@ impl DamagedGroup<'_> {
                 }
                 Ok(_) => {
                     let next = self.next_start(at, |starts| &starts.entries).unwrap_or(self.bytes.len());
-                    self.add_damage(at, next, "old content of the file stands in place of records", None);
+                    self.add_damage(at, next, STALE, None);
                     next
                 }
                 Err(why) => {
@@ -117,12 +118,18 @@ impl DamagedGroup<'_> {
     }
 
     /// Returns false if the record may be old content of a recycled file.
-    fn is_current(&self, record: &Parsed) -> bool {
-        match (self.stale_up_to, record) {
-            (None, _) => true,
-            (Some(stale), Parsed::Entry(entry, _)) => Some(entry.at) > stale,
-            (Some(_), _) => false,
+    fn is_current(&mut self, record: &Parsed) -> bool {
+        match record {
+            Parsed::Entry(entry, _) => self.reaches(entry.at.index),
+            _ => self.stale_below.is_none(),
         }
+    }
+
+    /// Notes that the group has something of the entry with this index. Returns false if that is old content.
+    fn reaches(&mut self, index: u64) -> bool {
+        let is_current = self.stale_below.is_none_or(|lowest| index >= lowest);
+        self.stale_below = self.stale_below.map(|lowest| lowest.max(index));
+        is_current
     }
 
     fn in_file(&self, at: usize) -> u32 {
@@ -133,7 +140,8 @@ impl DamagedGroup<'_> {
     fn next_start(&self, at: usize, list: fn(&RecordStarts) -> &Vec<u32>) -> Option<usize> {
         let offsets = list(self.starts?);
         let next = offsets.get(offsets.partition_point(|offset| *offset <= self.in_file(at)))?;
-        Some(u64::from(*next).checked_sub(self.found.offset)? as usize).filter(|next| *next < self.bytes.len())
+        Some(u64::from(*next).checked_sub(self.found.offset)? as usize)
+            .filter(|next| *next < self.bytes.len())
     }
 
     fn add_damage(&mut self, from: usize, to: usize, why: &str, key: Option<Bytes>) {
@@ -174,15 +182,14 @@ impl DamagedGroup<'_> {
         let known_end = proven.as_ref().and_then(|positions| positions.last().copied()).or(end);
         let limit = known_end.or_else(|| self.next_start(at, |starts| &starts.entries));
         let limit = limit.unwrap_or(usize::MAX).min(self.bytes.len());
-        let stale_seq = self.stale_up_to.flatten().map(|stale| seq_of(stale.index, u16::MAX));
         let mut ops = Vec::new();
         let mut damage = Vec::new();
         let mut next = (at + RECORD_HEAD).min(limit);
         while next < limit {
             let rest = self.bytes.slice(next..limit);
-            let header = OpHeader::decode(&rest).and_then(|(header, key)| match stale_seq {
-                Some(stale) if header.seq <= stale => Err("old content of the file stands here".into()),
-                _ => Ok((header, rest.slice_ref(key))),
+            let header = OpHeader::decode(&rest).and_then(|(header, key)| {
+                let is_current = self.reaches(header.seq / seq_of(1, 0));
+                is_current.then(|| (header, rest.slice_ref(key))).ok_or_else(|| STALE.to_owned())
             });
             let start = next;
             match header {
@@ -208,9 +215,9 @@ impl DamagedGroup<'_> {
             }
         }
         // Damage in the first operation, or in a record without operations, may begin in the header of the record.
-        let is_header_suspect = damage.first().is_none_or(|(from, _, _, key)| {
-            proven.is_none() && *from == at + RECORD_HEAD && key.is_none()
-        });
+        let is_header_suspect = damage
+            .first()
+            .is_none_or(|(from, _, _, key)| proven.is_none() && *from == at + RECORD_HEAD && key.is_none());
         if is_header_suspect {
             self.add_damage(at, (at + RECORD_HEAD).min(limit), why, None);
         }
@@ -240,7 +247,7 @@ impl DamagedGroup<'_> {
             self.found.lacks_records = true;
             return;
         }
-        let is_stale = self.stale_up_to.is_some_and(|stale| Some(position) <= stale);
+        let is_stale = self.stale_below.is_some_and(|lowest| position.index < lowest);
         let record = if is_entry && !is_stale {
             let (offsets, ops) = ops.into_iter().map(|(offset, _, op)| (offset, op)).unzip();
             let time = f.u32(12).unwrap_or(0);
@@ -248,7 +255,13 @@ impl DamagedGroup<'_> {
         } else {
             let value = |(offset, header, op): (u32, OpHeader, Op)| {
                 let Op::Put { key, value: OpValue::Full(value) } = op else { return None };
-                Some(ValueRecord { offset, length: header.record_bytes() as u32, seq: header.seq, key, value })
+                Some(ValueRecord {
+                    offset,
+                    length: header.record_bytes() as u32,
+                    seq: header.seq,
+                    key,
+                    value,
+                })
             };
             let values = Vec::from_iter(ops.into_iter().filter_map(value));
             if values.is_empty() {
