@@ -378,7 +378,10 @@ fn segments_with(
             Some(info) => info.end,
             None => {
                 let path = segment_input(dir, state, segment).path;
-                vfs.open_read(&path, kv_vfs::IoMode::Buffered)?.len()?
+                match vfs.open_read(&path, kv_vfs::IoMode::Buffered) {
+                    Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+                    opened => opened?.len()?,
+                }
             }
         };
         Ok(SegmentInfo {

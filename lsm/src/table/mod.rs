@@ -19,6 +19,7 @@ mod format;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod index;
+mod inspector;
 mod properties;
 mod reader;
 mod salvage;
@@ -39,8 +40,12 @@ pub use damage::GapCursor;
 pub(crate) use damage::{can_open_by_data, next_position};
 pub(crate) use filter::Filter;
 pub use format::{FORMAT_VERSION, INLINE_BYTES_MAX, TableIdentity};
+#[doc(hidden)]
+pub use inspector::{DamagedTableBytes, TableInspector};
 pub use properties::{ExpiryHistogram, Properties, SegmentOffsets};
 pub use reader::TableReader;
+#[doc(hidden)]
+pub use salvage::BlockVersion;
 pub(crate) use salvage::{LostKeys, salvage};
 pub use writer::{TableOptions, TableSummary, TableWriter};
 

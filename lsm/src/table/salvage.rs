@@ -26,7 +26,7 @@ use crate::extras::VersionExtras;
 use crate::key::{InternalKey, InternalValue, Seq, compare};
 
 /// Longest file that is accepted as a table, in bytes. Real tables are much shorter.
-const TABLE_BYTES_MAX: u64 = 4 << 30;
+pub(super) const TABLE_BYTES_MAX: u64 = 4 << 30;
 /// Longest block, uncompressed, that the search after damage accepts, in bytes. Without this limit, the
 /// search would compute checksums of very long ranges wherever random bytes look like a header.
 const BLOCK_BYTES_USUAL: usize = 2 << 20;
@@ -122,7 +122,7 @@ pub(super) fn read_despite_bad_sectors(file: &dyn File, part: Range<u64>) -> io:
 }
 
 /// A version in a block, with its extras.
-type BlockVersion = (InternalKey, InternalValue, VersionExtras);
+pub type BlockVersion = (InternalKey, InternalValue, VersionExtras);
 
 /// Part of the data blocks: an intact block, or damage.
 pub(super) enum Piece {
@@ -201,24 +201,29 @@ impl Iterator for Pieces {
 /// no intact block begins there. `file` contains the bytes of the table from offset `start` on. `searching`
 /// is true if the previous bytes are damaged, so that a block may begin at any offset.
 fn block(file: &Bytes, start: u64, at: usize, table_id: u64, searching: bool) -> Option<(Bytes, usize)> {
-    let (header, stored) = file.get(at..)?.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
-    let [codec, a, b, c, d, ..] = *header;
-    let raw_len = u32::from_le_bytes([a, b, c, d]) as usize;
+    let raw_len = u32::from_le_bytes(*file.get(at + 1..)?.first_chunk()?) as usize;
     if searching && raw_len > BLOCK_BYTES_USUAL {
         return None;
     }
-    let length = match BlockCodec::from_byte(codec)? {
-        BlockCodec::Raw => raw_len,
-        BlockCodec::Zstd => zstd::zstd_safe::find_frame_compressed_size(stored).ok()?,
-        // A gap: its versions are lost, so it counts as damage.
-        BlockCodec::Missing => return None,
-    };
-    let end = at.checked_add(BLOCK_HEADER_BYTES)?.checked_add(length).filter(|end| *end <= file.len())?;
+    let end = block_end(file, at)?;
     let content = decode_block(file.slice(at..end), table_id, start + at as u64).ok()?;
     Some((content, end - at))
 }
 
-fn versions(content: Bytes) -> Option<Vec<BlockVersion>> {
+/// Returns the end of the block at offset `at`, according to its unverified header.
+pub(super) fn block_end(file: &[u8], at: usize) -> Option<usize> {
+    let (header, stored) = file.get(at..)?.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
+    let [codec, a, b, c, d, ..] = *header;
+    let length = match BlockCodec::from_byte(codec)? {
+        BlockCodec::Raw => u32::from_le_bytes([a, b, c, d]) as usize,
+        BlockCodec::Zstd => zstd::zstd_safe::find_frame_compressed_size(stored).ok()?,
+        // A gap: its versions are lost, so it counts as damage.
+        BlockCodec::Missing => return None,
+    };
+    at.checked_add(BLOCK_HEADER_BYTES)?.checked_add(length).filter(|end| *end <= file.len())
+}
+
+pub(super) fn versions(content: Bytes) -> Option<Vec<BlockVersion>> {
     let mut cursor = BlockCursor::new(Block::parse(content).ok()?);
     cursor.seek_first().ok()?;
     let mut versions = Vec::new();

@@ -105,6 +105,29 @@ pub(super) fn decode_block(block: Bytes, table_id: u64, offset: u64) -> Result<B
     }
 }
 
+/// Returns the table id below 2^32 for which the checksum of the first block of a table matches.
+///
+/// A CRC is linear: each bit of the id flips a fixed set of its bits. Gaussian elimination finds the bits of the id whose
+/// sets add up to the difference between the stored checksum and that for the id 0.
+pub(super) fn implied_table_id(block: &[u8]) -> Option<u64> {
+    let (header, stored) = block.split_first_chunk::<BLOCK_HEADER_BYTES>()?;
+    let [codec, a, b, c, d, e, f, g, h] = *header;
+    let crc_for = |table_id| crc(table_id, 0, codec, u32::from_le_bytes([a, b, c, d]), stored);
+    let for_zero = crc_for(0);
+    // Bits of the checksum that flip, and the id that flips them. No two have the same highest bit.
+    let mut basis: Vec<(u32, u64)> = Vec::new();
+    let reduce = |basis: &[(u32, u64)], start: (u32, u64)| {
+        basis.iter().fold(start, |(flips, id), (other_flips, other_id)| {
+            if flips ^ other_flips < flips { (flips ^ other_flips, id ^ other_id) } else { (flips, id) }
+        })
+    };
+    for id in (0..32).map(|bit| 1u64 << bit) {
+        basis.push(reduce(&basis, (crc_for(id) ^ for_zero, id)));
+    }
+    let (rest, table_id) = reduce(&basis, (u32::from_le_bytes([e, f, g, h]) ^ for_zero, 0));
+    (rest == 0).then_some(table_id)
+}
+
 fn decompress(stored: &[u8], raw_len: usize) -> Result<Bytes, &'static str> {
     thread_local! {
         static ZSTD: RefCell<Option<Decompressor<'static>>> = const { RefCell::new(None) };

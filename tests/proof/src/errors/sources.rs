@@ -35,7 +35,7 @@ const CALLS: [&str; 19] = [
 /// Files that are not searched: tests, and code that only offline tools use. These tools write nothing, or
 /// only to a new directory. `lsm/tests/repair` tests failures during a repair, and `lsm/tests/snapshot/fork.rs`
 /// those during the first start of a copy.
-const NOT_SEARCHED: [&str; 10] = [
+const NOT_SEARCHED: [&str; 11] = [
     "lsm/src/fork.rs",
     "/tests/",
     "tests.rs",
@@ -43,6 +43,7 @@ const NOT_SEARCHED: [&str; 10] = [
     "lsm/src/offline",
     "manifest/src/tools.rs",
     "lsm/src/repair",
+    "lsm/src/table/inspector.rs",
     "lsm/src/table/salvage.rs",
     "vlog/src/salvage",
     "vlog/src/tests/example.rs",
@@ -66,7 +67,7 @@ const EXPLAINED: [(&str, &str); 43] = [
     // Opens a table without caches, which only offline tools do.
     ("lsm/src/table/reader.rs", "TableFile::Alone(vfs.open_read(&path, IoMode::Buffered)?)"),
     // Lists the segments for a report, which no workload requests.
-    ("lsm/src/store/stats.rs", "vfs.open_read(&path, kv_vfs::IoMode::Buffered)?.len()?"),
+    ("lsm/src/store/stats.rs", "vfs.open_read(&path, kv_vfs::IoMode::Buffered)"),
     ("lsm/src/store/stats.rs", "vfs.list(dir)?.iter()"),
     // Copies a file after a hard link has failed.
     ("lsm/src/store/checkpoint.rs", "vfs.open_read(&from, IoMode::Buffered)?.len()?"),
