@@ -12,6 +12,7 @@ mod cold_storage;
 mod commands;
 mod context;
 mod exit;
+mod file_set;
 mod groups;
 mod interruption;
 mod key_failures;

@@ -2,24 +2,26 @@
 //! need a stopped node; and checks the paths at which commands create directories.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use kv_lsm::offline::ReplayedDirectory;
+use kv_lsm::offline::{ReplayedDirectory, segment_input};
 use kv_lsm::table::TableError;
 use kv_lsm::{Environment, ScanRange, StoreError, VersionUse};
 use kv_manifest::names::{self, FileName};
-use kv_manifest::{ManifestDump, ManifestState, SegmentMeta};
+use kv_manifest::{ManifestDump, ManifestState, SalvagedManifest, SegmentMeta};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
     resolved,
 };
-use kv_vlog::USER_PREFIX;
+use kv_vlog::{SalvageFile, USER_PREFIX};
 
 use crate::args::{NumberOrFile, OptionalDataDir};
 use crate::exit::{Exit, Failure};
+use crate::file_set::{SegmentSource, name_of};
 use crate::local;
 use crate::progress::message;
 
@@ -65,6 +67,93 @@ impl OfflineDirectory {
     /// The directory cannot be listed.
     pub fn with_cold_files(self, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
         Ok(Self { vfs: kv_lsm::cold::readable(&self.vfs, &self.path, objects).map_err(failure)?, ..self })
+    }
+
+    /// Does the same as [`Self::open`], and checks that the manifest has not lost its end.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`]; a segment that the manifest does not name was written after a later change-set.
+    pub fn open_whole(path: &Path) -> Result<Self, Failure> {
+        let directory = Self::open(path)?;
+        let state = directory.state();
+        let durable_number = |entry: &DirEntry| {
+            let Some(FileName::Segment(file)) = names::parse(&entry.name) else { return None };
+            state.owner_of(file).is_none().then_some(())?;
+            let file = SalvageFile::open(&RealVfs, &path.join(&entry.name)).ok()?;
+            let is_ours = file.header().ok()?.identity.incarnation == state.identity.incarnation;
+            is_ours.then(|| file.change_set())
+        };
+        let durable = RealVfs.list(path)?.iter().filter_map(durable_number).max().unwrap_or_default();
+        // A running node may have added the change-sets meanwhile.
+        if durable <= state.number || directory.current_state().is_some_and(|now| now.number >= durable) {
+            return Ok(directory);
+        }
+        let why = format!(
+            "{} ends with change-set {}, but {durable} was durable",
+            directory.dump.file, state.number
+        );
+        Err(Failure::new(Exit::Corruption, why))
+    }
+
+    /// Does the same as [`Self::open_whole`], but only warns if `CURRENT` is damaged, or the manifest has lost its end. Also
+    /// returns the exit code for a command that otherwise succeeds.
+    ///
+    /// # Errors
+    /// The other ones of [`Self::open`].
+    pub fn open_despite_damage(path: &Path) -> Result<(Self, Exit), Failure> {
+        let damage = match Self::open_whole(path) {
+            Err(damage) if damage.exit == Exit::Corruption => damage,
+            opened => return Ok((opened?, Exit::Ok)),
+        };
+        let is_usable = |found: &SalvagedManifest| {
+            found.is_whole && found.problems.iter().all(|problem| problem.file == names::CURRENT)
+        };
+        let salvaged = kv_manifest::salvage_manifest(&RealVfs, path).ok().filter(is_usable);
+        let Some(SalvagedManifest { file: Some(file), state, .. }) = salvaged else { return Err(damage) };
+        message(&format!("damaged: {damage}"));
+        let identity = state.identity.clone();
+        let dump = ManifestDump { identity, file, change_sets: Vec::new(), state, torn_tail: None };
+        let directory =
+            Self { vfs: Arc::new(RealVfs), path: path.into(), dump, later_state: RefCell::default() };
+        Ok((directory, Exit::Corruption))
+    }
+
+    /// Checks that a file which the manifest names exists.
+    ///
+    /// # Errors
+    /// It is missing. That is damage, unless a running node has dropped files meanwhile.
+    pub fn require_file(&self, path: &Path) -> Result<(), Failure> {
+        if self.vfs.exists(path)? {
+            return Ok(());
+        }
+        let why = format!("{} is missing: `kvadmin check` names the lost keys", name_of(path));
+        Err(self.unless_outdated(Failure::new(Exit::Corruption, why)))
+    }
+
+    /// Reports the files of one kind that are missing, or have a wrong length. Returns their numbers.
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub fn report_lost_files(&self, is_wanted: fn(FileName) -> bool) -> Result<BTreeSet<u64>, Failure> {
+        let problems =
+            kv_manifest::cross_check(&RealVfs, &self.path, self.state()).map_err(failure)?.problems;
+        let mut lost = BTreeSet::new();
+        if problems.is_empty() || self.state_after_drops().is_some() {
+            return Ok(lost);
+        }
+        for problem in problems {
+            if let Some(name) = names::parse(&problem.file).filter(|name| is_wanted(*name)) {
+                message(&format!("damaged: {}: {}", problem.file, problem.why));
+                lost.extend(name.number());
+            }
+        }
+        Ok(lost)
+    }
+
+    /// Returns the file that has the values of a segment.
+    pub fn source_of(&self, segment: &SegmentMeta) -> SegmentSource {
+        let described = segment_input(&self.path, self.state(), segment);
+        SegmentSource { path: described.path.clone(), described: Some(described) }
     }
 
     /// Returns true if the segment file with this number is in object storage.

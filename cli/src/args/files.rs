@@ -9,6 +9,7 @@ use kv_objects::StorageUrl;
 use super::cluster::Nodes;
 use super::cold::ColdUrl;
 use super::keys::{Key, key};
+use crate::file_set::kind_of;
 
 /// Data directory of an offline command, with or without `--data-dir`.
 #[derive(Debug, Args)]
@@ -94,17 +95,36 @@ fn segment(text: &str) -> Result<NumberOrFile, String> {
     NumberOrFile::parse(text, |name| matches!(name, FileName::Segment(_) | FileName::Stub(_)), "00000002.seg")
 }
 
+/// A segment or a table that may be outside of a data directory.
+#[derive(Clone, Debug)]
+pub enum NamedFile {
+    /// Its number, or a file with the name that a node gives it.
+    Usual(NumberOrFile),
+    /// An existing file with another name.
+    Other(PathBuf),
+}
+
+/// Accepts the file that `text` names, if `usual` is an error, and the name is not that of another kind of file.
+fn or_other_file(text: &str, usual: Result<NumberOrFile, String>) -> Result<NamedFile, String> {
+    let path = Path::new(text);
+    let is_other_kind = matches!(kind_of(path), Some(FileName::Segment(_) | FileName::Table(_)));
+    match usual {
+        Err(_) if !is_other_kind && crate::local::is_file(path) => Ok(NamedFile::Other(path.into())),
+        usual => usual.map(NamedFile::Usual),
+    }
+}
+
 /// First argument of `vlog inspect`.
 #[derive(Clone, Debug)]
 pub enum Inspected {
     /// One segment.
-    Segment(NumberOrFile),
+    Segment(NamedFile),
     /// All segments of this data directory.
     Directory(PathBuf),
 }
 
 fn inspected(text: &str) -> Result<Inspected, String> {
-    match segment(text) {
+    match or_other_file(text, segment(text)) {
         Err(_) if matches!(crate::local::is_directory(Path::new(text)), Ok(true)) => {
             Ok(Inspected::Directory(text.into()))
         }
@@ -112,8 +132,8 @@ fn inspected(text: &str) -> Result<Inspected, String> {
     }
 }
 
-fn table(text: &str) -> Result<NumberOrFile, String> {
-    NumberOrFile::parse(text, |name| matches!(name, FileName::Table(_)), "00000004.sst")
+fn table(text: &str) -> Result<NamedFile, String> {
+    or_other_file(text, NumberOrFile::parse(text, |name| matches!(name, FileName::Table(_)), "00000004.sst"))
 }
 
 /// Commands for the manifest. They work while the node runs.
@@ -175,13 +195,13 @@ pub struct HistoryFilter {
 /// Segments.
 #[derive(Debug, Subcommand)]
 pub enum Vlog {
-    /// List the segments of a running node, or of a data directory.
+    /// List the segments of a running node or of a data directory, or the one in a file.
     List {
         /// Directory.
         #[command(flatten)]
         at: OptionalDataDir,
     },
-    /// Verify the checksums of all segments of a running node, or of a data directory. Exit 6 on damage.
+    /// Verify the checksums of all segments of a running node or of a data directory, or of one file. Exit 6 on damage.
     Verify {
         /// Directory.
         #[command(flatten)]
@@ -191,6 +211,8 @@ pub enum Vlog {
         cold: Option<Option<StorageUrl>>,
     },
     /// Show header, groups and records of a segment. Works while the node runs.
+    ///
+    /// A file needs no data directory, and may have any name. Marks damage, goes on behind it, and exits with 6.
     Inspect {
         /// Number of the segment, as `vlog list` shows it, or the path of its file. Without it, --key searches all segments.
         #[arg(value_parser = inspected, required_unless_present = "key")]
@@ -295,23 +317,41 @@ pub struct Report {
 /// Commands for tables. They work while the node runs.
 #[derive(Debug, Subcommand)]
 pub enum Sst {
-    /// List the tables in the manifest.
+    /// List the tables of a data directory, or the one in a file.
     List(OptionalDataDir),
     /// Show the properties of a table, and the segments it points to.
+    ///
+    /// A file needs no data directory, and may have any name. Marks damage, goes on behind it, and exits with 6.
     Inspect {
         /// Number of the table, as `sst list` shows it, or the path of its file.
         #[arg(value_parser = table)]
-        id: NumberOrFile,
+        id: NamedFile,
         /// Directory.
         #[command(flatten)]
         at: OptionalDataDir,
-        /// Also list the versions in it.
-        #[arg(long)]
-        keys: bool,
-        /// Maximum number of versions.
-        #[arg(long, value_name = "N", requires = "keys")]
-        limit: Option<u64>,
+        /// Selection of versions.
+        #[command(flatten)]
+        shown: VersionSelection,
     },
+}
+
+/// Versions of a table that are listed.
+#[derive(Debug, Default, Args)]
+#[group(skip)]
+#[command(group = clap::ArgGroup::new("listed").args(["keys", "from", "to"]).multiple(true))]
+pub struct VersionSelection {
+    /// Also list the versions in it.
+    #[arg(long)]
+    pub keys: bool,
+    /// List the versions from this key on.
+    #[arg(long, value_name = "KEY", value_parser = key())]
+    pub from: Option<Key>,
+    /// List the versions before this key.
+    #[arg(long, value_name = "KEY", value_parser = key())]
+    pub to: Option<Key>,
+    /// Maximum number of versions.
+    #[arg(long, value_name = "N", requires = "listed")]
+    pub limit: Option<u64>,
 }
 
 /// Options of `find`.

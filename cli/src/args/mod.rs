@@ -25,8 +25,8 @@ pub use cluster::{
 };
 pub use cold::{Cold, ColdUrl};
 pub use files::{
-    Check, Find, Gc, HistoryFilter, InspectFilter, Inspected, Manifest, NumberOrFile, OptionalDataDir,
-    Recover, Repair, Report, Sst, Vlog,
+    Check, Find, Gc, HistoryFilter, InspectFilter, Inspected, Manifest, NamedFile, NumberOrFile,
+    OptionalDataDir, Recover, Repair, Report, Sst, VersionSelection, Vlog,
 };
 use keys::positive_duration;
 pub use keys::{

@@ -1,17 +1,18 @@
 //! `vlog list` and `vlog verify`: the segments of a running node, or of a data directory.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use kv_api::admin::{GcHeld, GcPin, SegmentStatus, VerifyReport};
 use kv_api::overview::short_size;
 use kv_lsm::gc::FileGarbage;
-use kv_lsm::offline::segment_input;
 use kv_lsm::{SegmentInfo, StoreError, list_segments};
-use kv_manifest::names;
+use kv_manifest::names::FileName;
 use kv_objects::StorageUrl;
-use kv_vfs::{RealVfs, is_bad_sector};
-use kv_vlog::walk_segment;
+use kv_vfs::{IoMode, RealVfs, is_bad_sector};
+use kv_vlog::{Record, walk_segment};
 use serde::Serialize;
+use serde_json::json;
 
 use super::verify::{self, exit_after_verification, note_skipped};
 use super::vlog_gc::GcFindings;
@@ -20,13 +21,16 @@ use crate::args::Vlog;
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
+use crate::file_set::{FileSet, SegmentSource, kind_of};
 use crate::offline::{OfflineDirectory, failure};
-use crate::output::{Align, TextTable};
-use crate::progress::{ProgressLine, Style, Unit};
+use crate::output::{Align, Output, TextTable};
+use crate::progress::{ProgressLine, Style, Unit, message};
 use crate::views;
 
 /// State of an obsolete file in JSON: an old name, which scripts may compare.
 const OBSOLETE: &str = "given up";
+/// State of a file that is missing, or known to be damaged.
+const DAMAGED: &str = "damaged";
 
 #[derive(Serialize)]
 struct Segments {
@@ -38,6 +42,8 @@ struct Segments {
 struct SegmentRow {
     #[serde(flatten)]
     segment: SegmentStatus,
+    /// Live bytes of all segments in the file; null unless the segment owns a file.
+    file_live_bytes: Option<u64>,
     garbage_bytes: u64,
     #[serde(skip)]
     garbage: FileGarbage,
@@ -63,6 +69,7 @@ impl SegmentRow {
             _ => "active",
         };
         Self {
+            file_live_bytes: file.map(|file| file.live_bytes),
             garbage_bytes: segment
                 .bytes
                 .saturating_sub(file.map_or(segment.live_bytes, |file| file.live_bytes)),
@@ -93,6 +100,7 @@ impl SegmentRow {
         let gc = Some("obsolete: deleted when its last reader ends".into());
         Self {
             segment,
+            file_live_bytes: Some(0),
             garbage_bytes: *bytes,
             garbage: FileGarbage::Unreferenced,
             state: OBSOLETE,
@@ -110,45 +118,21 @@ impl SegmentRow {
 /// No node answers, or the data directory cannot be read.
 pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Vlog::List { at } => {
-            let data_dir = at.path();
-            let segments = match data_dir {
-                Some(dir) => segments_in(dir)?,
-                None => context.client()?.admin().segments().await?,
-            };
-            let as_if_disk_space_were_low = false;
-            let gc = vlog_gc::findings(data_dir, as_if_disk_space_were_low, context).await?;
-            let from_node = data_dir.is_none();
-            let mut rows: Vec<SegmentRow> =
-                segments.into_iter().map(|segment| SegmentRow::of(segment, &gc, from_node)).collect();
-            let files = cold::files_of(data_dir, &context.client()?.admin()).await?;
-            for row in rows.iter_mut().filter(|row| !row.segment.free) {
-                row.object = files.get(&row.segment.file).and_then(|file| file.object.clone());
+        Vlog::List { at } => list_at(at.path(), context).await,
+        Vlog::Verify { at, cold } => match (at.path(), cold) {
+            (Some(_), Some(None)) => Err(Failure::new(Exit::Usage, "with --data-dir, --cold needs a URL")),
+            (None, Some(Some(_))) => {
+                Err(Failure::new(Exit::Usage, "a node uses its own cold.url: write --cold alone"))
             }
-            rows.extend(gc.status.held.iter().map(SegmentRow::held));
-            list(rows, context)
-        }
-        Vlog::Verify { at, cold } => {
-            let report = match (at.path(), cold) {
-                (Some(_), Some(None)) => {
-                    return Err(Failure::new(Exit::Usage, "with --data-dir, --cold needs a URL"));
-                }
-                (None, Some(Some(_))) => {
-                    return Err(Failure::new(
-                        Exit::Usage,
-                        "a node uses its own cold.url: write --cold alone",
-                    ));
-                }
-                (Some(dir), _) => {
-                    let cold = cold.as_ref().and_then(Option::as_ref);
-                    let directory =
-                        OfflineDirectory::open(dir)?.with_cold_files(cold_storage::open(cold)?)?;
-                    verify_directory(&directory, cold, context.progress())?
-                }
-                (None, _) => verify::segments(cold.is_some(), context).await?,
-            };
-            verified(&report, context)
-        }
+            (Some(dir), _) => {
+                let cold = cold.as_ref().and_then(Option::as_ref);
+                let files = FileSet::open(dir, cold_storage::open(cold)?)?;
+                files.note_unknown("whether files or their ends are missing");
+                let exit = verified(&verify_files(&files, cold, context.progress())?, context)?;
+                Ok(files.exit(exit != Exit::Ok))
+            }
+            (None, _) => verified(&verify::segments(cold.is_some(), context).await?, context),
+        },
         Vlog::Gc(command) => vlog_gc::run(command, context).await,
         Vlog::Inspect { segment, at, shown, cold } => {
             inspect::run(segment.as_ref(), at, shown, cold, context)
@@ -156,10 +140,145 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
     }
 }
 
-fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<Exit, Failure> {
+/// Lists the segments of a directory or a file, or else those of the node.
+async fn list_at(path: Option<&Path>, context: &mut Context) -> Result<Exit, Failure> {
+    let mut lost = BTreeSet::new();
+    let segments = match path {
+        Some(path) => {
+            let files = FileSet::open(path, None)?;
+            let Some(directory) = files.directory().filter(|_| files.only().is_none()) else {
+                return list_by_contents(&files, &mut context.out);
+            };
+            lost = directory
+                .report_lost_files(|name| matches!(name, FileName::Segment(_) | FileName::Stub(_)))?;
+            segments_in(directory)?
+        }
+        None => context.client()?.admin().segments().await?,
+    };
+    let as_if_disk_space_were_low = false;
+    let gc = vlog_gc::findings(path, as_if_disk_space_were_low, context).await?;
+    let from_node = path.is_none();
+    let mut rows =
+        Vec::from_iter(segments.into_iter().map(|segment| SegmentRow::of(segment, &gc, from_node)));
+    let mut exit = if lost.is_empty() { Exit::Ok } else { Exit::Corruption };
+    let files = match cold::files_of(path, &context.client()?.admin()).await {
+        Err(failure) if !from_node && (failure.exit == Exit::Corruption || !lost.is_empty()) => {
+            message(&format!("damaged: the objects of cold files are unknown: {failure}"));
+            exit = Exit::Corruption;
+            BTreeMap::new()
+        }
+        files => files?,
+    };
+    for row in rows.iter_mut().filter(|row| !row.segment.free) {
+        row.object = files.get(&row.segment.file).and_then(|file| file.object.clone());
+        if lost.contains(&row.segment.file) {
+            row.state = DAMAGED;
+        }
+    }
+    rows.extend(gc.status.held.iter().map(SegmentRow::held));
+    list(rows, context)?;
+    Ok(exit)
+}
+
+/// Lists what the files say about themselves. Reads a single file whole, and of a directory only the headers.
+fn list_by_contents(files: &FileSet, out: &mut Output) -> Result<Exit, Failure> {
+    files.note_unknown("which bytes are live, and whether files are missing");
+    let mut columns = ["SEGMENT", "SIZE", "FIRST", "LAST"].map(|name| (name, Align::Right)).to_vec();
+    columns.extend(["STATE", "FILE"].map(|name| (name, Align::Left)));
+    let mut table = TextTable::new(&columns);
+    let mut documents = Vec::new();
+    let mut has_damage = false;
+    for source in files.segments()? {
+        let is_cold = files.is_cold(&source);
+        let reads_all = files.only().is_some() && !is_cold;
+        let found = survey(files, &source, reads_all, &mut |_| {})?;
+        for damage in &found.damages {
+            message(&format!("damaged: {damage}"));
+        }
+        has_damage |= !found.damages.is_empty();
+        let state = match &found {
+            _ if !found.damages.is_empty() => DAMAGED,
+            _ if is_cold => "cold",
+            SegmentSurvey { has_footer: true, .. } => "sealed",
+            _ => "unknown",
+        };
+        let bytes = files.vfs().open_read(&source.path, IoMode::Buffered).and_then(|file| file.len()).ok();
+        let (first, last) = found.indexes.unzip();
+        if out.is_json() {
+            documents.push(json!({
+                "segment": found.segment, "file": found.file, "name": source.name(), "bytes": bytes, "state": state,
+                "first_index": first, "last_index": last,
+            }));
+        } else {
+            let size = bytes.map_or_else(|| "-".into(), short_size);
+            let [segment, first, last] = [found.segment, first, last].map(views::or_dash);
+            table.row(out, vec![segment, size, first, last, state.into(), source.name()])?;
+        }
+    }
+    if out.is_json() { out.json(&json!({ "segments": documents })) } else { table.end(out) }?;
+    Ok(files.exit(has_damage))
+}
+
+/// Contents of a file that may be damaged.
+#[derive(Default)]
+struct SegmentSurvey {
+    segment: Option<u64>,
+    file: Option<u64>,
+    /// Lowest and highest index of the intact entries.
+    indexes: Option<(u64, u64)>,
+    /// Number of intact records and operations.
+    records: u64,
+    /// Length of the header and the groups.
+    bytes: u64,
+    has_footer: bool,
+    damages: Vec<String>,
+}
+
+/// Reads the header of a file, and all its groups if `reads_all`. Calls `advance` with the length of each group.
+fn survey(
+    files: &FileSet,
+    source: &SegmentSource,
+    reads_all: bool,
+    advance: &mut dyn FnMut(u64),
+) -> Result<SegmentSurvey, Failure> {
+    let mut found = SegmentSurvey::default();
+    let mut read = || -> Result<(), Failure> {
+        let mut inspector = files.inspector(source)?;
+        found.segment = inspector.segment();
+        found.file = inspector.header().map(|header| header.identity.file);
+        // The damage of the header comes before the first group.
+        while (reads_all || found.file.is_none() && found.damages.is_empty())
+            && let Some(group) = inspector.next_group().map_err(failure)?
+        {
+            advance(inspector.end() - found.bytes);
+            found.bytes = inspector.end();
+            found.damages.extend(group.damage.iter().map(|damage| source.damage_text(damage)));
+            for (_, _, record) in &group.records {
+                found.records += match record {
+                    Record::Entry(entry, ops) => {
+                        let (first, last) = found.indexes.unwrap_or((u64::MAX, 0));
+                        found.indexes = Some((first.min(entry.at.index), last.max(entry.at.index)));
+                        1 + ops.len() as u64
+                    }
+                    Record::Values(values) => 1 + values.len() as u64,
+                    Record::Vote(_) | Record::Truncate(_) => 1,
+                    Record::Footer => 0,
+                };
+            }
+        }
+        found.has_footer = inspector.has_footer();
+        Ok(())
+    };
+    match read() {
+        Err(damage) if damage.exit == Exit::Corruption => found.damages.push(damage.to_string()),
+        read => read?,
+    }
+    Ok(found)
+}
+
+fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<(), Failure> {
     if context.out.is_json() {
-        context.out.json(&Segments { segments })?;
-        return Ok(Exit::Ok);
+        return context.out.json(&Segments { segments });
     }
     let right = |name| (name, Align::Right);
     let mut columns =
@@ -171,22 +290,24 @@ fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<Exit, Failur
     for segment in &segments {
         table.row(&mut context.out, row(segment))?;
     }
-    table.end(&mut context.out)?;
-    Ok(Exit::Ok)
+    table.end(&mut context.out)
 }
 
 fn row(segment: &SegmentRow) -> Vec<String> {
-    let SegmentRow { segment, garbage_bytes, garbage, state, age_ms, gc, pins, object } = segment;
+    let SegmentRow { segment, file_live_bytes, garbage_bytes, garbage, state, age_ms, gc, pins, object } =
+        segment;
     let SegmentStatus { segment, file, bytes, live_bytes, free, moved, first_index, last_index, .. } =
         segment;
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
-    cells.extend([file.to_string(), short_size(*bytes), vlog_gc::live_text(*live_bytes, *garbage)]);
+    let live = vlog_gc::live_text(file_live_bytes.unwrap_or(*live_bytes), *garbage);
+    // The row of the file's owner includes the bytes of a moved segment.
+    cells.extend([file.to_string(), short_size(*bytes), if *moved { format!("({live})") } else { live }]);
     if *moved || *garbage == FileGarbage::Unknown {
         cells.extend(["-".to_owned(), "-".to_owned()]);
     } else {
         cells.extend([short_size(*garbage_bytes), vlog_gc::percent_text(*garbage_bytes, *bytes, *garbage)]);
     }
-    let state = if object.is_some() && !moved { "cold" } else { state };
+    let state = if object.is_some() && !moved && *state != DAMAGED { "cold" } else { state };
     cells.extend([views::or_dash(age_ms.map(|age| age / 1000)), state_text(state)]);
     cells.extend([views::or_dash(*first_index), views::or_dash(*last_index)]);
     cells.push(match pins.as_deref() {
@@ -219,9 +340,8 @@ fn verified(report: &VerifyReport, context: &mut Context) -> Result<Exit, Failur
 }
 
 /// Returns the segments that the manifest names, in the form in which a node reports them.
-fn segments_in(dir: &Path) -> Result<Vec<SegmentStatus>, Failure> {
-    let directory = OfflineDirectory::open(dir)?;
-    let segments = list_segments(&directory.vfs, dir, directory.state())
+fn segments_in(directory: &OfflineDirectory) -> Result<Vec<SegmentStatus>, Failure> {
+    let segments = list_segments(&directory.vfs, &directory.path, directory.state())
         .map_err(|error| directory.unless_outdated(failure(error)))?;
     Ok(segments.into_iter().map(status).collect())
 }
@@ -233,62 +353,88 @@ fn status(info: SegmentInfo) -> SegmentStatus {
 }
 
 /// Reads and verifies all segments. The report lists all damage; damage alone is no error.
-fn verify_directory(
-    directory: &OfflineDirectory,
-    cold: Option<&StorageUrl>,
-    style: Style,
-) -> Result<VerifyReport, Failure> {
-    let dir = &directory.path;
+fn verify_files(files: &FileSet, cold: Option<&StorageUrl>, style: Style) -> Result<VerifyReport, Failure> {
     let mut skipped = 0;
     let progress = ProgressLine::start(style, "verify", Unit::Bytes, None);
     let mut report = VerifyReport { segments: 0, records: 0, bytes: 0, damages: Vec::new() };
-    // Skips segments whose values GC has moved: their values are verified in the file that has them now.
-    for segment in directory.state().segments.values().filter(|segment| !segment.remapped) {
-        let input = segment_input(dir, directory.state(), segment);
-        report.segments += 1;
-        if cold.is_none() && directory.is_cold(segment.file) {
-            skipped += 1;
-            let stub = kv_lsm::cold::Stub::read(&RealVfs, dir, segment.file);
-            let damage = stub.err().filter(|_| !directory.has_dropped(segment));
-            report.damages.extend(damage.map(|error| error.to_string()));
+    for source in files.segments()? {
+        let is_skipped = cold.is_none() && files.is_cold(&source);
+        let found =
+            if is_skipped { Ok(verify_stub(&source)) } else { verify_file(files, &source, &progress) };
+        let meta = files.directory().zip(source.described.as_ref()).and_then(|(directory, described)| {
+            Some((directory, directory.state().segments.get(&described.identity.segment)?))
+        });
+        let is_intact = found.as_ref().is_ok_and(|found| found.damages.is_empty());
+        if !is_intact && meta.is_some_and(|(directory, meta)| directory.has_dropped(meta)) {
+            let file = source.name();
+            progress
+                .note(&format!("note: {file} is not verified: the running node has dropped it meanwhile"));
             continue;
         }
-        match walk_segment(&*directory.vfs, &input, &mut |found| progress.advance(found.header.length.into()))
-        {
-            Ok(verified) => {
-                report.records += verified.records;
-                report.bytes += verified.bytes;
-                if let Some(torn) = verified.torn {
-                    let (file, end) = (names::segment_name(segment.file), verified.end);
-                    progress.note(&format!(
-                        "note: {file}, offset {end}: the data after this offset is ignored: {torn}"
-                    ));
-                }
-            }
-            Err(_) if directory.has_dropped(segment) => {
-                report.segments -= 1;
-                let file = names::segment_name(segment.file);
-                progress.note(&format!(
-                    "note: {file} is not verified: the running node has dropped it meanwhile"
-                ));
-            }
-            Err(error) => match StoreError::from(error) {
-                // An object that is missing, or has wrong bytes.
-                StoreError::Io(error) if is_bad_sector(&error) => report.damages.push(error.to_string()),
-                error if error.is_damage() => report.damages.push(error.to_string()),
-                error => return Err(failure(error)),
-            },
-        }
+        let found = found?;
+        skipped += u64::from(is_skipped);
+        report.segments += 1;
+        report.records += found.records;
+        report.bytes += found.bytes;
+        report.damages.extend(found.damages);
     }
     drop(progress);
     note_skipped(skipped);
     Ok(report)
 }
 
+fn verify_stub(source: &SegmentSource) -> SegmentSurvey {
+    let number = kind_of(&source.path).and_then(FileName::number).unwrap_or_default();
+    let stub = kv_lsm::cold::Stub::read(&RealVfs, source.path.parent().unwrap_or(&source.path), number);
+    SegmentSurvey { damages: Vec::from_iter(stub.err().map(|error| error.to_string())), ..Default::default() }
+}
+
+fn verify_file(
+    files: &FileSet,
+    source: &SegmentSource,
+    progress: &ProgressLine,
+) -> Result<SegmentSurvey, Failure> {
+    let reads_all = true;
+    let Some(described) = &source.described else {
+        return survey(files, source, reads_all, &mut |bytes| progress.advance(bytes));
+    };
+    // This also compares the records with the footer and the manifest, but stops at the first damage.
+    let walked =
+        walk_segment(&**files.vfs(), described, &mut |found| progress.advance(found.header.length.into()));
+    let first_damage = match walked.map_err(StoreError::from) {
+        Ok(verified) => {
+            if let Some(torn) = verified.torn {
+                let place = format!("{}, offset {}", source.name(), verified.end);
+                progress.note(&format!("note: {place}: the data after this offset is ignored: {torn}"));
+            }
+            return Ok(SegmentSurvey {
+                records: verified.records,
+                bytes: verified.bytes,
+                ..Default::default()
+            });
+        }
+        Err(_) if !files.vfs().exists(&source.path)? => {
+            let damages = vec![format!("{}: the file is missing", source.name())];
+            return Ok(SegmentSurvey { damages, ..Default::default() });
+        }
+        // A bad sector, or an object that is missing or has wrong bytes.
+        Err(StoreError::Io(error)) if is_bad_sector(&error) => error.to_string(),
+        Err(error) if error.is_damage() => error.to_string(),
+        Err(error) => return Err(failure(error)),
+    };
+    // An error is that of a lost object, which `first_damage` names.
+    let mut found = survey(files, source, reads_all, &mut |_| {}).unwrap_or_default();
+    if found.damages.is_empty() {
+        found.damages.push(first_damage);
+    }
+    Ok(found)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use kv_api::admin::{GcFile, GcStatus};
+    use kv_manifest::names;
 
     const FROM_NODE: bool = true;
     const FROM_DIRECTORY: bool = false;
@@ -320,9 +466,10 @@ mod tests {
         };
         kv_testkit::wait().block_until(collect, |exists| !exists);
         assert_eq!(exit_for_damage(), Exit::Error);
-        let report = verify_directory(&directory, None, Style::Hidden).unwrap();
+        let named = directory.state().segments.len() as u64;
+        let report = verify_files(&FileSet::of(directory), None, Style::Hidden).unwrap();
         assert!(report.damages.is_empty(), "{report:?}");
-        assert!(report.segments < directory.state().segments.len() as u64);
+        assert!(report.segments < named);
     }
 
     #[test]
@@ -357,7 +504,7 @@ mod tests {
             "17",
             "93",
             "8.0 MiB",
-            "1.0 MiB",
+            "2.0 MiB",
             "6.0 MiB",
             "75.0",
             "61",

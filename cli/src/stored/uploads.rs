@@ -69,9 +69,10 @@ pub struct UploadOwners {
 }
 
 impl UploadOwners {
-    /// Finds the uploads of a key.
-    pub fn of_key(directory: &OfflineDirectory, key: &[u8]) -> Self {
+    /// Finds the uploads of a key. Without a directory, only their ids show them.
+    pub fn of_key(directory: Option<&OfflineDirectory>, key: &[u8]) -> Self {
         let mut owners = Self { sought: Some(Bytes::copy_from_slice(key)), ..Self::default() };
+        let Some(directory) = directory else { return owners };
         note_failure(directory.read_keys(|replayed| {
             ranges_of(key).iter().try_for_each(|range| replayed.visit(range, |version| owners.add(version)))
         }));

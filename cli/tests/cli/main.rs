@@ -10,6 +10,7 @@ mod damaged;
 mod gc;
 mod golden;
 mod keys;
+mod lone_files;
 mod maintenance;
 mod man_pages;
 mod node;

@@ -245,11 +245,11 @@ fn damage_is_named_and_exits_with_6() {
     std::fs::remove_file(dir.path().join(&file)).unwrap();
     assert_eq!(json_at(dir.path(), "manifest check", 6)["problems"][0]["file"], json!(file));
     assert!(run_at(dir.path(), "manifest check").stdout(6).contains("missing"));
-    assert!(run_at(dir.path(), &format!("sst inspect {id}")).failure(1).contains("kvadmin check"));
+    assert!(run_at(dir.path(), &format!("sst inspect {id}")).failure(6).contains("kvadmin check"));
 
     let within_manifest_name = 15;
     damage(dir.path(), "CURRENT", within_manifest_name);
-    for line in ["manifest inspect", "manifest check", "vlog list", "sst list"] {
+    for line in ["manifest inspect", "manifest check"] {
         assert!(run_at(dir.path(), line).failure(6).contains("CURRENT"), "{line}");
     }
     assert_eq!(json_at(dir.path(), "check", 6)["problems"][0]["file"], "CURRENT");

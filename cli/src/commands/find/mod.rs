@@ -7,22 +7,19 @@ mod places;
 mod versions;
 mod view;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use kv_lsm::cursor::Cursor as _;
 use kv_lsm::keeping::record_name;
 use kv_lsm::key::InternalValue;
-use kv_lsm::offline::{segment_input, table_identity};
-use kv_lsm::table::TableReader;
-use kv_lsm::{PartPointers, StoreError, VersionExtras, VersionMetadata};
-use kv_vlog::{Codec, Expiry, Op, OpValue, Record, SegmentScanner, StoredValue, with_seqs};
+use kv_lsm::offline::ReplayedDirectory;
+use kv_lsm::{PartPointers, VersionExtras, VersionMetadata};
+use kv_vlog::{Codec, Expiry, Op, OpValue, Record, SegmentDamage, SegmentInspector, StoredValue, with_seqs};
 
 use self::places::{RecordLocation, RecordLocator, missing_record};
 use self::view::LocatedVersion;
 use crate::args::Find;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
+use crate::file_set::SegmentSource;
 use crate::offline::{OfflineDirectory, failure, given_or_default};
 use crate::progress::message;
 use crate::stored::group::GroupAndSessions;
@@ -35,23 +32,40 @@ use crate::{cold_storage, keys, views};
 /// # Errors
 /// There is no such key, or the directory cannot be read.
 pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
-    let directory = OfflineDirectory::open(given_or_default(&args.at)?)?;
+    let (directory, exit) = OfflineDirectory::open_despite_damage(given_or_default(&args.at)?).map_err(
+        |failure| match failure.exit {
+            Exit::Corruption => failure.and("; `vlog inspect --key` and `sst inspect` need no manifest"),
+            _ => failure,
+        },
+    )?;
     let directory = directory.with_cold_files(cold_storage::open(args.cold.url.as_ref())?)?;
-    find(&directory, args, context).map_err(|failure| directory.unless_outdated(failure))
+    let (replayed, exit_of_log) = directory.replay_up_to_damage()?;
+    let exit = if exit == Exit::Ok { exit_of_log } else { exit };
+    match find(&directory, &replayed, args, context).map_err(|failure| directory.unless_outdated(failure)) {
+        // What is lost may have had the key.
+        Err(failure) if failure.exit == Exit::NotFound && exit != Exit::Ok => {
+            Err(Failure::new(exit, failure.to_string()))
+        }
+        Ok(Exit::Ok) => Ok(exit),
+        found => found,
+    }
 }
 
-fn find(directory: &OfflineDirectory, args: &Find, context: &mut Context) -> Result<Exit, Failure> {
+fn find(
+    directory: &OfflineDirectory,
+    replayed: &ReplayedDirectory<'_>,
+    args: &Find,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
     let key = &args.key.0[..];
-    let tables = Tables::open(directory)?;
-    let replayed = directory.replay().map_err(failure)?;
     let not_served = GroupAndSessions::decode(&replayed.sessions()).why_not_served(key);
     let stored_key = match args.version {
-        Some(id) => versions::stored_key(&replayed, key, id).map_err(failure)?.ok_or_else(|| {
+        Some(id) => versions::stored_key(replayed, key, id).map_err(failure)?.ok_or_else(|| {
             let why = not_served.as_ref().map(|reason| format!(" ({reason})"));
             no_such_version(key, id, false).and(&why.unwrap_or_default())
         })?,
         None => {
-            if let Some(note) = versions::note_on(&replayed, key) {
+            if let Some(note) = versions::note_on(replayed, key) {
                 message(&note);
             }
             Bytes::copy_from_slice(key)
@@ -72,7 +86,10 @@ fn find(directory: &OfflineDirectory, args: &Find, context: &mut Context) -> Res
             metadata: unflushed.metadata,
             ..Version::new(seq, found, None)
         }),
-        None => tables.newest(&stored_key).map_err(failure)?,
+        None => replayed.flushed(&stored_key).map_err(failure)?.map(|(table, seq, found, extras)| {
+            let VersionExtras { parts, metadata } = extras;
+            Version { parts, metadata, ..Version::new(seq, found, Some(table)) }
+        }),
     };
     let no_such_key = |why: &str| {
         // The end of a move deletes its keys at the source.
@@ -103,8 +120,7 @@ fn find(directory: &OfflineDirectory, args: &Find, context: &mut Context) -> Res
             &mut context.out,
         );
     }
-    LocatedVersion::new(directory, key, &version)?.show(&mut context.out)?;
-    Ok(Exit::Ok)
+    LocatedVersion::new(directory, key, &version)?.show(&mut context.out)
 }
 
 /// A version of a key.
@@ -151,49 +167,8 @@ enum Value {
     },
 }
 
-/// The tables of a directory.
-struct Tables(Vec<Arc<TableReader>>);
-
-impl Tables {
-    fn open(directory: &OfflineDirectory) -> Result<Self, Failure> {
-        let state = directory.state();
-        let open = |(id, meta): (&u64, &kv_manifest::TableMeta)| {
-            TableReader::open(&directory.vfs, &directory.path, &table_identity(state, *id), meta.bytes)
-        };
-        state
-            .tables
-            .iter()
-            .filter(|(_, meta)| !meta.is_staged())
-            .map(open)
-            .collect::<Result<_, _>>()
-            .map(Self)
-            .map_err(failure)
-    }
-
-    /// Returns the newest version of a key.
-    fn newest(&self, key: &[u8]) -> Result<Option<Version>, StoreError> {
-        let mut newest: Option<Version> = None;
-        for table in &self.0 {
-            let properties = table.properties();
-            if key < &properties.smallest[..] || key > &properties.largest[..] {
-                continue;
-            }
-            let seq_max = u64::MAX;
-            let Some((seq, found)) = table.get(key, seq_max)? else { continue };
-            if newest.as_ref().is_none_or(|newest| newest.seq < seq) {
-                let mut cursor = table.cursor();
-                cursor.seek(key, seq)?;
-                let VersionExtras { parts, metadata } = cursor.extras().clone();
-                newest = Some(Version {
-                    parts,
-                    metadata,
-                    ..Version::new(seq, found, Some(table.identity().table_id))
-                });
-            }
-        }
-        Ok(newest)
-    }
-}
+/// A record of a value, unless it is cold; or its damage.
+type ReadRecord = Result<Option<StoredValue>, Failure>;
 
 /// Finds the record of a value, and reads it unless it is cold. Returns `None` if the value is in a table, or is a sum that
 /// no table has yet.
@@ -201,7 +176,7 @@ fn locate(
     directory: &OfflineDirectory,
     key: &[u8],
     version: &Version,
-) -> Result<Option<(RecordLocation, Option<StoredValue>)>, Failure> {
+) -> Result<Option<(RecordLocation, ReadRecord)>, Failure> {
     let mut locator = RecordLocator::new(directory);
     match &version.value {
         Value::Deleted => Ok(None),
@@ -209,11 +184,20 @@ fn locate(
         &Value::At { segment, offset } => {
             let at = locator.locate(segment, offset)?;
             if at.object.is_some() {
-                return Ok(Some((at, None)));
+                return Ok(Some((at, Ok(None))));
             }
-            let found = search(directory, at.segment, |record| value_at(record, at.offset.into()))?;
-            let (_, stored) = found.ok_or_else(|| missing_record(directory))?;
-            Ok(Some((at, Some(stored))))
+            let meta =
+                directory.state().segments.get(&at.segment).ok_or_else(|| missing_record(directory))?;
+            let source = directory.source_of(meta);
+            let read = open(directory, &source).and_then(|mut inspector| {
+                let found = read_value_at(&source, &mut inspector, at.offset.into())?;
+                let (_, stored) = found.ok_or_else(|| missing_record(directory))?;
+                Ok(Some(stored))
+            });
+            match read.map_err(|failure| directory.unless_outdated(failure)) {
+                Err(failure) if failure.exit != Exit::Corruption => Err(failure),
+                read => Ok(Some((at, read))),
+            }
         }
         Value::Short(value) => {
             let (_, record_seq) = record_name(key, version.seq, &version.metadata);
@@ -234,8 +218,17 @@ fn locate(
                 .rev()
                 .filter(|segment| !segment.remapped && !directory.is_cold(segment.file));
             for meta in segments {
-                if let Some((offset, stored)) = search(directory, meta.segment, in_entry)? {
-                    return Ok(Some((locator.locate(meta.segment, offset)?, Some(stored))));
+                // The replay has read the entry, so it is not in a missing file.
+                let mut inspector = match open(directory, &directory.source_of(meta)) {
+                    Err(failure) if failure.exit == Exit::Corruption => continue,
+                    opened => opened?,
+                };
+                while let Some(group) = inspector.next_group().map_err(failure)? {
+                    if let Some((offset, stored)) =
+                        group.records.iter().find_map(|(_, _, record)| in_entry(record))
+                    {
+                        return Ok(Some((locator.locate(meta.segment, offset)?, Ok(Some(stored)))));
+                    }
                 }
             }
             Ok(None)
@@ -243,28 +236,42 @@ fn locate(
     }
 }
 
-/// Returns the first value that `value_in` finds in a record of the segment.
-fn search<T>(
-    directory: &OfflineDirectory,
-    segment: u64,
-    value_in: impl Fn(&Record) -> Option<T>,
-) -> Result<Option<T>, Failure> {
-    let Some(meta) = directory.state().segments.get(&segment) else { return Ok(None) };
-    let segment = segment_input(&directory.path, directory.state(), meta);
-    let end = segment.sealed.as_ref().map(|summary| summary.end);
-    let mut scanner = SegmentScanner::open(&*directory.vfs, &segment.path, end).map_err(failure)?;
-    scanner.check_identity(&segment.identity).map_err(failure)?;
-    // `?` returns failed reads. The inner `Err` is the end of the scan.
-    while let Ok(group) = scanner.next_group().map_err(failure)? {
-        if let Some(found) = group.records.iter().find_map(|(_, _, record)| value_in(record)) {
+fn open(directory: &OfflineDirectory, source: &SegmentSource) -> Result<SegmentInspector, Failure> {
+    directory.require_file(&source.path)?;
+    let inspector =
+        SegmentInspector::open(&*directory.vfs, &source.path, source.described.as_ref()).map_err(failure)?;
+    let expected = source.described.as_ref().map(|segment| segment.identity);
+    if inspector.header().is_some_and(|header| Some(header.identity) != expected) {
+        let why = format!("{} holds another segment than the manifest says", source.name());
+        return Err(Failure::new(Exit::Corruption, why));
+    }
+    Ok(inspector)
+}
+
+/// Returns key and value of the value record that begins at this offset; `None` if none does.
+///
+/// # Errors
+/// The bytes at this offset are damaged; a failed read.
+pub fn read_value_at(
+    source: &SegmentSource,
+    inspector: &mut SegmentInspector,
+    offset: u64,
+) -> Result<Option<(Bytes, StoredValue)>, Failure> {
+    while let Some(group) = inspector.next_group().map_err(failure)?.filter(|group| group.offset <= offset) {
+        if let Some(found) = group.records.iter().find_map(|(_, _, record)| value_at(record, offset)) {
             return Ok(Some(found));
+        }
+        let covers =
+            |damage: &&SegmentDamage| (damage.offset..damage.offset + damage.bytes).contains(&offset);
+        if let Some(damage) = group.damage.iter().find(covers) {
+            return Err(Failure::new(Exit::Corruption, source.damage_text(damage)));
         }
     }
     Ok(None)
 }
 
 /// Returns key and value of the value record that begins at this offset; `None` if it is not in `record`.
-pub fn value_at(record: &Record, offset: u64) -> Option<(Bytes, StoredValue)> {
+fn value_at(record: &Record, offset: u64) -> Option<(Bytes, StoredValue)> {
     match record {
         Record::Entry(entry, offsets) => {
             let number = offsets.iter().position(|op_offset| u64::from(*op_offset) == offset)?;

@@ -52,6 +52,7 @@ impl<'a> RecordLocator<'a> {
         let owner = segment_input(&directory.path, directory.state(), meta);
         if meta.remapped {
             if self.remapped_file != Some(meta.file) {
+                directory.require_file(&owner.path)?;
                 self.remap = read_moves(&directory.vfs, &owner).map_err(failure)?;
                 self.remapped_file = Some(meta.file);
             }

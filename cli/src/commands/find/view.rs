@@ -10,9 +10,10 @@ use serde_json::json;
 
 use super::places::{RecordLocation, RecordLocator};
 use super::{Value, Version, codec_name, locate};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::offline::OfflineDirectory;
 use crate::output::{Align, Base64, Output, TextTable};
+use crate::progress::message;
 use crate::stored::attributes::StoredFacts;
 use crate::stored::reserved::meaning;
 use crate::views::count;
@@ -39,6 +40,8 @@ pub(super) struct LocatedVersion<'a> {
     /// Contents of that record, unless it is cold.
     stored: Option<StoredValue>,
     parts: Vec<PartRow>,
+    /// Damage of that record, and missing files of parts.
+    damage: BTreeSet<String>,
 }
 
 impl<'a> LocatedVersion<'a> {
@@ -47,7 +50,9 @@ impl<'a> LocatedVersion<'a> {
         key: &'a [u8],
         version: &'a Version,
     ) -> Result<Self, Failure> {
-        let (at, stored) = locate(directory, key, version)?.unzip();
+        let (at, read) = locate(directory, key, version)?.unzip();
+        let read = read.unwrap_or(Ok(None));
+        let mut damage = BTreeSet::from_iter(read.as_ref().err().map(Failure::to_string));
         let mut locator = RecordLocator::new(directory);
         let mut parts = Vec::new();
         for (part, found) in (1..).zip(version.parts.iter().flat_map(PartPointers::iter)) {
@@ -61,10 +66,24 @@ impl<'a> LocatedVersion<'a> {
                 at,
             });
         }
-        Ok(Self { key, version, at, stored: stored.flatten(), parts })
+        for file in BTreeSet::from_iter(parts.iter().map(|part| &part.at.file)) {
+            match directory.require_file(&directory.path.join(file)) {
+                Err(missing) if missing.exit == Exit::Corruption => _ = damage.insert(missing.to_string()),
+                checked => checked?,
+            }
+        }
+        Ok(Self { key, version, at, stored: read.unwrap_or_default(), parts, damage })
     }
 
-    pub(super) fn show(&self, out: &mut Output) -> Result<(), Failure> {
+    pub(super) fn show(&self, out: &mut Output) -> Result<Exit, Failure> {
+        self.print(out)?;
+        for damage in &self.damage {
+            message(&format!("damaged: {damage}"));
+        }
+        Ok(if self.damage.is_empty() { Exit::Ok } else { Exit::Corruption })
+    }
+
+    fn print(&self, out: &mut Output) -> Result<(), Failure> {
         if out.is_json() {
             return out.json(&self.json());
         }
@@ -101,7 +120,7 @@ impl<'a> LocatedVersion<'a> {
     }
 
     fn json(&self) -> serde_json::Value {
-        let Self { key, version, at, stored, parts } = self;
+        let Self { key, version, at, stored, parts, .. } = self;
         let at = at.as_ref();
         let mut json = json!({
             "key": Base64(key),
@@ -127,7 +146,7 @@ impl<'a> LocatedVersion<'a> {
     }
 
     fn lines(&self) -> Vec<(&'static str, String)> {
-        let Self { key, version, at, stored, parts } = self;
+        let Self { key, version, at, stored, parts, .. } = self;
         let found_in = match version.table {
             Some(id) => format!("table {id}, file {}", names::table_name(id)),
             None => "the log (not in a table yet)".to_owned(),

@@ -1,28 +1,24 @@
 //! `vlog inspect`: shows the groups and records of a segment.
 
+mod listing;
 mod rows;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kv_lsm::gc::file_usage;
 use kv_lsm::keeping::object_of;
-use kv_lsm::offline::segment_input;
 use kv_manifest::names;
-use kv_vlog::{
-    Entry, Op, Payload, Record, ScanEnd, ScannedGroup, SegmentDescriptor, SegmentHeader, SegmentScanner,
-    UploadId, read_moves,
-};
+use kv_vlog::{Entry, InspectedGroup, Op, Payload, Record, SegmentInspector, UploadId};
 use serde_json::{Value, json};
 
-use self::rows::{
-    columns, group_json, group_row, header_json, op_kind, payload_kind, record_rows, vote_text,
-};
-use super::find::value_at;
-use crate::args::{ColdUrl, InspectFilter, Inspected, NumberOrFile, OptionalDataDir};
+use self::listing::SegmentListing;
+use self::rows::{op_kind, payload_kind};
+use super::find::read_value_at;
+use crate::args::{ColdUrl, InspectFilter, Inspected, OptionalDataDir};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, directory_of, failure, given_or_default, not_found};
+use crate::file_set::{FileSet, SegmentSource};
+use crate::offline::{failure, given_or_default};
 use crate::output::{Align, JsonArray, Output, TextTable};
 use crate::progress::message;
 use crate::stored::kept::ranges_of;
@@ -32,6 +28,9 @@ use crate::{cold_storage, keys, views};
 
 /// A record with its offset and its length.
 type Placed = (u32, u32, Record);
+
+const UNKNOWN_ALONE: &str =
+    "which records are still in use, to which keys parts belong, and whether files or their ends are missing";
 
 /// Runs the command.
 ///
@@ -44,8 +43,13 @@ pub fn run(
     cold: &ColdUrl,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
+    let objects = cold_storage::open(cold.url.as_ref())?;
+    let out = &mut context.out;
     let dir = match named {
-        Some(Inspected::Segment(segment)) => directory_of(segment, at)?,
+        Some(Inspected::Segment(named)) => {
+            let (files, number) = FileSet::open_named(named, at, names::segment_name, objects)?;
+            return inspect(&files, &files.segment(number)?, options, out);
+        }
         Some(Inspected::Directory(dir)) if options.key.is_some() && at.path().is_none() => dir,
         Some(Inspected::Directory(_)) => {
             return Err(Failure::new(
@@ -55,79 +59,57 @@ pub fn run(
         }
         None => given_or_default(at)?,
     };
-    let directory = OfflineDirectory::open(dir)?.with_cold_files(cold_storage::open(cold.url.as_ref())?)?;
-    let Some(Inspected::Segment(segment)) = named else {
-        return search_all(&directory, options, cold, &mut context.out);
-    };
-    let segment = match *segment {
-        NumberOrFile::Number(segment) => segment,
-        NumberOrFile::File { number, .. } => {
-            let usage = file_usage(directory.state()).into_iter().find(|usage| usage.file == number);
-            usage.ok_or_else(|| not_found("segment file", number, &directory))?.owner
-        }
-    };
-    let meta = directory.state().segments.get(&segment);
-    let meta = meta.ok_or_else(|| not_found("segment", segment, &directory))?;
-    let input = segment_input(dir, directory.state(), meta);
-    match inspect(&directory, &input, options, context) {
-        Err(failure) if failure.exit == Exit::Corruption && is_deleted(&directory, &input)? => {
-            Err(deleted_meanwhile(&input))
-        }
-        // The parts of a long value are in other files.
-        Err(failure) if options.dump_value.is_some() => Err(directory.unless_outdated(failure)),
-        result => result,
-    }
+    search_all(&FileSet::open(dir, objects)?, options, cold, out)
 }
 
 fn inspect(
-    directory: &OfflineDirectory,
-    input: &SegmentDescriptor,
+    files: &FileSet,
+    source: &SegmentSource,
     options: &InspectFilter,
-    context: &mut Context,
+    out: &mut Output,
 ) -> Result<Exit, Failure> {
+    let mut inspector = files.inspector(source)?;
     if options.remap {
-        return remap(directory, input, options.limit, context);
+        return remap(files, source, &mut inspector, options.limit, out);
     }
-    let mut scanner = open(directory, input)?;
-    match options.dump_value {
-        Some(offset) => match dump(directory, &mut scanner, offset, options.out.as_deref(), context) {
-            // Any error counts: in a recycled file, the scan ends early and does not find the value.
-            Err(_) if is_deleted(directory, input)? => Err(deleted_meanwhile(input)),
-            dumped => dumped,
-        },
-        None => list(directory, input, &mut scanner, options, &mut context.out),
-    }
+    let Some(offset) = options.dump_value else { return list(files, source, &mut inspector, options, out) };
+    dump(files, source, &mut inspector, offset, options.out.as_deref(), out).or_else(|failure| {
+        // Any error counts: in a recycled file, the scan ends early and does not find the value.
+        require_kept(files, source)?;
+        // The parts of a long value are in other files.
+        Err(match files.directory() {
+            Some(directory) => directory.unless_outdated(failure),
+            None => failure,
+        })
+    })
 }
 
 /// Lists the records of a key in all segments. Damage in one does not hide the others.
 fn search_all(
-    directory: &OfflineDirectory,
+    files: &FileSet,
     options: &InspectFilter,
     cold: &ColdUrl,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
+    files.note_unknown(UNKNOWN_ALONE);
     let key = options.key.as_ref().map_or(&[][..], |key| &key.0);
-    let mut filter = RecordFilter::new(options, UploadOwners::of_key(directory, key));
-    let owners = directory.state().segments.values().filter(|meta| !meta.remapped);
+    let mut filter = RecordFilter::new(options, UploadOwners::of_key(files.directory(), key));
     let (skipped, searched): (Vec<_>, Vec<_>) =
-        owners.partition(|meta| cold.url.is_none() && directory.is_cold(meta.file));
+        files.segments()?.into_iter().partition(|source| cold.url.is_none() && files.is_cold(source));
     let mut array = JsonArray::new();
-    let mut exit = Exit::Ok;
-    for meta in searched {
-        let input = segment_input(&directory.path, directory.state(), meta);
-        let listed = open(directory, &input)
-            .and_then(|mut scanner| list_matches(directory, &input, &mut scanner, &mut filter, None, out));
+    let mut has_damage = false;
+    for source in &searched {
+        let listed = files
+            .inspector(source)
+            .and_then(|mut inspector| list_matches(files, source, &mut inspector, &mut filter, None, out));
         match listed {
-            Ok((state, document)) => {
-                exit = if state == Exit::Ok { exit } else { state };
+            Ok((is_damaged, document)) => {
+                has_damage |= is_damaged;
                 document.map_or(Ok(()), |document| array.item(out, &document))?;
-            }
-            Err(_) if !directory.is_cold(meta.file) && is_deleted(directory, &input)? => {
-                return Err(deleted_meanwhile(&input));
             }
             Err(failure) if failure.exit == Exit::Corruption => {
                 message(&format!("damaged: {failure}"));
-                exit = Exit::Corruption;
+                has_damage = true;
             }
             Err(failure) => return Err(failure),
         }
@@ -146,21 +128,17 @@ fn search_all(
             keys::format(key)
         ));
     }
-    Ok(exit)
+    Ok(files.exit(has_damage))
 }
 
 /// Returns the uploads that have keys in the matching records of a segment, as far as it can be read.
-fn uploads_in(
-    directory: &OfflineDirectory,
-    input: &SegmentDescriptor,
-    options: &InspectFilter,
-) -> BTreeSet<UploadId> {
+fn uploads_in(files: &FileSet, source: &SegmentSource, options: &InspectFilter) -> BTreeSet<UploadId> {
     let mut uploads = BTreeSet::new();
-    let Ok(mut scanner) = open(directory, input) else { return uploads };
+    let Ok(mut inspector) = files.inspector(source) else { return uploads };
     // The listing meets the same error, and reports it.
-    _ = walk(&mut scanner, &mut RecordFilter::new(options, UploadOwners::default()), |_, records, _| {
+    _ = walk(&mut inspector, &mut RecordFilter::new(options, UploadOwners::default()), |found, _| {
         let upload_of = |key: &[u8]| UploadId::of_key(key).map(|(id, _)| id);
-        for (_, _, record) in records {
+        for (_, _, record) in &found.records {
             match record {
                 Record::Entry(entry, _) => {
                     uploads.extend(entry.payload.ops().iter().filter_map(|op| upload_of(op.key())))
@@ -171,217 +149,109 @@ fn uploads_in(
                 Record::Vote(_) | Record::Truncate(_) | Record::Footer => {}
             }
         }
+        uploads.extend(found.damage.iter().filter_map(|damage| upload_of(damage.key.as_ref()?)));
         Ok(())
     });
     uploads
 }
 
-fn open(directory: &OfflineDirectory, input: &SegmentDescriptor) -> Result<SegmentScanner, Failure> {
-    let end = input.sealed.as_ref().map(|summary| summary.end);
-    let scanner = SegmentScanner::open(&*directory.vfs, &input.path, end).map_err(failure)?;
-    scanner.check_identity(&input.identity).map_err(failure)?;
-    Ok(scanner)
-}
-
-/// Data at which the scan of a segment stopped.
-struct Unreadable {
-    /// True: the data is damaged. False: it is an unfinished write.
-    was_durable: bool,
-    /// File, offset and reason.
-    what: String,
-}
-
 fn list(
-    directory: &OfflineDirectory,
-    input: &SegmentDescriptor,
-    scanner: &mut SegmentScanner,
+    files: &FileSet,
+    source: &SegmentSource,
+    inspector: &mut SegmentInspector,
     options: &InspectFilter,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
-    let owners = match &options.key {
-        Some(key) => UploadOwners::of_key(directory, &key.0),
-        None => UploadOwners::of_uploads(directory, &uploads_in(directory, input, options)),
+    files.note_unknown(UNKNOWN_ALONE);
+    let owners = match (&options.key, files.directory()) {
+        (Some(key), directory) => UploadOwners::of_key(directory, &key.0),
+        (None, Some(directory)) => UploadOwners::of_uploads(directory, &uploads_in(files, source, options)),
+        (None, None) => UploadOwners::default(),
     };
-    let listing = Some(Listing::begin(input, scanner.header(), out)?);
-    let (exit, document) =
-        list_matches(directory, input, scanner, &mut RecordFilter::new(options, owners), listing, out)?;
+    let listing = Some(SegmentListing::begin(source, inspector.header(), inspector.segment(), out)?);
+    let (is_damaged, document) =
+        list_matches(files, source, inspector, &mut RecordFilter::new(options, owners), listing, out)?;
     document.map_or(Ok(()), |document| out.json(&document))?;
-    Ok(exit)
+    Ok(files.exit(is_damaged))
 }
 
-/// Prints the matching records as a table, or returns them as JSON. Without a `listing`, the first match begins one.
+/// Prints the matching records as a table, or returns them as JSON. Without a `listing`, the first match begins one. Also
+/// returns true if the segment is damaged.
 fn list_matches(
-    directory: &OfflineDirectory,
-    input: &SegmentDescriptor,
-    scanner: &mut SegmentScanner,
+    files: &FileSet,
+    source: &SegmentSource,
+    inspector: &mut SegmentInspector,
     filter: &mut RecordFilter<'_>,
-    mut listing: Option<Listing>,
+    mut listing: Option<SegmentListing>,
     out: &mut Output,
-) -> Result<(Exit, Option<Value>), Failure> {
-    let sealed_end = input.sealed.as_ref().map(|summary| summary.end);
-    let header = scanner.header().to_owned();
+) -> Result<(bool, Option<Value>), Failure> {
+    let header = inspector.header().copied();
+    let segment = inspector.segment();
     let follows_table = filter.matched > 0 && !out.is_json();
-    let ended = walk(scanner, filter, |found, records, owners| {
-        if listing.is_none() {
+    let mut damage = Vec::new();
+    let is_at_end = walk(inspector, filter, |found, filter| {
+        if !found.damage.is_empty() {
+            require_kept(files, source)?;
+            damage.extend(found.damage.iter().cloned());
+        }
+        let mut damaged_keys = found.damage.iter().filter_map(|damage| damage.key.as_ref());
+        if listing.is_none() && (!found.records.is_empty() || damaged_keys.any(|key| filter.allows_key(key)))
+        {
             if follows_table {
                 out.line("")?;
             }
-            listing = Some(Listing::begin(input, &header, out)?);
+            listing = Some(SegmentListing::begin(source, header.as_ref(), segment, out)?);
         }
-        listing.as_mut().map_or(Ok(()), |listing| listing.group(found, records, owners, out))
+        listing.as_mut().map_or(Ok(()), |listing| listing.group(found, &filter.owners, out))
     })?;
-    let unreadable = match &ended {
-        Some(ScanEnd::Broken { offset, why, is_stale }) => {
-            // The broken group was durable if the segment was sealed after it, or if the header of a later
-            // group says so. A valid later group alone proves nothing: the log writes a group while the one
-            // before it is synced.
-            let named_end = scanner.durable_end_named_after(*offset).map_err(failure)?;
-            let was_durable = sealed_end.or(named_end).is_some_and(|durable_end| durable_end > *offset)
-                && !scanner.is_valid_now().map_err(failure)?;
-            // Stale bytes that were never durable are unused space: neither damage nor a torn write.
-            let what = format!("{}, offset {offset}: {why}", names::segment_name(input.identity.file));
-            (was_durable || !is_stale).then_some(Unreadable { was_durable, what })
-        }
-        _ => None,
-    };
-    if unreadable.is_some() && is_deleted(directory, input)? {
-        return Err(deleted_meanwhile(input));
+    let torn = inspector.torn().map(|why| format!("{}, offset {}: {why}", source.name(), inspector.end()));
+    if torn.is_some() {
+        require_kept(files, source)?;
     }
+    let end = is_at_end.then(|| inspector.end());
     let document =
-        listing.map_or(Ok(None), |listing| listing.end(ended.as_ref(), unreadable.as_ref(), out))?;
-    match unreadable {
-        Some(Unreadable { was_durable: true, what }) => {
-            message(&format!("damaged: {what}"));
-            Ok((Exit::Corruption, document))
-        }
-        Some(Unreadable { was_durable: false, what }) => {
-            message(&format!(
-                "note: {what}; the data from there on was never acknowledged, or is still being written"
-            ));
-            Ok((Exit::Ok, document))
-        }
-        None => Ok((Exit::Ok, document)),
+        listing.map_or(Ok(None), |listing| listing.end(source, end, torn.as_deref(), &damage, out))?;
+    for damage in &damage {
+        message(&format!("damaged: {}", source.damage_text(damage)));
     }
+    if let Some(torn) = torn {
+        message(&format!(
+            "note: {torn}; the data from there on was never acknowledged, or is still being written"
+        ));
+    }
+    Ok((!damage.is_empty(), document))
 }
 
-/// Returns true if the file was deleted after the manifest was read. The running node has dropped the
-/// segment, and may have recycled the file under another name.
-fn is_deleted(directory: &OfflineDirectory, input: &SegmentDescriptor) -> Result<bool, Failure> {
-    Ok(!directory.vfs.exists(&input.path)?)
+/// Fails if the file was deleted after it was opened. The running node has dropped the segment, and may have recycled the
+/// file under another name.
+fn require_kept(files: &FileSet, source: &SegmentSource) -> Result<(), Failure> {
+    if files.vfs().exists(&source.path)? {
+        return Ok(());
+    }
+    Err(Failure::error(format!(
+        "{} was deleted or reused while it was read: run the command again",
+        source.name()
+    )))
 }
 
-fn deleted_meanwhile(input: &SegmentDescriptor) -> Failure {
-    let (segment, file) = (input.identity.segment, names::segment_name(input.identity.file));
-    Failure::error(format!(
-        "cannot read segment {segment}: {file} was deleted or reused while it was read. Run the command again. If no node \
-         runs, the file is lost: see `kvadmin check`"
-    ))
-}
-
-/// Calls `each` with the matching records of each group. Returns `None` if it stopped at the limit.
+/// Calls `each` with each group, which has only its matching records. Returns false if it stopped at the limit.
 fn walk(
-    scanner: &mut SegmentScanner,
+    inspector: &mut SegmentInspector,
     filter: &mut RecordFilter<'_>,
-    mut each: impl FnMut(&ScannedGroup, &[Placed], &UploadOwners) -> Result<(), Failure>,
-) -> Result<Option<ScanEnd>, Failure> {
+    mut each: impl FnMut(&InspectedGroup, &RecordFilter<'_>) -> Result<(), Failure>,
+) -> Result<bool, Failure> {
     let limit = usize::try_from(filter.options.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
     while filter.matched < limit {
-        let found = match scanner.next_group().map_err(failure)? {
-            Ok(found) => found,
-            Err(end) => return Ok(Some(end)),
-        };
-        let records: Vec<Placed> = found
-            .records
-            .iter()
-            .filter_map(|record| filter.part(record))
-            .take(limit - filter.matched)
-            .collect();
-        filter.matched += records.len();
-        // With a filter, groups without matching records are left out.
-        if !records.is_empty() || !filter.is_set() {
-            each(&found, &records, &filter.owners)?;
+        let Some(mut found) = inspector.next_group().map_err(failure)? else { return Ok(true) };
+        let matching = found.records.iter().filter_map(|record| filter.part(record));
+        found.records = matching.take(limit - filter.matched).collect();
+        filter.matched += found.records.len();
+        // With a filter, intact groups without matching records are left out.
+        if !found.records.is_empty() || !found.damage.is_empty() || !filter.is_set() {
+            each(&found, filter)?;
         }
     }
-    Ok(None)
-}
-
-/// Output of the command. The JSON form is collected in memory, because the size of a segment is limited.
-enum Listing {
-    Json { head: Value, groups: Vec<Value> },
-    Table(TextTable),
-}
-
-impl Listing {
-    fn begin(input: &SegmentDescriptor, header: &SegmentHeader, out: &mut Output) -> Result<Self, Failure> {
-        if out.is_json() {
-            return Ok(Self::Json { head: header_json(header), groups: Vec::new() });
-        }
-        let (identity, log_state) = (&header.identity, &header.log_state);
-        let file = names::segment_name(identity.file);
-        out.text(&format!(
-            "segment {}  {file}  generation {}  epoch {}",
-            identity.segment, identity.generation, identity.epoch
-        ))?;
-        out.text(&format!(
-            "begins {}, committed below {}, change-set {}, vote {}",
-            log_state.last.map_or_else(|| "with the log".into(), |at| format!("after entry {}", at.index)),
-            log_state.committed_next,
-            log_state.change_set,
-            log_state.vote.map_or_else(|| "none".into(), vote_text)
-        ))?;
-        let sealed = input.sealed.as_ref();
-        out.line(&sealed.map_or_else(|| "active".into(), |summary| format!("sealed at {}", summary.end)))?;
-        out.line("")?;
-        Ok(Self::Table(TextTable::new(&columns())))
-    }
-
-    fn group(
-        &mut self,
-        found: &ScannedGroup,
-        records: &[Placed],
-        owners: &UploadOwners,
-        out: &mut Output,
-    ) -> Result<(), Failure> {
-        match self {
-            Self::Json { groups, .. } => groups.push(group_json(found, records.iter(), owners)),
-            Self::Table(table) => {
-                table.row(out, group_row(found.offset, &found.header))?;
-                for (offset, length, record) in records {
-                    for row in record_rows(*offset, *length, record, owners) {
-                        table.row(out, row)?;
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn end(
-        self,
-        ended: Option<&ScanEnd>,
-        unreadable: Option<&Unreadable>,
-        out: &mut Output,
-    ) -> Result<Option<Value>, Failure> {
-        let (head, groups) = match self {
-            Self::Json { head, groups } => (head, groups),
-            Self::Table(table) => return table.end(out).map(|()| None),
-        };
-        let end = ended.map(|ended| match ended {
-            ScanEnd::Complete { offset } | ScanEnd::Broken { offset, .. } => *offset,
-        });
-        let (torn, damaged) = match unreadable {
-            Some(Unreadable { was_durable: false, what }) => (Some(what), None),
-            Some(Unreadable { was_durable: true, what }) => (None, Some(what)),
-            None => (None, None),
-        };
-        Ok(Some(json!({
-            "header": head,
-            "groups": groups,
-            "end": end,
-            "torn": torn,
-            "damaged": damaged,
-        })))
-    }
+    Ok(false)
 }
 
 /// Conditions for a record. Of the operations of an entry, only the matching ones are shown.
@@ -492,57 +362,77 @@ impl<'a> RecordFilter<'a> {
 
 /// Shows the remap of a file: the offsets of the values that GC has moved there from other segments.
 fn remap(
-    directory: &OfflineDirectory,
-    owner: &SegmentDescriptor,
+    files: &FileSet,
+    source: &SegmentSource,
+    inspector: &mut SegmentInspector,
     limit: Option<u64>,
-    context: &mut Context,
+    out: &mut Output,
 ) -> Result<Exit, Failure> {
-    let file = owner.identity.file;
+    let described = source.described.as_ref().map(|segment| segment.identity);
+    let identity = described.or(inspector.header().map(|header| header.identity));
     // Only a file that has values of other segments has a remap.
-    let is_shared = directory.state().segments_in(file).any(|segment| segment.remapped);
-    let moves = if is_shared { read_moves(&directory.vfs, owner).map_err(failure)? } else { Vec::new() };
+    let may_have_remap = files.directory().zip(described).is_none_or(|(directory, identity)| {
+        directory.state().segments_in(identity.file).any(|segment| segment.remapped)
+    });
+    let moves = if may_have_remap { inspector.moves().map_err(failure)? } else { Some(Vec::new()) };
+    let mut is_damaged = false;
+    // Any damage may be the reason why no remap was found.
+    while moves.is_none()
+        && let Some(found) = inspector.next_group().map_err(failure)?
+    {
+        for damage in &found.damage {
+            require_kept(files, source)?;
+            message(&format!("damaged: {}", source.damage_text(damage)));
+            is_damaged = true;
+        }
+    }
+    if moves.is_none() && described.is_some() && !is_damaged {
+        return Err(Failure::new(Exit::Corruption, format!("{}: the remap is missing", source.name())));
+    }
+    let moves = moves.unwrap_or_default();
     let shown =
         moves.iter().take(limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)));
-    if context.out.is_json() {
+    if out.is_json() {
         let moves: Vec<_> = shown
             .map(|moved| json!({ "segment": moved.segment, "offset": moved.from, "to": moved.to }))
             .collect();
-        context.out.json(&json!({ "segment": owner.identity.segment, "file": file, "moves": moves }))?;
-        return Ok(Exit::Ok);
+        let file = identity.map(|identity| identity.file);
+        out.json(&json!({ "segment": inspector.segment(), "file": file, "moves": moves }))?;
+        return Ok(files.exit(is_damaged));
     }
     let mut table = TextTable::new(&["SEGMENT", "OFFSET", "TO"].map(|name| (name, Align::Right)));
     for moved in shown {
         let cells = [moved.segment, moved.from.into(), moved.to.into()].map(|number| number.to_string());
-        table.row(&mut context.out, cells.to_vec())?;
+        table.row(out, cells.to_vec())?;
     }
-    table.end(&mut context.out)?;
-    Ok(Exit::Ok)
+    table.end(out)?;
+    Ok(files.exit(is_damaged))
 }
 
 /// Writes the value whose record begins at this offset to `file`, or to standard output.
 fn dump(
-    directory: &OfflineDirectory,
-    scanner: &mut SegmentScanner,
+    files: &FileSet,
+    source: &SegmentSource,
+    inspector: &mut SegmentInspector,
     offset: u64,
     file: Option<&Path>,
-    context: &mut Context,
+    out: &mut Output,
 ) -> Result<Exit, Failure> {
-    let (key, value) = loop {
-        // The inner `Err` is the end of the scan.
-        let Ok(found) = scanner.next_group().map_err(failure)? else {
-            let why = format!("no value begins at offset {offset}; `vlog inspect` lists all values");
-            return Err(Failure::new(Exit::NotFound, why));
-        };
-        if let Some(value) = found.records.iter().find_map(|(_, _, record)| value_at(record, offset)) {
-            break value;
-        }
-    };
+    let (key, value) = read_value_at(source, inspector, offset)?.ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("no value begins at offset {offset}; `vlog inspect` lists all values"),
+        )
+    })?;
     let Some(list) = value.part_list() else {
         let bytes = value.decode().map_err(|why| Failure::new(Exit::Corruption, why))?;
-        return values::dump(&key, [Ok(bytes)], file, &mut context.out);
+        return values::dump(&key, [Ok(bytes)], file, out);
     };
     // A list has only the names of its parts. Their pointers are in the version.
-    let replayed = directory.replay().map_err(failure)?;
+    let directory = files.directory().ok_or_else(|| {
+        Failure::error("cannot join the parts without manifest and tables; `vlog inspect --key` lists the parts of a file")
+    })?;
+    let (replayed, _) = directory.replay_up_to_damage()?;
     let mut joined = None;
     for range in ranges_of(&key) {
         let visited = replayed.visit(&range, |version| {
@@ -562,7 +452,7 @@ fn dump(
             keys::format(&key)
         ))
     })?;
-    values::dump(&key, replayed.parts(&joined).map_err(failure)?, file, &mut context.out)
+    values::dump(&key, replayed.parts(&joined).map_err(failure)?, file, out)
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use kv_api::versions::format_id;
 use kv_lsm::VersionMetadata;
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_vlog::{
-    Expect, GroupHeader, KEPT_PREFIX, LogTime, Op, OpValue, Payload, Record, ScannedGroup, SegmentHeader,
-    StoredValue, UploadId, ValueRecord, Vote,
+    Expect, GroupHeader, InspectedGroup, KEPT_PREFIX, LogTime, Op, OpValue, Payload, Record, SegmentDamage,
+    SegmentHeader, StoredValue, UploadId, ValueRecord, Vote,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use crate::groups::span_text;
 use crate::output::{Align, Base64};
 use crate::stored::UNKNOWN_FORMAT;
 use crate::stored::attributes::StoredFacts;
-use crate::stored::kept::order_text;
+use crate::stored::kept::{key_text, order_text};
 use crate::stored::uploads::{JoinedPart, RECORD, UploadOwners};
 use crate::{keys, views};
 
@@ -75,6 +75,21 @@ pub(super) fn group_row(offset: u64, header: &GroupHeader) -> Vec<String> {
         "(durable to {}:{}, committed below {}, change-set {})",
         header.durable_segment, header.durable_end, header.committed_next, header.change_set
     ));
+    row
+}
+
+pub(super) fn damage_row(damage: &SegmentDamage, owners: &UploadOwners) -> Vec<String> {
+    let indent = if damage.key.is_some() { "  " } else { "" };
+    let mut row = vec![damage.offset.to_string(), damage.bytes.to_string(), format!("{indent}DAMAGED")];
+    // Empty cells up to the last column, KEY.
+    row.resize(10, String::new());
+    row.push(match &damage.key {
+        Some(key) if UploadId::of_key(key).is_some() => {
+            format!("({}: {})", owners.meaning(key, None).unwrap_or_default(), damage.why)
+        }
+        Some(key) => format!("{} ({})", key_text(key), damage.why),
+        None => format!("({})", damage.why),
+    });
     row
 }
 
@@ -338,23 +353,21 @@ pub(super) fn header_json(header: &SegmentHeader) -> Value {
     })
 }
 
-pub(super) fn group_json<'a>(
-    found: &ScannedGroup,
-    records: impl Iterator<Item = &'a (u32, u32, Record)>,
-    owners: &UploadOwners,
-) -> Value {
-    let header = &found.header;
+/// Without a header, all fields but offset and records are null.
+pub(super) fn group_json(found: &InspectedGroup, owners: &UploadOwners) -> Value {
+    let header = found.header.as_ref();
+    let records = found.records.iter().map(|(at, length, record)| record_json(*at, *length, record, owners));
     json!({
         "offset": found.offset,
-        "bytes": header.length,
-        "used_bytes": header.used,
-        "crc": header.crc,
-        "number": header.number,
-        "durable_segment": header.durable_segment,
-        "durable_end": header.durable_end,
-        "committed_next": header.committed_next,
-        "change_set": header.change_set,
-        "records": records.map(|(at, length, record)| record_json(*at, *length, record, owners)).collect::<Vec<_>>(),
+        "bytes": header.map(|header| header.length),
+        "used_bytes": header.map(|header| header.used),
+        "crc": header.map(|header| header.crc),
+        "number": header.map(|header| header.number),
+        "durable_segment": header.map(|header| header.durable_segment),
+        "durable_end": header.map(|header| header.durable_end),
+        "committed_next": header.map(|header| header.committed_next),
+        "change_set": header.map(|header| header.change_set),
+        "records": Vec::from_iter(records),
     })
 }
 

@@ -149,7 +149,7 @@ fn votes_truncations_and_footers_have_rows_of_their_own() {
         let rows = record_rows(offset, length, &record);
         assert_eq!((rows.len(), rows[0].len(), &rows[0][2][..]), (1, 11, what));
     }
-    assert_eq!(vote_text(vote), "for node 2 in term 3, committed");
+    assert_eq!(rows::vote_text(vote), "for node 2 in term 3, committed");
 }
 
 /// Returns the matching records as text: entries with their index and keys, other records with their kind or
@@ -227,13 +227,12 @@ fn list_while(meddle: impl FnOnce(&Path)) -> Result<Exit, Failure> {
         db.put(&[n], vec![n; 5000]).unwrap();
     }
     db.close().unwrap();
-    let directory = OfflineDirectory::open(dir.path()).unwrap();
-    let meta = directory.state().segments.values().next().unwrap();
-    let input = segment_input(dir.path(), directory.state(), meta);
-    let mut scanner = open(&directory, &input).unwrap();
-    meddle(&input.path);
+    let files = FileSet::open(dir.path(), None).unwrap();
+    let source = files.segments().unwrap().remove(0);
+    let mut inspector = files.inspector(&source).unwrap();
+    meddle(&source.path);
     let mut out = Output::new(crate::output::Format::Json);
-    list(&directory, &input, &mut scanner, &InspectFilter::default(), &mut out)
+    list(&files, &source, &mut inspector, &InspectFilter::default(), &mut out)
 }
 
 /// Catches: a `vlog inspect` that reports damage if a node recycles or deletes the file of a segment during

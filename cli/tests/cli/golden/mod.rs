@@ -421,7 +421,8 @@ fn failures_print_what_is_recorded() {
     text.extend(FILES_FAILURES.iter().map(|line| home.both(line)));
     home.damage("data", ".seg");
     text.extend(
-        ["check", "vlog verify", "vlog inspect 1"].map(|line| home.both(&format!("{line} --data-dir data"))),
+        ["check", "vlog verify", "vlog inspect 1 --limit 2"]
+            .map(|line| home.both(&format!("{line} --data-dir data"))),
     );
     text.extend(USAGE.iter().map(|line| home.both(line)));
     let home = Home::new();
