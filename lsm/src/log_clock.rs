@@ -225,6 +225,12 @@ pub struct ClockOffsets {
 }
 
 impl ClockOffsets {
+    /// Converts a log time to seconds since 1970.
+    #[must_use]
+    pub fn to_wall_clock(&self, time: LogTime) -> u64 {
+        u64::from(time).saturating_add_signed(self.wall_offset_ms.saturating_add(500).div_euclid(1000))
+    }
+
     /// Reads the file `CLOCK` in `dir`; returns `None` if it does not exist or is damaged. Without it, log time
     /// continues less exactly ([`crate::LogClock`]), which is no reason to refuse the data.
     ///

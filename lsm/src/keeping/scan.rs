@@ -203,7 +203,7 @@ impl VersionScan {
     /// # Errors
     /// Damage or a failed read.
     pub fn new(snapshot: &Snapshot, range: ScanRange, below: Option<u64>) -> Result<Self, StoreError> {
-        Self::begin(snapshot, range, below, ScanForm::default())
+        Self::begin(&|range| snapshot.scan(range), range, below, ScanForm::default())
     }
 
     /// Begins a scan of the versions that clients see. If the newest stored version of an object is a hidden value, a delete
@@ -216,7 +216,12 @@ impl VersionScan {
         range: ScanRange,
         below: Option<u64>,
     ) -> Result<Self, StoreError> {
-        Self::begin(snapshot, range, below, ScanForm { has_stand_ins: true, ..ScanForm::default() })
+        Self::begin(
+            &|range| snapshot.scan(range),
+            range,
+            below,
+            ScanForm { has_stand_ins: true, ..ScanForm::default() },
+        )
     }
 
     /// [`VersionScan::for_clients`] with a bounded cost: it also pauses among the removed versions of one object.
@@ -231,18 +236,27 @@ impl VersionScan {
         needs_history: bool,
     ) -> Result<Self, StoreError> {
         let form = ScanForm { has_stand_ins: true, pauses_within_objects: true, needs_history };
-        Self::begin(snapshot, range, below, form)
+        Self::begin(&|range| snapshot.scan(range), range, below, form)
+    }
+
+    /// [`VersionScan::for_clients`] over the stored keys that `scan` returns. `needs_history`: see [`VersionScan::for_page`].
+    pub(crate) fn over(
+        scan: &dyn Fn(ScanRange) -> Result<Scan, StoreError>,
+        range: ScanRange,
+        needs_history: bool,
+    ) -> Result<Self, StoreError> {
+        Self::begin(scan, range, None, ScanForm { has_stand_ins: true, needs_history, ..ScanForm::default() })
     }
 
     fn begin(
-        snapshot: &Snapshot,
+        scan: &dyn Fn(ScanRange) -> Result<Scan, StoreError>,
         range: ScanRange,
         below: Option<u64>,
         form: ScanForm,
     ) -> Result<Self, StoreError> {
-        let hidden = ScanAhead::new(snapshot.scan(kept_range(&range))?, true)?;
+        let hidden = ScanAhead::new(scan(kept_range(&range))?, true)?;
         let first = range.from.clone();
-        let current = ScanAhead::new(snapshot.scan(range)?, false)?;
+        let current = ScanAhead::new(scan(range)?, false)?;
         let mut scan = Self { current, hidden, open: None, form, below: None };
         let Some(mut below) = below else { return Ok(scan) };
         let mut open = scan.open_object(first)?;

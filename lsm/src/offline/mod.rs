@@ -16,6 +16,7 @@ mod cold;
 mod contents;
 pub(crate) mod files;
 mod replayed;
+mod stopped;
 mod values;
 
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
 pub use files::table_identity;
 pub use replayed::{OfflinePieces, ReplayedDirectory, SessionsSummary, ownership_detail};
+pub use stopped::StoppedStore;
 pub use values::DistinctValues;
 
 pub use crate::error::OF_KEY;
@@ -43,6 +45,7 @@ use crate::gc::worker::GcReport;
 use crate::gc::{Candidate, FileUsage, IneligibleReason, Priority};
 use crate::options::Options;
 use crate::store;
+pub use crate::table::KeyLoss;
 use crate::table::TableError;
 
 #[doc(hidden)]

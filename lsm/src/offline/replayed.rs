@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{ManifestState, TableMeta};
 use kv_vfs::Vfs;
-use kv_vlog::{Entry, SegmentFiles, VlogError};
+use kv_vlog::{Entry, Op, Payload, SegmentFiles, VlogError};
 
 use super::contents::{OPEN_SEGMENTS_MAX, UnflushedKey, read_record, undecided_reason};
 use crate::error::StoreError;
@@ -18,6 +18,7 @@ use crate::options::Options;
 use crate::parts::PartPointers;
 use crate::read::values::ScanRange;
 use crate::read::versions::{KeptVersion, PassState};
+use crate::store::tree::Applier;
 use crate::store::view::{Table, TableAge};
 use crate::store::{LsmTree, Ownership, recover, recover_input, recover_up_to_damage};
 use crate::table::{TableError, TableReader};
@@ -56,8 +57,9 @@ pub fn ownership_detail(value: &[u8]) -> Option<Vec<u8>> {
 /// files are damaged or missing. Only the reads that need such a file fail.
 pub struct ReplayedDirectory<'a> {
     state: &'a ManifestState,
-    tree: LsmTree,
-    files: SegmentFiles,
+    pub(super) tree: LsmTree,
+    applier: Applier,
+    pub(super) files: SegmentFiles,
     /// Entries below this index are committed.
     committed_next: u64,
     pending: Vec<Entry>,
@@ -104,7 +106,7 @@ impl<'a> ReplayedDirectory<'a> {
                 Err(error) => return Err(error),
             };
         let files = SegmentFiles::unopened(vfs, &input.segments, OPEN_SEGMENTS_MAX)?;
-        Ok(Self { state, tree, files, committed_next, pending, log_damage })
+        Ok(Self { state, tree, applier, files, committed_next, pending, log_damage })
     }
 
     /// Describes the damage that has ended the replay early. Any key may have a later write.
@@ -114,6 +116,26 @@ impl<'a> ReplayedDirectory<'a> {
         let damage = self.log_damage.as_ref()?;
         let first = self.tree.applied().map_or(0, |applied| applied.index + 1);
         Some(format!("the writes from log entry {first} on are unknown: {damage}"))
+    }
+
+    /// Applies the entries that are not known to be committed if the store is an embedded one, where each takes effect.
+    /// Returns the number of writes that remain, and the damage that keeps an entry from being applied.
+    pub(super) fn apply_rest(&mut self) -> Result<(usize, Option<String>), StoreError> {
+        let is_of_node = self.tree.progress().membership.is_some()
+            || self.pending.iter().any(|entry| matches!(entry.payload, Payload::Membership(_)));
+        for entry in self.pending.iter().filter(|_| !is_of_node) {
+            match self.tree.apply(&mut self.applier, entry, 0, None, 0, None) {
+                Err(error) if is_loss(&error) => break,
+                applied => drop(applied?),
+            }
+        }
+        let applied = self.tree.applied().map(|at| at.index);
+        let rest = Vec::from_iter(self.pending.iter().filter(|entry| Some(entry.at.index) > applied));
+        if rest.first().is_some_and(|entry| !is_of_node || entry.at.index < self.committed_next) {
+            return Ok((0, Some(undecided_reason(applied))));
+        }
+        let writes = rest.iter().filter(|entry| entry.payload.ops().iter().any(Op::is_change)).count();
+        Ok((writes, self.lost_entries()))
     }
 
     /// Returns the bytes that a flush would now store in the edit `Sessions`.
@@ -232,7 +254,7 @@ fn is_missing_file(error: &StoreError) -> bool {
 }
 
 /// Returns true if stored data is damaged, missing, or in a bad sector.
-fn is_loss(error: &StoreError) -> bool {
+pub(super) fn is_loss(error: &StoreError) -> bool {
     error.is_damage() || is_missing_file(error) || matches!(error, StoreError::Vlog(error) if error.is_lost())
 }
 

@@ -10,6 +10,7 @@ use super::values::ScanRange;
 use crate::cursor::BidirectionalMergeCursor;
 use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
+use crate::keeping::KeepRules;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::key_space;
 use crate::parts::PartPointers;
@@ -48,6 +49,26 @@ pub struct KeptVersion<'a> {
     pub usage: VersionUse,
     /// Highest revision in the tables. Newer versions are in memtables.
     pub flushed: Seq,
+}
+
+impl KeptVersion<'_> {
+    /// Returns true if the version has a value that counts for the size of its key. Under a keep rule, a past one counts
+    /// among the old versions instead.
+    #[must_use]
+    pub fn counts_for_key(&self, rules: &KeepRules) -> bool {
+        self.value != InternalValue::Tombstone
+            && match self.usage {
+                VersionUse::Live => true,
+                VersionUse::Past => rules.rule_of(self.key).is_none(),
+                VersionUse::Dead => false,
+            }
+    }
+
+    /// Returns the revision of the first part of a joined value.
+    #[must_use]
+    pub fn first_part(&self) -> Option<Seq> {
+        Some(self.parts?.iter().next()?.seq)
+    }
 }
 
 /// State for one step of a pass.

@@ -88,12 +88,12 @@ impl TableCursor {
         place: Option<BlockLocation>,
         from: Option<(BlockLocation, BlockCursor)>,
     ) -> Result<(), TableError> {
-        let loaded = self.load_if_any(place)?;
+        let loaded = self.load_if_any(place, TableReader::after)?;
         let table = &self.table;
         let Some((place, mut next)) = loaded else {
             let why = "the last key differs from the largest key in the properties";
             return match from {
-                Some((at, last)) if *last.key() != *table.properties().largest => {
+                Some((at, last)) if *last.key() != *table.properties().largest && !table.skips_damage() => {
                     Err(table.damaged(&at, why))
                 }
                 _ => Ok(()),
@@ -115,12 +115,14 @@ impl TableCursor {
         place: Option<BlockLocation>,
         from: Option<(BlockLocation, BlockCursor)>,
     ) -> Result<(), TableError> {
-        let loaded = self.load_if_any(place)?;
+        let loaded = self.load_if_any(place, TableReader::before)?;
         let table = &self.table;
         let Some((place, mut next)) = loaded else {
             let why = "the first key differs from the smallest key in the properties";
             return match from {
-                Some((at, first)) if *first.key() != *table.properties().smallest => {
+                Some((at, first))
+                    if *first.key() != *table.properties().smallest && !table.skips_damage() =>
+                {
                     Err(table.damaged(&at, why))
                 }
                 _ => Ok(()),
@@ -134,14 +136,25 @@ impl TableCursor {
         Ok(())
     }
 
+    /// Loads the block at `place`. If it is damaged, and the table skips damage, goes on with its `neighbour`.
     fn load_if_any(
         &mut self,
-        place: Option<BlockLocation>,
+        mut place: Option<BlockLocation>,
+        neighbour: Neighbour,
     ) -> Result<Option<(BlockLocation, BlockCursor)>, TableError> {
-        let Some(place) = place else { return Ok(None) };
-        Ok(self.load(&place)?.map(|cursor| (place, cursor)))
+        while let Some(at) = place {
+            match self.load(&at) {
+                Ok(loaded) => return Ok(loaded.map(|cursor| (at, cursor))),
+                Err(error) => self.table.skip_block(&at, error)?,
+            }
+            place = neighbour(&self.table, &at, self.cache)?;
+        }
+        Ok(None)
     }
 }
+
+/// Returns the next or the previous block.
+type Neighbour = fn(&TableReader, &BlockLocation, CacheUse) -> Result<Option<BlockLocation>, TableError>;
 
 fn version(cursor: &BlockCursor) -> (&[u8], Seq) {
     (cursor.key(), cursor.seq())
@@ -155,8 +168,8 @@ impl Cursor for TableCursor {
 
     fn seek(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
         self.at = None;
-        let Some(place) = self.table.find(key, seq, self.cache)? else { return Ok(()) };
-        let Some(mut cursor) = self.load(&place)? else { return Ok(()) };
+        let place = self.table.find(key, seq, self.cache)?;
+        let Some((place, mut cursor)) = self.load_if_any(place, TableReader::after)? else { return Ok(()) };
         cursor.seek(key, seq).map_err(|error| self.table.malformed(&place, error))?;
         if !cursor.valid() {
             // `(key, seq)` is between the last version of this block and the separator of the block. So the
@@ -205,7 +218,9 @@ impl BidirectionalCursor for TableCursor {
     fn seek_before(&mut self, key: &[u8], seq: Seq) -> Result<(), TableError> {
         self.at = None;
         let Some(place) = self.table.find(key, seq, self.cache)? else { return self.seek_last() };
-        let Some(mut cursor) = self.load(&place)? else { return Ok(()) };
+        let Some((place, mut cursor)) = self.load_if_any(Some(place), TableReader::before)? else {
+            return Ok(());
+        };
         cursor.seek_before(key, seq).map_err(|error| self.table.malformed(&place, error))?;
         if !cursor.valid() {
             return self.enter_back(self.table.before(&place, self.cache)?, None);
@@ -267,6 +282,9 @@ impl LevelCursor {
         let Some(table) = self.tables.get(at) else { return Ok(()) };
         let mut cursor = table.cursor_with(self.cache);
         cursor.seek_first()?;
+        if table.skips_damage() && !cursor.valid() {
+            return self.enter(at + 1);
+        }
         let before = at.checked_sub(1).and_then(|before| self.tables.get(before));
         if before.is_some_and(|before| *before.properties().largest >= *cursor.key()) {
             return Err(TableError::corruption(table.path(), 0, "keys overlap those of the previous table"));
@@ -328,6 +346,9 @@ impl LevelCursor {
         self.at = at;
         let mut cursor = table.cursor_with(self.cache);
         cursor.seek_last()?;
+        if table.skips_damage() && !cursor.valid() {
+            return self.enter_back(at.checked_sub(1));
+        }
         let next = self.tables.get(at + 1);
         if next.is_some_and(|next| *next.properties().smallest <= *cursor.key()) {
             return Err(TableError::corruption(table.path(), 0, "keys overlap those of the next table"));

@@ -24,6 +24,7 @@ mod properties;
 mod reader;
 mod salvage;
 mod search;
+mod skipping;
 mod stored_block;
 mod verify;
 mod writer;
@@ -47,6 +48,8 @@ pub use reader::TableReader;
 #[doc(hidden)]
 pub use salvage::BlockVersion;
 pub(crate) use salvage::{LostKeys, salvage};
+pub use skipping::KeyLoss;
+pub(crate) use skipping::KeyLosses;
 pub use writer::{TableOptions, TableSummary, TableWriter};
 
 pub use crate::cursor::Gap;

@@ -45,6 +45,8 @@ pub struct TableReader {
     pub(super) refs_found: Option<Vec<SegmentOffsets>>,
     /// Offset and description of the first damage that a read has found.
     pub(super) damage: OnceLock<(u64, String)>,
+    /// Receives the damaged blocks, if cursors pass over them.
+    pub(super) skipped: OnceLock<Arc<super::KeyLosses>>,
     sectors: BadSectors,
     /// True if the file must be deleted when this reader is dropped.
     obsolete: AtomicBool,
@@ -180,6 +182,7 @@ impl TableReader {
             block_index,
             refs_found: None,
             damage: OnceLock::new(),
+            skipped: OnceLock::new(),
             sectors: BadSectors::default(),
             obsolete: AtomicBool::new(false),
         }

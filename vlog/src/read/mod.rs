@@ -24,7 +24,7 @@ use crate::read::buffer::ReadBuffer;
 use crate::read::chunked::ChunkedRecord;
 use crate::read::lost::DamagedEntry;
 use crate::read::segment_file::SegmentFile;
-use crate::read::segment_files::{LocatedValue, share_reads};
+use crate::read::segment_files::{LocatedValue, cut, share_reads};
 use crate::scan::{Record, ScanEnd};
 use crate::value::StoredValue;
 
@@ -221,17 +221,9 @@ impl Vlog {
         range: Range<u64>,
     ) -> Result<Bytes, VlogError> {
         if self.unwritten(pointer, key, seq)?.is_none() {
-            let (file, at) = self.shared.files.locate(pointer)?;
-            if let Some(value_bytes) = file.chunked_value_bytes(at, key)? {
-                let end = range.end.min(value_bytes);
-                let record = ChunkedRecord::new(LocatedValue::new(file, at), key, seq, value_bytes);
-                return record.read(&(range.start.min(end)..end));
-            }
+            return self.shared.files.read_range(pointer, key, seq, range);
         }
-        // The value is only in memory, or not chunked.
-        let whole = self.read_value(pointer, key, seq)?;
-        let end = (range.end as usize).min(whole.len());
-        Ok(whole.slice((range.start as usize).min(end)..end))
+        Ok(cut(&self.read_value(pointer, key, seq)?, &range))
     }
 
     /// Verifies a part of a value, before the caller reads it in pieces. `range` must be within the value.

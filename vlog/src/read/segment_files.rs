@@ -17,6 +17,7 @@ use crate::error::VlogError;
 use crate::format::footer::RemapCache;
 use crate::format::header::SegmentIdentity;
 use crate::options::{SegmentDescriptor, SegmentKind};
+use crate::read::chunked::ChunkedRecord;
 use crate::read::segment_file::{SegmentFile, record_range};
 use crate::recover::Recovered;
 use crate::value::StoredValue;
@@ -112,6 +113,24 @@ impl SegmentFiles {
         let (file, at) = self.locate(pointer)?;
         let value = file.read_value(at, key, seq)?;
         value.decode().map_err(|why| file.corruption(u64::from(at.offset), why))
+    }
+
+    /// Returns a range of a value, cut at its end. Of a value in chunks, reads only those of the range.
+    #[doc(hidden)]
+    pub fn read_range(
+        &self,
+        pointer: Pointer,
+        key: &[u8],
+        seq: u64,
+        range: Range<u64>,
+    ) -> Result<Bytes, VlogError> {
+        let (file, at) = self.locate(pointer)?;
+        let Some(value_bytes) = file.chunked_value_bytes(at, key)? else {
+            return Ok(cut(&self.read_value(pointer, key, seq)?, &range));
+        };
+        let end = range.end.min(value_bytes);
+        ChunkedRecord::new(LocatedValue::new(file, at), key, seq, value_bytes)
+            .read(&(range.start.min(end)..end))
     }
 
     /// Returns the file that has the value, and the value's location in this file.
@@ -211,6 +230,12 @@ impl SegmentFiles {
     pub(crate) fn newest(&self) -> u64 {
         self.newest.load(Ordering::Acquire)
     }
+}
+
+/// Returns a range of a value, cut at its end.
+pub(super) fn cut(whole: &Bytes, range: &Range<u64>) -> Bytes {
+    let end = (range.end as usize).min(whole.len());
+    whole.slice((range.start as usize).min(end)..end)
 }
 
 fn no_such_segment(segment: u64) -> VlogError {
