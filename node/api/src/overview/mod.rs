@@ -6,12 +6,15 @@
 mod disk;
 mod groups;
 mod keys;
+mod sums;
 
 use serde::{Deserialize, Serialize};
 
 pub use disk::{DiskOverview, PartBytes, SEGMENTS_MAX, SegmentOverview, part_title, short_size};
 pub use groups::{GroupOverview, MoveOverview, problems_of_other_groups, running_moves};
 pub use keys::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
+#[doc(hidden)]
+pub use sums::UsageSums;
 
 use crate::admin::Problem;
 use crate::stats::Level;
@@ -67,6 +70,18 @@ pub struct Overview {
     /// Running moves between groups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveOverview>,
+}
+
+/// An [`Overview`] as a node sends it, with the fields that were added later.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OverviewDocument {
+    /// All other fields.
+    #[serde(flatten)]
+    pub overview: Overview,
+    /// Length from which this node keeps a value in the value log.
+    pub separate_values_from_bytes: Option<u64>,
 }
 
 /// A member. Figures are `None` if it does not answer, or is of a version that does not tell them.

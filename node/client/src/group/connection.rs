@@ -55,9 +55,7 @@ pub(crate) trait Rpc: 'static {
     const SERVICE: Service;
 
     /// Returns what replaces a connection, if the endpoint is the node within which the client runs.
-    fn enter(_: &DialOptions) -> Option<(Welcome, HandlerOf<Self>)> {
-        None
-    }
+    fn enter(options: &DialOptions) -> Option<(Welcome, HandlerOf<Self>)>;
 
     /// Returns the request which tells a node that the client of this connection knows ranges, if it needs one.
     fn announcement(_: MapStamp) -> Option<Self::Request> {
@@ -89,6 +87,10 @@ impl Rpc for AdminRpc {
     type Request = AdminRequest;
     type Response = AdminResponse;
     const SERVICE: Service = Service::ADMIN;
+
+    fn enter(options: &DialOptions) -> Option<(Welcome, HandlerOf<Self>)> {
+        options.own_node.as_ref()?.enter_admin()
+    }
 }
 
 /// State of a request: waiting, sent, or cancelled before it was sent.

@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use kv_api::{
+    admin::{AdminRequest, AdminResponse},
     kv::{KvRequest, KvResponse},
     transport::Welcome,
     users::Token,
@@ -18,4 +19,9 @@ pub type RequestHandler<Request = KvRequest, Response = KvResponse> =
 pub trait OwnNode: Send + Sync + 'static {
     /// Returns what replaces a connection to this address; `None` for the address of another node.
     fn enter(&self, address: &str, token: Option<&Token>) -> Option<(Welcome, RequestHandler)>;
+
+    /// Returns what replaces each connection for the calls of operators; `None`: they use the network.
+    fn enter_admin(&self) -> Option<(Welcome, RequestHandler<AdminRequest, AdminResponse>)> {
+        None
+    }
 }

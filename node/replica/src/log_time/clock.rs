@@ -119,9 +119,7 @@ impl NodeClock {
 
     /// Returns the time by the wall clock, in seconds since 1970, at which log time reaches `time`.
     pub(crate) fn to_wall_clock(&self, time: LogTime) -> u64 {
-        let offset_ms = self.store.clock_offsets().unwrap_or_default().wall_offset_ms;
-        let offset = offset_ms.saturating_add(500).div_euclid(1000);
-        u64::from(time).saturating_add_signed(offset)
+        self.store.clock_offsets().unwrap_or_default().to_wall_clock(time)
     }
 }
 

@@ -1,11 +1,8 @@
 //! Sizes of the keys below a prefix, and revisions of one key. Both read keys only.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX};
+use kv_api::overview::{KeyHistory, KeyRevision, PrefixUsage, ROWS_MAX, UsageSums};
 use kv_api::ranges::{KeySpan, SpanSet};
 use kv_lsm::keeping::KeepRules;
 use kv_lsm::key::InternalValue;
@@ -17,11 +14,6 @@ use super::hidden_keys::{check_keys, hidden};
 use super::lost_keys;
 use super::reports::keep_settings;
 use super::shared::Shared;
-
-/// Number of the largest keys in an answer.
-const LARGEST_KEYS: usize = 3;
-/// Length of the prefixes after which an answer has no further groups.
-const PREFIX_BYTES_MAX: usize = 1 << 20;
 
 /// Right to pass over the keys of a prefix. One request has it at a time.
 #[derive(Debug, Default)]
@@ -63,7 +55,7 @@ fn count(
     is_valid: impl Fn() -> bool,
     given_up: &CancellationToken,
 ) -> Result<(PrefixUsage, SpanSet), StoreError> {
-    let mut groups = Groups { limit: limit.min(ROWS_MAX) as usize, ..Groups::default() };
+    let mut sums = UsageSums::new(prefix_bytes, limit);
     let rules = KeepRules::of(store);
     // `next` is the key just after the last one that is counted.
     let (mut versions, mut next) = (0u64, Vec::new());
@@ -76,73 +68,16 @@ fn count(
                 version.key.clone_into(&mut next);
                 next.push(0);
             }
-            let is_value = version.usage != VersionUse::Dead && version.value != InternalValue::Tombstone;
-            // Its bytes count among the old versions.
-            let is_kept = version.usage == VersionUse::Past && rules.rule_of(version.key).is_some();
-            if is_value && !is_kept && hidden(version.key).is_none() {
-                groups.add(prefix_bytes, version);
+            if version.counts_for_key(&rules) && hidden(version.key).is_none() {
+                let is_past = version.usage == VersionUse::Past;
+                sums.add(version.key, version.value.value_bytes(), is_past, version.first_part());
             }
             versions += 1;
             !versions.is_multiple_of(1024) || !given_up.is_cancelled()
         })?;
     }
-    groups.end_group();
     let rest = (!is_valid()).then(|| KeySpan { from: next.into(), to: None });
-    let usage = PrefixUsage { groups: groups.largest.into_values().collect(), ..groups.usage };
-    Ok((usage, keys.without(&rest.into_iter().collect())))
-}
-
-/// Sums up versions that come in the order of their keys.
-#[derive(Default)]
-struct Groups {
-    limit: usize,
-    current: Option<KeyGroup>,
-    /// The largest groups, in the order of the answer.
-    largest: BTreeMap<(Reverse<u64>, Bytes), KeyGroup>,
-    prefix_bytes: usize,
-    /// Revision of the first part of the last value. After a `touch`, two versions have the same parts.
-    last_parts: Option<u64>,
-    usage: PrefixUsage,
-}
-
-impl Groups {
-    fn add(&mut self, prefix_bytes: usize, version: &KeptVersion<'_>) {
-        let (key, bytes) = (version.key, version.value.value_bytes());
-        let slash = key.iter().skip(prefix_bytes).position(|byte| *byte == b'/');
-        let name = slash.and_then(|at| key.get(..=prefix_bytes + at)).unwrap_or(key);
-        if self.current.as_ref().is_some_and(|group| group.prefix != name) {
-            self.end_group();
-        }
-        let new = || KeyGroup { prefix: Bytes::copy_from_slice(name), ..KeyGroup::default() };
-        let group = self.current.get_or_insert_with(new);
-        let parts = version.parts.and_then(|parts| parts.iter().next()).map(|part| part.seq);
-        let is_counted = std::mem::replace(&mut self.last_parts, parts) == parts && parts.is_some();
-        if version.usage == VersionUse::Past {
-            group.past_bytes += if is_counted { 0 } else { bytes };
-            return;
-        }
-        group.keys += 1;
-        group.live_bytes += bytes;
-        let largest = &mut self.usage.largest;
-        let rank = largest.partition_point(|(_, longer)| *longer >= bytes);
-        if rank < LARGEST_KEYS {
-            largest.insert(rank, (Bytes::copy_from_slice(key), bytes));
-            largest.truncate(LARGEST_KEYS);
-        }
-    }
-
-    fn end_group(&mut self) {
-        let Some(group) = self.current.take() else { return };
-        self.usage.total.add(&group);
-        self.prefix_bytes += group.prefix.len();
-        self.largest.insert((Reverse(group.live_bytes + group.past_bytes), group.prefix.clone()), group);
-        while (self.largest.len() > self.limit || self.prefix_bytes > PREFIX_BYTES_MAX)
-            && let Some((_, smallest)) = self.largest.pop_last()
-        {
-            self.prefix_bytes -= smallest.prefix.len();
-            self.usage.other_groups += 1;
-        }
-    }
+    Ok((sums.finish(), keys.without(&rest.into_iter().collect())))
 }
 
 /// Returns the revisions of a key that this node can read.

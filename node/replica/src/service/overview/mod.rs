@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::blocking::run_blocking;
 use kv_api::erased::spawn;
-use kv_api::overview::{DiskOverview, JobOverview, Overview, PartBytes, SegmentOverview};
+use kv_api::overview::{DiskOverview, JobOverview, Overview, OverviewDocument, PartBytes, SegmentOverview};
 use kv_lsm::{Census, FileParts, Store, StoreError};
 use kv_vfs::Clock;
 use parking_lot::Mutex;
@@ -128,8 +128,9 @@ impl Overviews {
             overview.add_store(&store);
             self.ranges.complete(&mut overview.groups).await;
         }
+        let separate_values_from_bytes = Some(self.store.options().separate_bytes_min);
         // Texts and finite numbers can always be encoded.
-        serde_json::to_string(&overview).unwrap_or_default()
+        serde_json::to_string(&OverviewDocument { overview, separate_values_from_bytes }).unwrap_or_default()
     }
 
     async fn renew_disk_figures(self: &Arc<Self>, recount: bool) {
