@@ -20,6 +20,7 @@ use crate::local;
 use crate::offline::directory_of_node;
 use crate::output::Output;
 use crate::progress::{Style, message};
+use crate::stopped::StoppedNode;
 
 /// Time without a connection after which a message tells the user.
 const ANNOUNCED_AFTER: Duration = Duration::from_secs(1);
@@ -57,6 +58,8 @@ pub struct Context {
     pub out: Output,
     /// Number and address of the node that [`Context::chosen_node`] returns; `None`: not chosen yet.
     pub node: Option<(u64, String)>,
+    /// Data directory that answers all clients in place of the nodes.
+    pub stopped: Option<StoppedNode>,
 }
 
 impl Context {
@@ -74,12 +77,21 @@ impl Context {
         Ok(token_text(&self.global)?.and_then(|text| text.parse().ok()))
     }
 
+    /// Prepares a client. `timeout` applies to nodes, unless the user has set one.
+    fn builder(&self, timeout: Option<Duration>) -> Result<Builder, Failure> {
+        match &self.stopped {
+            // A page does not pause among deleted keys, so it may take long.
+            Some(stopped) => Ok(stopped.builder().deadline(self.global.timeout.unwrap_or(LONG_TIMEOUT))),
+            None => builder(&self.global, timeout),
+        }
+    }
+
     /// Creates a client for single requests. A write whose outcome is unknown is reported, not repeated.
     ///
     /// # Errors
     /// The certificates or the token cannot be used.
     pub fn client(&self) -> Result<Client, Failure> {
-        build(builder(&self.global, None)?)
+        build(self.builder(None)?)
     }
 
     /// Creates a client that repeats writes with unknown outcome. Use it for deletes, and for puts of the same
@@ -88,7 +100,7 @@ impl Context {
     /// # Errors
     /// The certificates or the token cannot be used.
     pub fn repeating_client(&self) -> Result<Client, Failure> {
-        build(builder(&self.global, None)?.retry_unknown_writes(true))
+        build(self.builder(None)?.retry_unknown_writes(true))
     }
 
     /// Creates a client like [`Self::repeating_client`], with a deadline that is long enough for a node to restart.
@@ -96,7 +108,7 @@ impl Context {
     /// # Errors
     /// The certificates or the token cannot be used.
     pub fn patient_client(&self) -> Result<Client, Failure> {
-        build(builder(&self.global, Some(PATIENT_TIMEOUT))?.retry_unknown_writes(true))
+        build(self.builder(Some(PATIENT_TIMEOUT))?.retry_unknown_writes(true))
     }
 
     /// Returns the first endpoint that answers, for calls that must all go to the same node.
@@ -174,7 +186,7 @@ impl Context {
     fn short_and_long(&self, group: Option<GroupId>) -> LocalBoxFuture<'_, Result<(Admin, Admin), Failure>> {
         Box::pin(async move {
             let mut short = self.client()?;
-            let mut long = build(builder(&self.global, Some(LONG_TIMEOUT))?)?;
+            let mut long = build(self.builder(Some(LONG_TIMEOUT))?)?;
             if let Some(group) = group {
                 (short, long) = (short.of_group(group).await?, long.of_group(group).await?);
             }

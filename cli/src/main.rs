@@ -22,6 +22,7 @@ mod offline;
 mod output;
 mod progress;
 mod question;
+mod stopped;
 mod store_clock;
 mod stored;
 mod terminal;

@@ -10,6 +10,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use kv_api::units::parse_size;
 use kv_client::{Attributes, ContentHeader};
 
+use super::cold::ColdUrl;
 use crate::keys::{self, BadEscape};
 use crate::workload::CoreWorkload;
 use crate::workload::values::ValueSize;
@@ -57,6 +58,20 @@ pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
         Some(duration) if !duration.is_zero() && duration <= MAX => Ok(duration),
         _ => Err("give a time above 0, for instance 10 (seconds), 0.5 or 5m".into()),
     }
+}
+
+/// Data directory that a command reads in place of a running node. No variable sets it, so that a command never
+/// reads outdated files by accident.
+#[derive(Clone, Debug, Args)]
+#[command(group = clap::ArgGroup::new("offline").arg("url").requires("data_dir"))]
+pub struct StoppedDir {
+    /// Read this stopped data directory or checkpoint instead of a node, and change nothing in it. Goes on past damage, names
+    /// what it leaves out, and then exits with 6.
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Object storage.
+    #[command(flatten)]
+    pub cold: ColdUrl,
 }
 
 /// Write a value.
@@ -147,6 +162,9 @@ pub struct Get {
     /// Read this version, whose id `history` shows.
     #[arg(long, value_name = "ID", value_parser = kv_api::versions::parse_id, conflicts_with = "revision")]
     pub version: Option<u64>,
+    /// Stopped store.
+    #[command(flatten)]
+    pub stopped: StoppedDir,
 }
 
 /// Delete keys.
@@ -223,6 +241,9 @@ pub struct Scan {
     /// List the deleted keys of a bucket that keeps versions, with the times of their deletes.
     #[arg(long, conflicts_with_all = OF_SNAPSHOT, conflicts_with_all = ["plain", "folders"])]
     pub deleted: bool,
+    /// Stopped store.
+    #[command(flatten)]
+    pub stopped: StoppedDir,
 }
 
 /// Options of `scan` that a list with attributes or folders lacks.
@@ -244,6 +265,13 @@ pub struct Du {
     /// Maximum number of rows, up to 1000. One more row has the sum of the others.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = rows())]
     pub limit: u32,
+    /// Instead, count the values and the keys by their size, and mark the size from which values are in the value log. Fetches
+    /// all keys, but no values.
+    #[arg(long, conflicts_with = "limit")]
+    pub histogram: bool,
+    /// Stopped store.
+    #[command(flatten)]
+    pub stopped: StoppedDir,
 }
 
 /// Options of `history`.
@@ -338,6 +366,9 @@ pub struct Export {
     /// the time of the last write.
     #[arg(long)]
     pub times: bool,
+    /// Stopped store.
+    #[command(flatten)]
+    pub stopped: StoppedDir,
 }
 
 pub(super) fn ttl(text: &str) -> Result<Duration, String> {

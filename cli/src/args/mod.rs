@@ -30,8 +30,8 @@ pub use files::{
 };
 use keys::positive_duration;
 pub use keys::{
-    Add, Bench, Delete, Du, Export, Get, History, Import, Key, Put, Scan, Touch, Uploads, WatchChanges,
-    Workload, literal,
+    Add, Bench, Delete, Du, Export, Get, History, Import, Key, Put, Scan, StoppedDir, Touch, Uploads,
+    WatchChanges, Workload, literal,
 };
 pub use lenient::asks_for_json;
 pub use objects::{Origin, Share, Stat};

@@ -39,8 +39,7 @@ const JSON_BYTES_MAX: u64 = 64 << 20;
 /// # Errors
 /// There is no such key, or the value cannot be read or written to the file.
 pub async fn run(mut args: args::Get, context: &mut Context) -> Result<Exit, Failure> {
-    // `-` and `/dev/stdout` mean standard output, which is also the default.
-    args.out = args.out.filter(|path| !["-", "/dev/stdout"].iter().any(|stdout| path.as_os_str() == *stdout));
+    args.out = args.out.filter(|path| !is_stdout(path));
     for _ in 1..ATTEMPTS {
         match get(&args, context).await {
             // Another client has replaced the value during the read. The output file is not visible yet, so
@@ -51,6 +50,11 @@ pub async fn run(mut args: args::Get, context: &mut Context) -> Result<Exit, Fai
     }
     // The last attempt: returns the result even if the value was replaced again.
     get(&args, context).await
+}
+
+/// Returns true for the names of standard output, which is also the default.
+pub(super) fn is_stdout(path: &Path) -> bool {
+    ["-", "/dev/stdout"].iter().any(|stdout| path.as_os_str() == *stdout)
 }
 
 async fn get(args: &args::Get, context: &mut Context) -> Result<Exit, Failure> {

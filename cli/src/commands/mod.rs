@@ -12,6 +12,7 @@ mod deleted;
 mod export;
 mod find;
 mod get;
+mod histogram;
 mod import;
 mod inspect;
 mod inventory;
@@ -48,6 +49,7 @@ use crate::args::{self, Cli, Cluster, Command};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Output;
+use crate::stopped::StoppedNode;
 
 /// Runs a command.
 ///
@@ -58,8 +60,11 @@ use crate::output::Output;
 pub fn run(cli: Cli) -> LocalBoxFuture<'static, Result<Exit, Failure>> {
     Box::pin(async move {
         let out = Output::new(cli.global.output);
-        let mut context = Context { global: cli.global, out, node: None };
-        let result = dispatch(cli.command, &mut context).await;
+        let mut context = Context { global: cli.global, out, node: None, stopped: None };
+        let mut result = dispatch(cli.command, &mut context).await;
+        if let Some(stopped) = &context.stopped {
+            result = stopped.conclude(result);
+        }
         match &result {
             Ok(_) => context.out.finish()?,
             Err(failure) => context.out.failure(failure)?,
@@ -72,11 +77,11 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, Result<Exit, Failure>> {
 fn is_for_one_group(command: &Command) -> bool {
     match command {
         Command::Compact(args) => !args.unfinished_uploads,
+        Command::Du(args) => !args.histogram,
         Command::Backup(args::Backup::Create { .. })
         | Command::Checkpoint(_)
         | Command::Cluster(_)
         | Command::Cold(_)
-        | Command::Du(_)
         | Command::Flush(_)
         | Command::Scrub(_)
         | Command::Stats(_)
@@ -90,7 +95,25 @@ fn is_for_one_group(command: &Command) -> bool {
     }
 }
 
+/// Opens the data directory that a command on keys reads in place of a node, if it names one.
+fn open_stopped(command: &Command, global: &args::Global) -> Result<Option<StoppedNode>, Failure> {
+    let (args::StoppedDir { data_dir, cold }, out) = match command {
+        Command::Get(args) => (&args.stopped, args.out.as_deref().filter(|path| !get::is_stdout(path))),
+        Command::Scan(args::Scan { stopped, .. })
+        | Command::Du(args::Du { stopped, .. })
+        | Command::Export(args::Export { stopped, .. }) => (stopped, None),
+        _ => return Ok(None),
+    };
+    let Some(dir) = data_dir else { return Ok(None) };
+    if global.group.is_some() {
+        return Err(Failure::new(Exit::Usage, "a data directory has only one group: leave out --group"));
+    }
+    out.map(crate::offline::require_outside).transpose()?;
+    StoppedNode::open(dir, cold).map(Some)
+}
+
 async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failure> {
+    context.stopped = open_stopped(&command, &context.global)?;
     if let Some(group) =
         context.global.group.filter(|_| !matches!(command, Command::Restore(_) | Command::Certs(_)))
     {
@@ -116,6 +139,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Scan(args) => boxed(scan::run(args, context)).await,
         Command::History(args) => boxed(inventory::history(&args, context)).await,
         Command::Undo(args) => boxed(undo::run(args, context)).await,
+        Command::Du(args) if args.histogram => boxed(histogram::run(&args, context)).await,
         Command::Du(args) => boxed(inventory::du(&args, context)).await,
         Command::Top(args) => boxed(top::run(&args, context)).await,
         Command::Report(args) => report::run(&args, context),

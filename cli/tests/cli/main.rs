@@ -19,5 +19,6 @@ mod offline;
 mod ranges;
 mod remote_backups;
 mod run;
+mod stopped;
 mod tree;
 mod users;

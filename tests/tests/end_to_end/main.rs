@@ -52,6 +52,7 @@ mod restored;
 mod revisions;
 mod s3;
 mod snapshots;
+mod stopped;
 mod sync;
 mod systemd;
 mod three_nodes;

@@ -42,6 +42,7 @@ const NODE: &[&str] = &[
     "ls --limit 1 --values",
     "history fruit/apple",
     "du --limit 1",
+    "du --histogram",
     "top --once",
     "add fruit/count 2",
     "touch fruit/apple --ttl 1h",

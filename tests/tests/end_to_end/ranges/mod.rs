@@ -4,6 +4,7 @@ mod backup;
 mod faults;
 mod figures;
 mod operator;
+mod stopped;
 mod ways;
 
 use std::collections::BTreeMap;
