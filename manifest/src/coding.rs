@@ -12,6 +12,9 @@ use crate::edit::{
 use crate::format::{self, EditKind};
 use crate::state::{ManifestState, SegmentKind, SegmentMeta};
 
+/// Cause of a change-set that only repeats the state.
+pub(crate) const REWRITE_CAUSE: &str = "rewrite";
+
 /// Encodes a change-set as the payload of a frame.
 #[must_use]
 pub fn encode_change_set(set: &ChangeSet) -> Vec<u8> {
@@ -178,7 +181,7 @@ pub(crate) fn whole_state_change_set(state: &ManifestState, unix_ms: u64) -> Cha
     edits.extend(state.key_spaces.edits());
     edits.extend(state.cold.edits());
     edits.extend(state.transfer.map(|mark| Edit::Transfer(Some(mark))));
-    ChangeSet { number: state.number, unix_ms, cause: "rewrite".to_string(), edits }
+    ChangeSet { number: state.number, unix_ms, cause: REWRITE_CAUSE.to_string(), edits }
 }
 
 /// Appends the edits that create this segment in an empty state.

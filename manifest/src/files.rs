@@ -200,7 +200,7 @@ pub(crate) fn scan(
     // harmless: the next append goes to a new file.
     let mut is_padding_dirty = false;
     while offset < len {
-        let bytes = match read_frame(file, offset, len)? {
+        let bytes = match read_frame(file, offset, len, &[format::FRAME_MAGIC])? {
             Ok(bytes) => bytes,
             Err(why) if offset < header.durable_bytes => return Err(damaged(offset, why)),
             Err(why) => {
@@ -264,7 +264,7 @@ pub(crate) fn find_later_change_set(
 ) -> io::Result<Option<u64>> {
     let mut offset = offset;
     while offset < len {
-        if let Ok(bytes) = read_frame(file, offset, len)?
+        if let Ok(bytes) = read_frame(file, offset, len, &[format::FRAME_MAGIC])?
             && let Some(number) = peek_number(payload_of(&bytes))
             && number > after
         {
@@ -277,13 +277,18 @@ pub(crate) fn find_later_change_set(
 
 /// Reads the frame at `offset` and checks its magic, length and CRC. The inner error says why the frame is
 /// invalid.
-fn read_frame(file: &dyn File, offset: u64, len: u64) -> io::Result<Result<Vec<u8>, String>> {
+pub(crate) fn read_frame(
+    file: &dyn File,
+    offset: u64,
+    len: u64,
+    magics: &[[u8; 4]],
+) -> io::Result<Result<Vec<u8>, String>> {
     let bytes_left = len - offset;
     if bytes_left < format::FRAME_HEADER_BYTES as u64 {
         return Ok(Err("the file ends in the header of a frame".to_string()));
     }
     let header = read(file, offset, format::FRAME_HEADER_BYTES as u64)?;
-    if !header.starts_with(&format::FRAME_MAGIC) {
+    if !magics.iter().any(|magic| header.starts_with(magic)) {
         return Ok(Err("no frame starts here".to_string()));
     }
     let length = u32_at(&header, format::FRAME_LENGTH_AT).unwrap_or_default();
@@ -303,11 +308,11 @@ fn read_frame(file: &dyn File, offset: u64, len: u64) -> io::Result<Result<Vec<u
     }
 }
 
-fn payload_of(frame: &[u8]) -> &[u8] {
+pub(crate) fn payload_of(frame: &[u8]) -> &[u8] {
     frame.get(format::FRAME_HEADER_BYTES..).unwrap_or_default()
 }
 
-fn read(file: &dyn File, offset: u64, bytes: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read(file: &dyn File, offset: u64, bytes: u64) -> io::Result<Vec<u8>> {
     let bytes = usize::try_from(bytes).map_err(|_| io::Error::from(io::ErrorKind::OutOfMemory))?;
     let mut buf = vec![0; bytes];
     file.read_exact_at(&mut buf, offset)?;

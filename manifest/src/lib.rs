@@ -18,6 +18,8 @@ mod edit;
 mod error;
 mod files;
 mod format;
+#[doc(hidden)]
+pub mod history;
 mod key_spaces;
 mod manifest;
 pub mod names;

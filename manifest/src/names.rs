@@ -24,6 +24,11 @@ pub const FORK: &str = "FORK";
 /// The file with the token of a node's administrator. It has no [`FileName`].
 #[doc(hidden)]
 pub const ADMIN_TOKEN: &str = "node-admin.token";
+/// The file with the records of the jobs whose change-sets are in no packed history file yet. It has no [`FileName`].
+#[doc(hidden)]
+pub const HISTORY_JOBS: &str = "HISTORY-JOBS";
+/// A history file while it is written.
+pub(crate) const HISTORY_TEMPORARY: &str = "HISTORY.tmp";
 /// The file that reserves disk space for writes on a full disk.
 pub const RESERVE: &str = "RESERVE";
 /// Number of empty files that keep inodes for a full file system: see [`spare_name`].
@@ -45,6 +50,7 @@ const STUB_SUFFIX: &str = ".cold";
 /// Suffix of the cache of a cold file.
 const WARM_SUFFIX: &str = ".warm";
 const MANIFEST_PREFIX: &str = "MANIFEST-";
+const HISTORY_PREFIX: &str = "HISTORY-";
 const SPARE_PREFIX: &str = "RESERVE-INODE-";
 
 /// Meaning of a file name in a data directory.
@@ -145,6 +151,27 @@ pub fn manifest_name(number: u64) -> String {
     format!("{MANIFEST_PREFIX}{number:06}")
 }
 
+/// Name of the history file that ends with the manifest of this file number: `HISTORY-000012`. It has no [`FileName`].
+#[doc(hidden)]
+#[must_use]
+pub fn history_name(number: u64) -> String {
+    format!("{HISTORY_PREFIX}{number:06}")
+}
+
+/// Returns the number in a [`history_name`].
+#[doc(hidden)]
+#[must_use]
+pub fn history_number(name: &str) -> Option<u64> {
+    decimal(name.strip_prefix(HISTORY_PREFIX)?).filter(|number| history_name(*number) == name)
+}
+
+/// Returns true for all files of the manifest's history. No start needs them.
+#[doc(hidden)]
+#[must_use]
+pub fn is_history(name: &str) -> bool {
+    name == HISTORY_JOBS || name == HISTORY_TEMPORARY || history_number(name).is_some()
+}
+
 /// Name under which `name` is written before it is renamed into place.
 #[must_use]
 pub fn temporary_name(name: &str) -> String {
@@ -168,7 +195,7 @@ pub fn former_spare_name(number: u64) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn is_own(name: &str) -> bool {
-    name == FORK || is_admin_token(name) || parse(name).is_some()
+    name == FORK || is_admin_token(name) || is_history(name) || parse(name).is_some()
 }
 
 /// Returns true for [`ADMIN_TOKEN`], also while it is written.
@@ -185,7 +212,7 @@ pub fn is_foreign(entry: &DirEntry) -> bool {
     entry.is_dir || !is_own(&entry.name)
 }
 
-/// Returns the meaning of a name, or `None` for `FORK`, `node-admin.token`, and names that this program never uses. Other spellings of a
+/// Returns the meaning of a name, or `None` for `FORK`, `node-admin.token`, the history, and names that this program never uses. Other spellings of a
 /// number, such as `12.sst`, also give `None`: otherwise two names could mean the same file.
 #[must_use]
 pub fn parse(name: &str) -> Option<FileName> {
