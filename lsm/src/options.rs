@@ -109,6 +109,13 @@ pub struct Options {
     pub group_bytes_max: u32,
     /// Length in bytes above which the manifest is rewritten if most of it is history. Default 1 MiB.
     pub manifest_rewrite_bytes_min: u64,
+    /// Time for which the change-sets of replaced manifests stay, with the figures of flushes, compactions and GC jobs.
+    /// Only tools read them. They contain the first and the last key of each table, also after these keys are deleted.
+    /// `None`: no such history. Default 7 days.
+    pub manifest_history_age: Option<Duration>,
+    /// Limit for that history, in percent of the disk. It comes before the age. The history also yields if the disk runs
+    /// low. Default 1.
+    pub manifest_history_percent: u64,
     /// Size of the cache for the newest log entries, in bytes. Default 16 MiB.
     pub tail_cache_bytes: usize,
     /// Maximum number of appended bytes that are not durable yet. Above it, writers of a [`Db`](crate::Db)
@@ -209,6 +216,8 @@ impl Default for Options {
             freed_bytes_max: 4 * MIB,
             group_bytes_max: 4 << 20,
             manifest_rewrite_bytes_min: MIB,
+            manifest_history_age: Some(Duration::from_secs(7 * 24 * 3600)),
+            manifest_history_percent: 1,
             tail_cache_bytes: 16 << 20,
             waiting_bytes_max: 16 * MIB,
             idle_after: Duration::from_secs(10),
@@ -279,6 +288,9 @@ impl Options {
                     .into(),
             );
         }
+        if !(1..=100).contains(&self.manifest_history_percent) {
+            return Err("manifest_history_percent must lie between 1 and 100".into());
+        }
         if self.erase_within.is_some_and(|within| within < Duration::from_secs(1)) {
             return Err("erase_within must be 1 s at least".into());
         }
@@ -333,6 +345,7 @@ impl Options {
             ("idle_after", self.idle_after),
             ("batch_delay", self.batch_delay),
             ("erase_within", self.erase_within.unwrap_or_default()),
+            ("manifest_history_age", self.manifest_history_age.unwrap_or_default()),
             ("gc.age_min", self.gc.age_min),
             ("gc.interval", self.gc.interval),
         ];

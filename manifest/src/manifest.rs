@@ -1,6 +1,6 @@
 //! The manifest in use: open, append, rewrite. Also allocates the numbers of files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use crate::edit::{ChangeSet, ColdObjectState, Edit, Identity, TimeStep};
 use crate::error::ManifestError;
 use crate::files::{self, FIRST_NUMBER, TornTail};
 use crate::format::{self, ManifestHeader};
+use crate::history::ReplacedManifests;
 use crate::names::{self, CURRENT, FileName, manifest_name};
 use crate::state::{InvalidEdit, ManifestState};
 
@@ -74,6 +75,7 @@ pub struct Manifest {
     measure_above: u64,
     /// See [`Manifest::set_rewrite_bytes_min`].
     rewrite_bytes_min: u64,
+    replaced: ReplacedManifests,
     /// Text of the first failed write or sync. Every later call fails with it.
     poisoned: Option<String>,
 }
@@ -117,6 +119,7 @@ impl Manifest {
             ManifestError::Missing { .. } => {}
             lost => return Err(lost),
         }
+        let replaced = ReplacedManifests::among(&vfs.list(dir)?, FIRST_NUMBER);
         let name = dir.join(manifest_name(FIRST_NUMBER));
         // If the file exists, an earlier `create` did not finish. `missing_current_error` has checked that
         // the file contains no data.
@@ -148,6 +151,7 @@ impl Manifest {
             numbers,
             measure_above: format::REWRITE_BYTES_MIN,
             rewrite_bytes_min: format::REWRITE_BYTES_MIN,
+            replaced,
             poisoned: None,
         })
     }
@@ -170,7 +174,9 @@ impl Manifest {
             has_cold_edits |= frame.set.edits.iter().any(Edit::is_cold);
             Ok(())
         })?;
-        let numbers = FileNumberAllocator::above(scan.state.next_file, &vfs.list(dir)?);
+        let entries = vfs.list(dir)?;
+        let numbers = FileNumberAllocator::above(scan.state.next_file, &entries);
+        let replaced = ReplacedManifests::among(&entries, file_number);
         Ok(Self {
             vfs,
             clock,
@@ -186,6 +192,7 @@ impl Manifest {
             numbers,
             measure_above: format::REWRITE_BYTES_MIN,
             rewrite_bytes_min: format::REWRITE_BYTES_MIN,
+            replaced,
             poisoned: None,
         })
     }
@@ -195,6 +202,26 @@ impl Manifest {
     pub fn set_rewrite_bytes_min(&mut self, bytes: u64) {
         self.rewrite_bytes_min = bytes;
         self.measure_above = bytes;
+    }
+
+    /// Makes each rewrite keep the old file as a history file. The caller must limit these files with a
+    /// [`HistoryArchive`](crate::history::HistoryArchive).
+    #[doc(hidden)]
+    pub fn keep_history(&mut self) {
+        self.replaced.are_kept = true;
+    }
+
+    /// Deletes the history files that are not to be kept, and keeps the manifests among `orphans` that a crash has
+    /// prevented from becoming such files. Call it after [`Manifest::make_durable`]. Errors are ignored.
+    #[doc(hidden)]
+    pub fn tidy_history(&mut self, orphans: &[String]) {
+        self.replaced.tidy(&*self.vfs, &self.dir, self.file_number, orphans);
+    }
+
+    /// Returns the names of the history files that no earlier call has returned.
+    #[doc(hidden)]
+    pub fn take_history_files(&mut self) -> BTreeSet<String> {
+        self.replaced.take()
     }
 
     /// Returns the state after all change-sets.
@@ -269,7 +296,7 @@ impl Manifest {
         let undo = ChangeSetApplier::run(&mut self.state, &set)?;
         undo.run(&mut self.state);
         if self.needs_rewrite()? {
-            self.rewrite()?;
+            self.rewrite_state().map_err(|e| self.poison(e))?;
         } else {
             self.make_durable()?;
         }
@@ -317,13 +344,17 @@ impl Manifest {
         self.copy().map_err(|e| self.poison(e))
     }
 
-    /// Writes the whole state as one change-set to a new file, and removes the old file with its history. The
+    /// Writes the whole state as one change-set to a new file, and removes the old file and all history files. The
     /// number of the last change-set does not change.
     ///
     /// # Errors
     /// Those of [`Manifest::append`].
     pub fn rewrite(&mut self) -> Result<(), ManifestError> {
         self.check_usable()?;
+        if !self.replaced.are_kept {
+            // First, so that the syncs of the rewrite make the removals durable.
+            self.replaced.remove_all(&*self.vfs, &self.dir).map_err(|e| self.poison(e.into()))?;
+        }
         self.rewrite_state().map_err(|e| self.poison(e))
     }
 
@@ -444,7 +475,8 @@ impl Manifest {
         let file =
             files::start_file(&*self.vfs, &self.dir, number, &ManifestHeader::new(&state.identity, end))?;
         files::remove_if_failed(&*self.vfs, file.path(), file.write_at(&bytes, format::FIRST_FRAME_AT))?;
-        self.switch_to(number, file, end)?;
+        let old = self.switch_to(number, file, end)?;
+        self.replaced.retire(&*self.vfs, &self.dir, old);
         self.state = state;
         Ok(())
     }
@@ -465,21 +497,20 @@ impl Manifest {
             let why = "its contents have changed since it was opened";
             return Err(ManifestError::corruption(self.file.path(), rescan.end, why));
         }
-        self.switch_to(number, file, self.end)
+        let old = self.switch_to(number, file, self.end)?;
+        // If the removal fails, the old file is an orphan: `remove_orphans` deletes it after a later open.
+        drop(self.vfs.remove(&self.dir.join(manifest_name(old))));
+        Ok(())
     }
 
-    /// Makes `CURRENT` name the new file, and removes the old one.
-    fn switch_to(&mut self, number: u64, file: Arc<dyn File>, end: u64) -> Result<(), ManifestError> {
+    /// Makes `CURRENT` name the new file, and returns the number of the old one. That file must keep its name until then:
+    /// otherwise a power loss could bring back a `CURRENT` that names a missing file.
+    fn switch_to(&mut self, number: u64, file: Arc<dyn File>, end: u64) -> Result<u64, ManifestError> {
         files::make_current(&*self.vfs, &self.dir, number, &*file)?;
-        let old = std::mem::replace(&mut self.file_number, number);
         self.file = file;
         self.end = end;
         self.is_durable = true;
-        // The old file must exist until the new `CURRENT` is durable. Otherwise a power loss could bring back
-        // a `CURRENT` that names a missing file. If the removal fails, the old file is an orphan:
-        // `remove_orphans` deletes it after a later open.
-        drop(self.vfs.remove(&self.dir.join(manifest_name(old))));
-        Ok(())
+        Ok(std::mem::replace(&mut self.file_number, number))
     }
 
     fn check_usable(&self) -> Result<(), ManifestError> {

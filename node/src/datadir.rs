@@ -261,6 +261,9 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             continue;
         }
         listing.has_ours |= entry.name != names::LOCK;
+        if names::is_history(&entry.name) {
+            continue;
+        }
         match names::parse(&entry.name) {
             Some(
                 FileName::Lock

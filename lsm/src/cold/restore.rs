@@ -36,7 +36,8 @@ impl ColdRestore {
             ColdFiles::open([vfs.clone(), vfs.clone()], dir, clock.clone(), &options, manifest.state())?;
         files.access.configured()?;
         let cold = ColdState::new(files, &options.cold, manifest.state().number);
-        Ok(Self { cold, manifest: SharedManifest::new(vfs.clone(), dir, options.clone(), manifest), options })
+        let manifest = SharedManifest::new(vfs.clone(), clock.clone(), dir, options.clone(), manifest);
+        Ok(Self { cold, manifest, options })
     }
 
     /// Moves the restored file with this name if the disk is nearly full, and the file may move. Returns true if it has

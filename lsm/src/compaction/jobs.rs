@@ -35,6 +35,8 @@ pub(crate) struct CompactionJob {
     /// Set if the compaction repairs a damaged table.
     pub repair: Option<Arc<RequestedRepair>>,
     pub(super) progress: Arc<WorkProgress>,
+    /// Monotonic time of the start.
+    pub(super) began: Duration,
     /// True if a part has failed. The other parts then stop.
     pub(super) cancelled: AtomicBool,
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kv_manifest::history::JobRecord;
 use kv_manifest::{Edit, TableMeta};
 use kv_vfs::{Latch, Step, Worker, planted_bug};
 use kv_vlog::{LogTime, Position};
@@ -288,6 +289,7 @@ impl StoreInner {
                 skips_damage,
                 repair,
                 progress,
+                began: self.clock.monotonic(),
                 cancelled,
             }
         });
@@ -489,7 +491,7 @@ impl StoreInner {
                     job.repair.iter().flat_map(|requested| requested.repair.restored.keep_segments());
                 let edits = removals.chain(segments).chain(metas.into_iter().map(Edit::AddTable));
                 let edits = edits.chain(tree.compaction_edit()).collect();
-                self.manifest.commit(&job.cause(), edits)?;
+                self.manifest.commit_job(&job.cause(), edits, job.began, JobRecord::default())?;
                 self.replace_inputs(job, tables);
                 job.inputs.iter().for_each(|table| table.mark_obsolete());
             }

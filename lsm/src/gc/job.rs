@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use kv_manifest::history::JobRecord;
 use kv_manifest::{Edit, ManifestState, names};
 use kv_vfs::{Yielder, planted_bug};
 use kv_vlog::format::OP_HEADER_BYTES;
@@ -68,6 +70,8 @@ pub struct GcJob {
     path: Option<PathBuf>,
     done: GcStats,
     progress: Arc<WorkProgress>,
+    /// Monotonic time of the start.
+    began: Duration,
 }
 
 /// A file that the job collects.
@@ -121,6 +125,7 @@ enum JobPhase {
 impl GcJob {
     pub(crate) fn begin(shared: &Arc<StoreInner>, files: &[u64]) -> Result<Self, StoreError> {
         shared.check()?;
+        let began = shared.clock.monotonic();
         let files: BTreeSet<u64> = files.iter().copied().collect();
         // Targets: files to which compactions may redirect pointers. They hold values of several segments.
         let is_target = |file: &u64| shared.manifest.with_state(|state| state.segments_in(*file).count() > 1);
@@ -162,6 +167,7 @@ impl GcJob {
             path: None,
             done: GcStats { runs: 1, ..GcStats::default() },
             progress: shared.begin_work("garbage collection", live_bytes),
+            began,
         };
         job.locate()?;
         if live_bytes.checked_div(job.values.len() as u64).is_some_and(|mean| mean > SORTED_VALUE_BYTES_MAX) {
@@ -400,16 +406,32 @@ impl GcJob {
             // it.
             self.path = None;
         }
+        let collected = outcome.deleted.iter().map(|(file, _)| *file).collect::<BTreeSet<_>>();
+        self.done.files = collected.len() as u64;
+        self.done.freed_bytes = self
+            .victims
+            .iter()
+            .filter(|victim| collected.contains(&victim.file))
+            .map(|victim| victim.bytes)
+            .sum();
+        self.done.written_bytes = output.map_or(0, |output| output.bytes);
+        let record = JobRecord {
+            input_bytes: self.done.freed_bytes,
+            output_bytes: self.done.written_bytes,
+            ..JobRecord::default()
+        };
         // Order: manifest, memory, old files. A crash before the commit leaves the old state, and the new
         // file as an orphan. A crash after it leaves the new state, and the old files as orphans.
-        shared.manifest.commit("gc", edits).inspect_err(|error| shared.poison(error))?;
+        shared
+            .manifest
+            .commit_job("gc", edits, self.began, record)
+            .inspect_err(|error| shared.poison(error))?;
         if let Some(reader) = reader {
             shared.log.publish_remap(reader, &outcome.moved);
         }
         if planted_bug::is("moved values written back") {
             self.write_back()?;
         }
-        let collected = outcome.deleted.iter().map(|(file, _)| *file).collect::<BTreeSet<_>>();
         shared.gc_state.forget_damage(&collected);
         shared.gc_state.repairs.forget(outcome.deleted.iter().flat_map(|(_, segments)| segments).copied());
         let deletions = outcome.deleted.into_iter().map(|(file, segments)| {
@@ -427,14 +449,6 @@ impl GcJob {
             // The old pin keeps the files until its last reader has ended. Later views get a new pin.
             shared.tree.update_view(|view| view.pin = view.pin.attach_deletions(deletions));
         }
-        self.done.files = collected.len() as u64;
-        self.done.freed_bytes = self
-            .victims
-            .iter()
-            .filter(|victim| collected.contains(&victim.file))
-            .map(|victim| victim.bytes)
-            .sum();
-        self.done.written_bytes = output.map_or(0, |output| output.bytes);
         shared.gc_state.done.lock().add(&self.done);
         Ok(self.done)
     }

@@ -75,24 +75,30 @@ impl DiskPart {
 
 /// Bytes by their use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DiskParts(BTreeMap<DiskPart, u64>);
+pub struct DiskParts {
+    parts: BTreeMap<DiskPart, u64>,
+    /// Files of the manifest's history. They belong to no [`DiskPart`].
+    history: u64,
+}
 
 impl DiskParts {
     /// Returns the bytes of a part.
     #[must_use]
     pub fn get(&self, part: DiskPart) -> u64 {
-        self.0.get(&part).copied().unwrap_or_default()
+        self.parts.get(&part).copied().unwrap_or_default()
     }
 
-    /// Returns the bytes of the parts that have any, by name.
+    /// Returns the bytes of the parts that have any, by name. The history of the manifest is the part `history`.
     #[must_use]
     pub fn by_name(&self) -> BTreeMap<String, u64> {
-        self.0.iter().map(|(part, bytes)| (part.name().to_owned(), *bytes)).collect()
+        let parts = self.parts.iter().map(|(part, bytes)| (part.name(), *bytes));
+        let history = (self.history > 0).then_some(("history", self.history));
+        parts.chain(history).map(|(name, bytes)| (name.to_owned(), bytes)).collect()
     }
 
     fn add(&mut self, part: DiskPart, bytes: u64) {
         if bytes > 0 {
-            *self.0.entry(part).or_default() += bytes;
+            *self.parts.entry(part).or_default() += bytes;
         }
     }
 }
@@ -232,6 +238,10 @@ impl DiskMap {
             let DirEntry { name, disk_bytes, .. } = entry;
             let (part, taken) = match names::parse(name) {
                 _ if names::is_foreign(entry) => (DiskPart::Foreign, 0),
+                _ if names::is_history(name) => {
+                    map.parts.history += disk_bytes;
+                    continue;
+                }
                 Some(FileName::Segment(file)) => match named.get(&file).filter(|_| !is_cold(file)) {
                     Some(usage) => {
                         (DiskPart::Reserved, map.add_file(state, usage, *disk_bytes, census, &open_end))

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_manifest::Edit;
+use kv_manifest::history::JobRecord;
 use kv_vfs::{Step, Worker, planted_bug};
 
 use super::StoreInner;
@@ -66,13 +67,14 @@ impl Flusher {
         let (manifest, counters) = (&self.shared.manifest, &self.shared.counters);
         counters.is_flushing.store(true, Ordering::Relaxed);
         let progress = self.shared.begin_work("flush", oldest.memtable.approximate_bytes() as u64);
+        let began = self.shared.clock.monotonic();
         let flushed =
             flush(&self.shared.tree, &oldest, manifest.allocate_file_number(), &progress, |mut edits| {
                 if planted_bug::is("position of a flush ahead of its table") {
                     manifest.commit("flush", edits.split_off(edits.len() - 1))?;
                 }
                 edits.push(replay_from);
-                manifest.commit("flush", edits).map(drop)
+                manifest.commit_job("flush", edits, began, job_record(&oldest))
             });
         counters.is_flushing.store(false, Ordering::Relaxed);
         counters.flushes.fetch_add(u64::from(flushed.is_ok()), Ordering::Relaxed);
@@ -158,6 +160,15 @@ impl Worker for Flusher {
     fn step(&mut self) -> Step {
         self.shared.tree.disposal.free();
         self.flush_oldest().unwrap_or_else(|| self.watch())
+    }
+}
+
+/// Returns the record of the flush of this memtable.
+pub(crate) fn job_record(frozen: &ImmutableMemtable) -> JobRecord {
+    JobRecord {
+        input_versions: frozen.memtable.entries() as u64,
+        input_bytes: frozen.memtable.approximate_bytes() as u64,
+        ..JobRecord::default()
     }
 }
 

@@ -5,19 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
+use kv_manifest::history::JobRecord;
 use kv_manifest::{
     Edit, FileNumberAllocator, LogPosition, Manifest, ManifestDump, ManifestState, SealedInfo, SegmentMeta,
     TableMeta, dump_manifest, names,
 };
-use kv_vfs::Vfs;
+use kv_vfs::{Clock, Vfs};
 use kv_vlog::{
     NextFile, OpenedSegment, Position, SealedSegment, SegmentCatalog, SegmentDescriptor, SegmentIdentity,
     SegmentKind, SegmentSummary, Vlog,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
+use super::manifest_history::HistoryInbox;
 use super::totals::SegmentTotals;
 use crate::error::StoreError;
 use crate::gc::parts::PartCounter;
@@ -27,6 +30,7 @@ use crate::options::Options;
 #[derive(Debug)]
 pub(crate) struct SharedManifest {
     vfs: Arc<dyn Vfs>,
+    pub(super) clock: Arc<dyn Clock>,
     dir: PathBuf,
     options: Options,
     manifest: Mutex<Manifest>,
@@ -36,6 +40,8 @@ pub(crate) struct SharedManifest {
     pub(crate) parts: PartCounter,
     /// Lock order: after `manifest`.
     totals: Mutex<SegmentTotals>,
+    /// Lock order: after `manifest`.
+    pub(super) history: HistoryInbox,
 }
 
 /// Contents of the manifest for a checkpoint.
@@ -61,10 +67,25 @@ pub(crate) enum CopyKind {
 }
 
 impl SharedManifest {
-    pub(crate) fn new(vfs: Arc<dyn Vfs>, dir: &Path, options: Options, manifest: Manifest) -> Self {
-        let numbers = manifest.file_numbers();
-        let (log, parts, totals) = Default::default();
-        Self { vfs, dir: dir.into(), options, manifest: Mutex::new(manifest), numbers, log, parts, totals }
+    pub(crate) fn new(
+        vfs: Arc<dyn Vfs>,
+        clock: Arc<dyn Clock>,
+        dir: &Path,
+        options: Options,
+        manifest: Manifest,
+    ) -> Self {
+        Self {
+            vfs,
+            clock,
+            dir: dir.into(),
+            options,
+            numbers: manifest.file_numbers(),
+            manifest: Mutex::new(manifest),
+            log: OnceLock::new(),
+            parts: PartCounter::default(),
+            totals: Mutex::default(),
+            history: HistoryInbox::default(),
+        }
     }
 
     /// Sets the log that is told the number of each durable change-set.
@@ -79,8 +100,37 @@ impl SharedManifest {
 
     /// Makes edits durable as one change-set, and returns its number. `cause` is recorded with it.
     pub(crate) fn commit(&self, cause: &str, edits: Vec<Edit>) -> Result<u64, StoreError> {
-        let number = self.manifest.lock().append(cause, edits)?;
-        self.tell_log(number);
+        self.append(self.manifest.lock(), cause, edits, None)
+    }
+
+    /// Commits the result of a flush, a compaction or a GC job that began at the monotonic time `began`. Its record gets
+    /// the duration, and is stored later.
+    pub(crate) fn commit_job(
+        &self,
+        cause: &str,
+        edits: Vec<Edit>,
+        began: Duration,
+        record: JobRecord,
+    ) -> Result<(), StoreError> {
+        let duration_ms = self.clock.monotonic().saturating_sub(began).as_millis() as u64;
+        self.append(self.manifest.lock(), cause, edits, Some(JobRecord { duration_ms, ..record })).map(drop)
+    }
+
+    fn append(
+        &self,
+        mut manifest: MutexGuard<'_, Manifest>,
+        cause: &str,
+        edits: Vec<Edit>,
+        job: Option<JobRecord>,
+    ) -> Result<u64, StoreError> {
+        let number = manifest.append(cause, edits)?;
+        if self.options.manifest_history_age.is_some() {
+            self.history.post(manifest.take_history_files(), job.map(|job| (number, job)));
+        }
+        drop(manifest);
+        if let Some(log) = self.log.get().and_then(Weak::upgrade) {
+            log.note_change_set(number);
+        }
         Ok(number)
     }
 
@@ -91,20 +141,12 @@ impl SharedManifest {
         cause: &str,
         edits: impl FnOnce(&ManifestState) -> Vec<Edit>,
     ) -> Result<(), StoreError> {
-        let mut manifest = self.manifest.lock();
+        let manifest = self.manifest.lock();
         let edits = edits(manifest.state());
         if !edits.is_empty() {
-            let number = manifest.append(cause, edits)?;
-            drop(manifest);
-            self.tell_log(number);
+            self.append(manifest, cause, edits, None)?;
         }
         Ok(())
-    }
-
-    fn tell_log(&self, durable: u64) {
-        if let Some(log) = self.log.get().and_then(Weak::upgrade) {
-            log.note_change_set(durable);
-        }
     }
 
     /// Returns an error if the manifest ends before this change-set, which is known to have been durable.
@@ -121,6 +163,11 @@ impl SharedManifest {
             None => manifest.make_durable(),
         };
         done.map_err(StoreError::from)
+    }
+
+    /// See [`Manifest::tidy_history`].
+    pub(crate) fn tidy_history(&self, orphans: &[String]) {
+        self.manifest.lock().tidy_history(orphans);
     }
 
     /// Reads the manifest and the file that names it, and returns their length. If they are damaged, writes both anew, and

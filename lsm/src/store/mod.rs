@@ -30,6 +30,7 @@ mod log_checksum;
 mod log_garbage;
 pub(crate) mod lost_records;
 pub(crate) mod manifest;
+mod manifest_history;
 pub(crate) mod metadata;
 mod open;
 mod ownership;
@@ -451,6 +452,7 @@ impl Store {
             worker.wake();
             worker.join();
         }
+        self.shared.manifest.history.stop();
         self.prefetcher.stop();
         self.shared.cold.files.access.resume_reads();
         self.shared.compactions.lock().clear();

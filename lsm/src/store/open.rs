@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use kv_manifest::history::HistoryArchive;
 use kv_manifest::names::FileName;
 use kv_manifest::{
     Identity, Manifest, ManifestError, ManifestState, SegmentMeta, cross_check, names, remove_orphans,
@@ -21,6 +22,7 @@ use super::clock::ClockRecord;
 use super::deletion::{DeletionPacer, DeletionWorker};
 use super::flush::Flusher;
 use super::manifest::{SharedManifest, from_manifest, segment_input};
+use super::manifest_history::HistoryWorker;
 use super::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use super::tree::{Applier, LsmTree};
 use super::{RunState, Store, StoreInner, flush, purge};
@@ -92,6 +94,10 @@ impl Store {
         let mut manifest = open_manifest(environment, dir, &options, new)?;
         let changed_options = compare_recorded(&manifest.state().identity.options, &options)?;
         manifest.set_rewrite_bytes_min(options.manifest_rewrite_bytes_min);
+        let keeps_history = options.manifest_history_age.is_some() && !is_read_only;
+        if keeps_history {
+            manifest.keep_history();
+        }
         let (state, name) = (manifest.state().clone(), manifest.file_name());
         let vfs = &environment.vfs;
         let found = cross_check(&**vfs, dir, &state)?;
@@ -125,7 +131,8 @@ impl Store {
         if !is_read_only {
             tree.load_changes();
         }
-        let manifest = Arc::new(SharedManifest::new(vfs.clone(), dir, tree.options.clone(), manifest));
+        let clock = environment.clock.clone();
+        let manifest = Arc::new(SharedManifest::new(vfs.clone(), clock, dir, tree.options.clone(), manifest));
         let (recovered, pending) =
             recover(&tree, &mut applier, (!is_read_only).then_some(&manifest), dir, &state)?;
         tree.add_recovered_padding(&mut applier, recovered.padding_bytes);
@@ -146,6 +153,7 @@ impl Store {
             // Write to the manifest before the log creates a segment: on a full disk, the open then fails here, and
             // leaves no new segment.
             manifest.make_durable(changed_options)?;
+            manifest.tidy_history(&found.orphans);
             // Orphans are deleted only after `make_durable`: before it, a power loss could bring back an older
             // manifest that names them. They hold no acknowledged data, because a file is recorded in the manifest
             // before anything in it is acknowledged.
@@ -216,6 +224,10 @@ impl Store {
                 .cold
                 .worker
                 .get_or_init(|| executor.spawn("cold", Box::new(ColdWorker::new(shared.clone()))));
+        }
+        if keeps_history {
+            let worker = HistoryWorker::new(shared.clone(), HistoryArchive::new(vfs.clone(), dir, &state));
+            shared.manifest.history.attach(executor.spawn("history", Box::new(worker)));
         }
         let values = ValueLoader::new(
             shared.log.clone(),
@@ -422,8 +434,9 @@ impl Replayer<'_> {
         }
         let Some(oldest) = self.tree.view().frozen.first().cloned() else { return Ok(()) };
         let number = manifest.allocate_file_number();
+        let began = manifest.clock.monotonic();
         flush::flush(self.tree, &oldest, number, &super::WorkProgress::default(), |edits| {
-            manifest.commit("flush in recovery", edits).map(drop)
+            manifest.commit_job("flush in recovery", edits, began, flush::job_record(&oldest))
         })
     }
 

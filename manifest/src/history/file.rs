@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
-use kv_vfs::File;
+use kv_vfs::{File, IoMode, Vfs};
 
 use super::jobs::JobRecord;
 use super::packed::{self, BLOCK_MAGIC, PackedHeader};
@@ -44,7 +45,7 @@ pub(super) struct HistoryFile {
     pub(super) packed: Option<PackedHeader>,
     /// `None` if the header is damaged.
     pub(super) incarnation: Option<u64>,
-    len: u64,
+    pub(super) len: u64,
     /// Offset of the next frame or block.
     offset: u64,
     /// Offset from which on an unreadable end may be a write that was never acknowledged.
@@ -53,7 +54,8 @@ pub(super) struct HistoryFile {
 }
 
 impl HistoryFile {
-    pub(super) fn new(file: Arc<dyn File>) -> io::Result<Self> {
+    pub(super) fn open(vfs: &dyn Vfs, path: &Path) -> io::Result<Self> {
+        let file = vfs.open_read(path, IoMode::Buffered)?;
         let len = file.len()?;
         let name = file.path().file_name().unwrap_or_default().to_string_lossy().into_owned();
         let ready = VecDeque::new();
@@ -66,6 +68,17 @@ impl HistoryFile {
     /// Returns true if the header is that of a later format.
     pub(super) fn is_newer(&self) -> bool {
         matches!(self.ready.front(), Some(FilePiece::Damage(damage)) if damage.is_newer)
+    }
+
+    /// Returns number and time of the change-set with which the file begins; `None` if it begins with damage.
+    pub(super) fn first_number_and_time(mut self) -> Option<(u64, u64)> {
+        if let Some(header) = self.packed {
+            return Some((header.first_number, header.first_ms)).filter(|_| header.first_number > 0);
+        }
+        match self.next()? {
+            FilePiece::ChangeSet(first) => number_and_time(&first.payload),
+            _ => None,
+        }
     }
 
     fn read_header(&mut self) {
@@ -138,8 +151,11 @@ impl HistoryFile {
                 }
                 continue;
             };
-            let magics = (from..).zip(bytes.windows(4)).filter(|(_, at)| *at == FRAME_MAGIC || *at == BLOCK_MAGIC);
-            if let Some(found) = magics.map(|(offset, _)| offset).find(|offset| self.intact_at(*offset).is_ok()) {
+            let magics =
+                (from..).zip(bytes.windows(4)).filter(|(_, at)| *at == FRAME_MAGIC || *at == BLOCK_MAGIC);
+            if let Some(found) =
+                magics.map(|(offset, _)| offset).find(|offset| self.intact_at(*offset).is_ok())
+            {
                 return found;
             }
             from = end;
@@ -157,7 +173,12 @@ impl HistoryFile {
                 self.offset = self.find_intact(offset + 1);
                 if self.offset == self.len && offset >= self.durable_bytes && self.packed.is_none() {
                     let file = self.file.path().into();
-                    self.ready.push_back(FilePiece::Torn(TornTail { file, offset, bytes: self.len - offset, why }));
+                    self.ready.push_back(FilePiece::Torn(TornTail {
+                        file,
+                        offset,
+                        bytes: self.len - offset,
+                        why,
+                    }));
                 } else {
                     self.mark(offset, self.offset, why);
                 }
@@ -210,7 +231,11 @@ impl Iterator for HistoryFile {
         }
         if self.ready.is_empty() && self.len < self.durable_bytes {
             let durable = std::mem::take(&mut self.durable_bytes);
-            self.mark(self.len, durable, format!("the file ends here, but its first {durable} bytes were durable"));
+            self.mark(
+                self.len,
+                durable,
+                format!("the file ends here, but its first {durable} bytes were durable"),
+            );
         }
         self.ready.pop_front()
     }

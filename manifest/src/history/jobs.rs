@@ -14,7 +14,7 @@ const PAYLOAD_BYTES: usize = 40;
 /// Length of a record in the file of jobs. All have the same length, so damage hides no later one.
 pub(super) const RECORD_BYTES: usize = frame::HEADER + PAYLOAD_BYTES;
 /// Highest number of records in the file of jobs. A manifest with as many change-sets has at least 1 GiB.
-pub(super) const RECORDS_MAX: usize = 1 << 18;
+pub const JOB_RECORDS_MAX: usize = 1 << 18;
 
 /// Facts of a job that the edits of its change-set do not tell. 0: the edits tell it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,14 +91,16 @@ impl JobRecord {
                     removes_files = true;
                     // The owner of a file counts the values of all segments in it.
                     let known = before.and_then(|state| state.segments.get(segment));
-                    let sealed = known.filter(|known| !known.remapped).and_then(|owner| owner.sealed.as_ref());
+                    let sealed =
+                        known.filter(|known| !known.remapped).and_then(|owner| owner.sealed.as_ref());
                     input.add(sealed.map_or(0, |sealed| sealed.values), 0);
                 }
                 _ => {}
             }
         }
         let input = (before.is_some() || !removes_files).then_some(input);
-        let freed = |input: JobVolume| if removes_files { input.bytes.saturating_sub(output.bytes) } else { 0 };
+        let freed =
+            |input: JobVolume| if removes_files { input.bytes.saturating_sub(output.bytes) } else { 0 };
         JobFigures {
             duration_ms: self.duration_ms,
             input,
@@ -135,14 +137,16 @@ impl JobRecord {
     }
 }
 
-/// Returns the intact records in the file of jobs, by change-set. The file is never synced, so a crash may leave any part
-/// of it: the lack of a record is no damage.
-pub(super) fn read_jobs(vfs: &dyn Vfs, dir: &Path) -> BTreeMap<u64, JobRecord> {
-    let bytes = vfs.read_all(&dir.join(HISTORY_JOBS), (RECORDS_MAX * RECORD_BYTES) as u64).unwrap_or_default();
+/// Returns the intact records in the file of jobs, by change-set, and the length of the file. It is never synced, so a
+/// crash may leave any part of it: the lack of a record is no damage.
+pub(super) fn read_jobs(vfs: &dyn Vfs, dir: &Path) -> (BTreeMap<u64, JobRecord>, u64) {
+    let bytes =
+        vfs.read_all(&dir.join(HISTORY_JOBS), (JOB_RECORDS_MAX * RECORD_BYTES) as u64).unwrap_or_default();
     let decode = |record: &[u8]| {
         let (payload, _) = frame::decode(record, PAYLOAD_BYTES as u32).ok()?;
-        let [number, duration_ms, input_versions, input_bytes, output_bytes] = super::packed::numbers(payload)?;
+        let [number, duration_ms, input_versions, input_bytes, output_bytes] =
+            super::packed::numbers(payload)?;
         Some((number, JobRecord { duration_ms, input_versions, input_bytes, output_bytes }))
     };
-    bytes.chunks(RECORD_BYTES).filter_map(decode).collect()
+    (bytes.chunks(RECORD_BYTES).filter_map(decode).collect(), bytes.len() as u64)
 }

@@ -23,19 +23,20 @@ const ZSTD_LEVEL: i32 = 3;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct PackedHeader {
     pub(super) incarnation: u64,
-    /// Number of the first change-set.
+    /// Number of the first change-set; 0 if there is none.
     pub(super) first_number: u64,
     /// Time of the first change-set.
     pub(super) first_ms: u64,
-    /// Highest time of a change-set.
-    pub(super) last_ms: u64,
+    /// Time at which the file was written. The next manifest began before that.
+    pub(super) packed_ms: u64,
     /// Length of the file.
     pub(super) bytes: u64,
 }
 
 impl PackedHeader {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let fields = [VERSION, self.incarnation, self.first_number, self.first_ms, self.last_ms, self.bytes];
+        let fields =
+            [VERSION, self.incarnation, self.first_number, self.first_ms, self.packed_ms, self.bytes];
         let mut out = FILE_MAGIC.to_vec();
         frame::encode(fields.map(u64::to_le_bytes).as_flattened(), &mut out);
         out
@@ -44,8 +45,8 @@ impl PackedHeader {
     /// Returns the version and the header; `None` if the bytes do not begin with an intact header.
     pub(super) fn decode(bytes: &[u8]) -> Option<(u64, Self)> {
         let (payload, _) = frame::decode(bytes.strip_prefix(&FILE_MAGIC)?, HEADER_BYTES as u32).ok()?;
-        let [version, incarnation, first_number, first_ms, last_ms, bytes] = numbers(payload)?;
-        Some((version, Self { incarnation, first_number, first_ms, last_ms, bytes }))
+        let [version, incarnation, first_number, first_ms, packed_ms, bytes] = numbers(payload)?;
+        Some((version, Self { incarnation, first_number, first_ms, packed_ms, bytes }))
     }
 }
 

@@ -6,9 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kv_vfs::{IoMode, Vfs};
+use kv_vfs::Vfs;
 
-use super::file::{EncodedChangeSet, FilePiece, HistoryFile, number_and_time};
+use super::file::{EncodedChangeSet, FilePiece, HistoryFile};
 use super::jobs::{JobFigures, JobRecord, read_jobs};
 use crate::coding::{DecodeError, REWRITE_CAUSE, decode_change_set};
 use crate::edit::{ChangeSet, Edit};
@@ -124,7 +124,7 @@ impl HistoryReader {
     /// [`crate::Manifest::open`].
     pub fn of_directory(vfs: Arc<dyn Vfs>, dir: &Path, start: HistoryStart) -> Result<Self, ManifestError> {
         // Before the files: a record leaves the file of jobs only after a packed file has it.
-        let jobs = read_jobs(&*vfs, dir);
+        let (jobs, _) = read_jobs(&*vfs, dir);
         let mut directory = HistoryDirectory { vfs, dir: dir.into(), unread: BTreeSet::new(), current: None };
         let current = directory.list(0)?;
         let damage = match current {
@@ -144,7 +144,7 @@ impl HistoryReader {
     /// # Errors
     /// The file cannot be opened.
     pub fn of_file(vfs: &dyn Vfs, path: &Path) -> Result<Self, ManifestError> {
-        let file = HistoryFile::new(vfs.open_read(path, IoMode::Buffered)?)?;
+        let file = HistoryFile::open(vfs, path)?;
         Ok(Self { file: Some(file), ..Self::empty() })
     }
 
@@ -181,7 +181,12 @@ impl HistoryReader {
         if let Some(Err(why)) = self.state.as_mut().map(|state| state.apply(&found.change_set)) {
             self.state = None;
             let why = format!("change-set {} is invalid: {why}", found.change_set.number);
-            self.ready.push_front(HistoryItem::Damage(HistoryDamage::new(&found.file, found.offset, found.length, why)));
+            self.ready.push_front(HistoryItem::Damage(HistoryDamage::new(
+                &found.file,
+                found.offset,
+                found.length,
+                why,
+            )));
         }
     }
 
@@ -189,8 +194,15 @@ impl HistoryReader {
     fn advance(&mut self) -> Option<()> {
         let Some(piece) = self.file.as_mut().and_then(Iterator::next) else {
             self.file = None;
-            match self.directory.as_mut()?.open_next()? {
-                Ok(file) => self.file = Some(file),
+            let directory = self.directory.as_mut()?;
+            match directory.open_next()? {
+                Ok(file) => {
+                    if file.packed.is_none() {
+                        // A running node has added records since.
+                        self.jobs.append(&mut read_jobs(&*directory.vfs, &directory.dir).0);
+                    }
+                    self.file = Some(file);
+                }
                 Err(damage) => self.ready.push_back(HistoryItem::Damage(damage)),
             }
             return Some(());
@@ -211,7 +223,9 @@ impl HistoryReader {
             Ok(change_set) => change_set,
             Err(DecodeError::UnknownKind { kind, number }) => {
                 let what = format!("edit kind {kind} in change-set {number}");
-                return self.ready.push_back(HistoryItem::Damage(HistoryDamage::newer(&file, offset, length, &what)));
+                return self
+                    .ready
+                    .push_back(HistoryItem::Damage(HistoryDamage::newer(&file, offset, length, &what)));
             }
             Err(why) => {
                 let damage = HistoryDamage::new(&file, offset, length, why.to_string());
@@ -233,7 +247,8 @@ impl HistoryReader {
         self.last_number = Some(number);
         let is_contiguous = self.ready.is_empty();
         let record = encoded.job.or_else(|| self.jobs.get(&number).copied()).filter(|_| !is_snapshot);
-        let job = record.map(|record| record.figures(&change_set, self.state.as_ref().filter(|_| is_contiguous)));
+        let job =
+            record.map(|record| record.figures(&change_set, self.state.as_ref().filter(|_| is_contiguous)));
         let found = HistoryChangeSet { file, offset, length, change_set, is_snapshot, job };
         self.ready.push_back(HistoryItem::ChangeSet(found));
     }
@@ -301,18 +316,18 @@ impl HistoryDirectory {
     }
 
     fn open(&self, number: u64) -> io::Result<HistoryFile> {
-        let open = |name: String| self.vfs.open_read(&self.dir.join(name), IoMode::Buffered);
+        let open = |name: String| HistoryFile::open(&*self.vfs, &self.dir.join(name));
         // In the order in which a rewrite renames the file.
-        HistoryFile::new(match open(manifest_name(number)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => open(history_name(number))?,
-            opened => opened?,
-        })
+        match open(manifest_name(number)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => open(history_name(number)),
+            opened => opened,
+        }
     }
 
     /// Skips the files before the newest one that begins before `start`.
     fn skip_to(&mut self, start: HistoryStart) {
         let begins_before = |number: &u64| {
-            let first = || self.open(*number).ok().and_then(first_number_and_time);
+            let first = || self.open(*number).ok().and_then(HistoryFile::first_number_and_time);
             match start {
                 HistoryStart::Oldest => false,
                 HistoryStart::Number(wanted) => first().is_some_and(|(first, _)| first < wanted),
@@ -340,20 +355,14 @@ impl HistoryDirectory {
                 return Some(Err(HistoryDamage::new(&name, 0, 0, error.to_string())));
             }
             if was_current && self.current == Some(number) {
-                return Some(Err(HistoryDamage::new(CURRENT, 0, 0, format!("it names {name}, which is missing"))));
+                return Some(Err(HistoryDamage::new(
+                    CURRENT,
+                    0,
+                    0,
+                    format!("it names {name}, which is missing"),
+                )));
             }
             attempt += 1;
         }
-    }
-}
-
-/// Returns number and time of the change-set with which the file begins; `None` if it begins with damage.
-fn first_number_and_time(mut file: HistoryFile) -> Option<(u64, u64)> {
-    if let Some(header) = file.packed {
-        return Some((header.first_number, header.first_ms));
-    }
-    match file.next()? {
-        FilePiece::ChangeSet(first) => number_and_time(&first.payload),
-        _ => None,
     }
 }

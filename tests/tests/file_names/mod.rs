@@ -29,7 +29,8 @@ fn without_digits(name: &str) -> String {
 fn assert_is_known(name: &str) {
     assert!(names::is_own(name), "`names` does not know {name}");
     let kind = without_digits(name.strip_suffix(names::TEMPORARY_SUFFIX).unwrap_or(name));
-    let is_documented = documented_names().into_iter().any(|known| without_digits(known) == kind);
+    let is_documented =
+        documented_names().into_iter().any(|known| known == name || without_digits(known) == kind);
     assert!(is_documented, "docs/dev/format/manifest.md lacks {name}");
 }
 
