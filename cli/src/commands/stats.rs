@@ -67,6 +67,7 @@ fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
             ("recycled", _) => "if it stays large: end the backups and scans that keep files".into(),
             ("new", _) => "kvadmin flush shows what it is".into(),
             ("cold cache", _) => "lower cold.cache_bytes".into(),
+            ("history", _) => "lower engine.manifest_history_days".into(),
             ("foreign", _) => "move them away: kvadmin manifest check names them".into(),
             ("garbage", _) => "kvadmin compact, then kvadmin vlog gc run".into(),
             _ => String::new(),

@@ -319,6 +319,11 @@ section! {
     /// Overwritten and deleted values stay on the disk for as long. If `engine.keep_versions` is also set, a
     /// revision is readable while either setting keeps it. 0: none.
     keep_age_ms: u64 = 0, SettingKind::millis(0, 7 * 86_400_000);
+    /// Number of days for which the change-sets of the manifest stay, with the figures of each flush, compaction and GC
+    /// job. `kvadmin manifest history` shows them. 0: only those of the manifest in use, without figures.
+    manifest_history_days: u64 = 7, SettingKind::count(0, 3_650);
+    /// Limit for that history, in percent of the disk. Above it, and if the disk runs low, the oldest part is deleted early.
+    manifest_history_percent: u64 = 1, SettingKind::count(1, 100);
     /// Number of days in which the node reads each of its files once, to find damage. It repairs damage with copies from
     /// other nodes. 0: never.
     scrub_days: u64 = 14, SettingKind::count(0, 3_650);

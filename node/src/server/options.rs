@@ -46,6 +46,9 @@ pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal
         open_segments_max: usize::try_from(engine.open_segments_max).unwrap_or(usize::MAX),
         keep_versions: engine.keep_versions,
         keep_age: (engine.keep_age_ms > 0).then(|| Duration::from_secs(engine.keep_age_ms.div_ceil(1000))),
+        manifest_history_age: (engine.manifest_history_days > 0)
+            .then(|| Duration::from_secs(engine.manifest_history_days * 86_400)),
+        manifest_history_percent: engine.manifest_history_percent,
         compactions_max: usize::try_from(engine.compactions_max).unwrap_or(usize::MAX),
         base_bytes: engine.base_bytes,
         level_multiplier: engine.level_multiplier,

@@ -58,6 +58,7 @@ pub fn part_title(part: &str) -> &str {
         "followers" => "retained log",
         "recycled" => "recycled files",
         "foreign" => "foreign files",
+        "history" => "manifest history",
         other => other,
     }
 }
