@@ -33,6 +33,7 @@ pub mod full;
 pub mod healing;
 pub mod leader;
 mod lying_disk;
+pub mod manifest_history;
 pub mod node;
 pub mod scale;
 pub mod scenarios;

@@ -15,6 +15,7 @@ use kv_vfs::{MemVfs, Vfs};
 
 use crate::coverage::Coverage;
 use crate::crash::{Known, Subject};
+use crate::manifest_history::check_history;
 use crate::world::{TestProcess, dir, shared};
 pub use check::contents;
 pub use history::{Contents, History};
@@ -53,6 +54,7 @@ impl Subject for Embedded {
         "in clear key space",
         "in drop key space",
         "in unsynced write",
+        "Rename history file by history",
         "torn tail",
         "Create table while recovering",
         "Remove table while recovering",
@@ -60,6 +62,10 @@ impl Subject for Embedded {
     ];
     type Known = History;
     type Opened = Db;
+
+    fn examine(self, disk: &MemVfs, _: &TestProcess<History>) {
+        assert!(check_history(disk), "the history of the manifest has a gap");
+    }
 
     fn run(
         self,

@@ -42,6 +42,7 @@ const NOT_SEARCHED: [&str; 11] = [
     "/testing.rs",
     "lsm/src/offline",
     "manifest/src/tools.rs",
+    "manifest/src/history/reader.rs",
     "lsm/src/repair",
     "lsm/src/table/inspector.rs",
     "lsm/src/table/salvage.rs",

@@ -20,6 +20,7 @@ use kv_vfs::{DirLock, LockError, MemVfs, Vfs};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::dice::Dice;
+use crate::manifest_history::check_history;
 use crate::world::{TestProcess, dir, shared};
 pub(crate) use check::explain;
 pub use check::{assert_parts_are_stored_once, contents};
@@ -125,6 +126,14 @@ impl Subject for Node {
         "Rename CURRENT by the caller",
         "Remove manifest by the caller",
         "CreateDir directory by the caller",
+        // History of the manifest.
+        "Write file of jobs by history",
+        "Remove file of jobs by history",
+        "Sync history file by history",
+        "Rename history file by history",
+        "SyncDir directory by history",
+        "Remove history file by history",
+        "Remove history file by the caller",
         // Recovery.
         "torn tail",
         "uncommitted entries",
@@ -137,6 +146,11 @@ impl Subject for Node {
     ];
     type Known = Model;
     type Opened = Opened;
+
+    fn examine(self, disk: &MemVfs, _: &TestProcess<Model>) {
+        // The history need not be complete: the script drops it with a rewrite.
+        check_history(disk);
+    }
 
     fn run(self, seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<(), StoreError> {
         run::run(script::script(&mut Dice(seed)), vfs, process)

@@ -77,9 +77,11 @@ impl MeteredDisk {
     }
 
     fn metered(&self, inner: Arc<dyn File>, is_direct: bool) -> Arc<dyn File> {
-        let kind = inner.path().file_name().and_then(|name| names::parse(name.to_str()?));
+        let name = inner.path().file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let kind = names::parse(name);
         let is_table = matches!(kind, Some(FileName::Table(_)));
-        let is_segment = !is_table && !matches!(kind, Some(FileName::Manifest(_)));
+        let is_segment =
+            !is_table && !names::is_history(name) && !matches!(kind, Some(FileName::Manifest(_)));
         Arc::new(MeteredFile { inner, head: self.head.clone(), is_table, is_segment, is_direct })
     }
 }

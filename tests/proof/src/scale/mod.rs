@@ -6,6 +6,7 @@
 
 mod disk;
 mod gets;
+mod history;
 pub mod model;
 pub mod slow_disk;
 mod versions;

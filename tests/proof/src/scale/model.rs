@@ -13,6 +13,7 @@ use kv_lsm::cold::waiting;
 use kv_lsm::gc::GcOptions;
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{Options, Store, StoreError, VerifiableFile};
+use kv_manifest::names::{self, FileName};
 use kv_vfs::{Patience, Vfs};
 use kv_vlog::{Op, UploadId};
 use rustix::time::{ClockId, clock_gettime};
@@ -67,7 +68,7 @@ fn loading_options() -> Options {
     Options { log_flush_bytes_max: 1 << 30, gc, ..scaled }
 }
 
-fn key(segment: u64, stride: u64) -> Bytes {
+pub(super) fn key(segment: u64, stride: u64) -> Bytes {
     [&[stride as u8][..], &random_key(segment * STRIDES + stride)].concat().into()
 }
 
@@ -94,7 +95,8 @@ pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Re
     model.measure_absence()?;
     model.measure_cold_absence()?;
     model.measure_first_copy()?;
-    model.measure_gc()
+    model.measure_gc()?;
+    model.measure_history()
 }
 
 /// Measures only the part of [`run`] that concerns versions and buckets.
@@ -335,12 +337,11 @@ impl<'a> ScaleModel<'a> {
         Ok(())
     }
 
-    /// Returns the length of all files but the manifest, which is not scaled down.
+    /// Returns the length of all files but the manifest and its history, which are not scaled down.
     fn data_bytes(&self, name: &str) -> Result<u64, StoreError> {
         let files = self.vfs.list(&self.dir.join(name))?;
-        let is_manifest = |name: &str| {
-            matches!(kv_manifest::names::parse(name), Some(kv_manifest::names::FileName::Manifest(_)))
-        };
+        let is_manifest =
+            |name: &str| names::is_history(name) || matches!(names::parse(name), Some(FileName::Manifest(_)));
         Ok(files.iter().filter(|file| !is_manifest(&file.name)).map(|file| file.len).sum())
     }
 
