@@ -351,11 +351,9 @@ impl Manifest {
     /// Those of [`Manifest::append`].
     pub fn rewrite(&mut self) -> Result<(), ManifestError> {
         self.check_usable()?;
-        if !self.replaced.are_kept {
-            // First, so that the syncs of the rewrite make the removals durable.
-            self.replaced.remove_all(&*self.vfs, &self.dir).map_err(|e| self.poison(e.into()))?;
-        }
-        self.rewrite_state().map_err(|e| self.poison(e))
+        let rewritten =
+            if self.replaced.are_kept { self.rewrite_state() } else { self.rewrite_without_history() };
+        rewritten.map_err(|e| self.poison(e))
     }
 
     /// Replaces the options ([`Identity::options`]). They are durable on return. This rewrites the manifest,
@@ -479,6 +477,13 @@ impl Manifest {
         self.replaced.retire(&*self.vfs, &self.dir, old);
         self.state = state;
         Ok(())
+    }
+
+    fn rewrite_without_history(&mut self) -> Result<(), ManifestError> {
+        self.replaced.remove_all(&*self.vfs, &self.dir)?;
+        self.rewrite_state()?;
+        // Otherwise a power loss could bring back the old manifest, and the next start would keep it as history.
+        Ok(self.vfs.sync_dir(&self.dir)?)
     }
 
     /// Copies all frames to a new file, and makes that file the manifest in use.
