@@ -13,6 +13,7 @@ use super::reader::HistoryDamage;
 use crate::error::ManifestError;
 use crate::files::{TornTail, payload_of, read, read_frame};
 use crate::format::{self, FRAME_MAGIC, ManifestHeader};
+use crate::names::{history_name, manifest_name};
 
 /// Bytes that one read searches for the next frame or block.
 const SEARCH_BYTES: u64 = 64 << 10;
@@ -63,6 +64,17 @@ impl HistoryFile {
             Self { file, name, packed: None, incarnation: None, len, offset: 0, durable_bytes: len, ready };
         this.read_header();
         Ok(this)
+    }
+
+    /// Opens the manifest or the history file with this file number.
+    pub(super) fn open_numbered(vfs: &dyn Vfs, dir: &Path, number: u64) -> io::Result<Self> {
+        // In the order in which a rewrite renames the file.
+        match Self::open(vfs, &dir.join(manifest_name(number))) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Self::open(vfs, &dir.join(history_name(number)))
+            }
+            opened => opened,
+        }
     }
 
     /// Returns true if the header is that of a later format.

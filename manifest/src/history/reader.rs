@@ -10,6 +10,7 @@ use kv_vfs::Vfs;
 
 use super::file::{EncodedChangeSet, FilePiece, HistoryFile};
 use super::jobs::{JobFigures, JobRecord, read_jobs};
+use super::replaced::was_replaced;
 use crate::coding::{DecodeError, REWRITE_CAUSE, decode_change_set};
 use crate::edit::{ChangeSet, Edit};
 use crate::error::ManifestError;
@@ -299,11 +300,14 @@ impl HistoryDirectory {
         self.current = current.as_ref().ok().copied();
         // Twice: a listing may miss a file that is renamed meanwhile.
         let entries = [self.vfs.list(&self.dir)?, self.vfs.list(&self.dir)?];
-        let numbers = entries.iter().flatten().filter(|entry| !entry.is_dir).filter_map(|entry| {
-            match names::parse(&entry.name) {
-                Some(FileName::Manifest(number)) => Some(number),
-                _ => names::history_number(&entry.name),
-            }
+        let listed = || entries.iter().flatten().filter(|entry| !entry.is_dir).map(|entry| &entry.name);
+        let counts = |manifest: &u64| {
+            let was_replaced = |current| was_replaced(&*self.vfs, &self.dir, *manifest, listed(), current);
+            self.current.is_none_or(|current| *manifest >= current || was_replaced(current))
+        };
+        let numbers = listed().filter_map(|name| match names::parse(name) {
+            Some(FileName::Manifest(number)) => Some(number).filter(counts),
+            _ => names::history_number(name),
         });
         self.unread = numbers.filter(|number| *number >= from).collect();
         // A later manifest is unfinished. But it is all that is left if `CURRENT` names a missing file.
@@ -316,12 +320,7 @@ impl HistoryDirectory {
     }
 
     fn open(&self, number: u64) -> io::Result<HistoryFile> {
-        let open = |name: String| HistoryFile::open(&*self.vfs, &self.dir.join(name));
-        // In the order in which a rewrite renames the file.
-        match open(manifest_name(number)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => open(history_name(number)),
-            opened => opened,
-        }
+        HistoryFile::open_numbered(&*self.vfs, &self.dir, number)
     }
 
     /// Skips the files before the newest one that begins before `start`.

@@ -41,22 +41,16 @@ impl ReplacedManifests {
         }
     }
 
-    /// Deletes the stale files, or all if none are kept. Retires the orphans that begin before the manifest `current`: a
-    /// crash has interrupted their rewrite. Other orphans are copies, or unfinished.
+    /// Deletes the stale files, or all if none are kept. Retires the orphans whose rewrite a crash has interrupted.
     pub(crate) fn tidy(&mut self, vfs: &dyn Vfs, dir: &Path, current: u64, orphans: &[String]) {
         // A failure must not keep the store from starting. The next start tries again.
         if !self.are_kept {
             return drop(self.remove_all(vfs, dir));
         }
         std::mem::take(&mut self.stale).iter().for_each(|name| drop(remove(vfs, dir, name)));
-        let first_of = |number| {
-            let file = HistoryFile::open(vfs, &dir.join(manifest_name(number))).ok()?;
-            Some(file.first_number_and_time()?.0)
-        };
         for orphan in orphans {
             if let Some(FileName::Manifest(number)) = names::parse(orphan)
-                && number < current
-                && first_of(number).is_some_and(|first| Some(first) < first_of(current))
+                && was_replaced(vfs, dir, number, self.names.iter(), current)
             {
                 self.retire(vfs, dir, number);
             }
@@ -73,4 +67,21 @@ impl ReplacedManifests {
     pub(crate) fn take(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.names)
     }
+}
+
+/// Returns true if a rewrite has replaced the manifest `orphan`: it begins before the next history file among `names`, or
+/// before the manifest `current`. Other orphans are copies, or unfinished.
+pub(super) fn was_replaced<'a>(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    orphan: u64,
+    names: impl Iterator<Item = &'a String>,
+    current: u64,
+) -> bool {
+    let first_of =
+        |number| Some(HistoryFile::open_numbered(vfs, dir, number).ok()?.first_number_and_time()?.0);
+    let later = names.filter_map(|name| names::history_number(name)).filter(|number| *number > orphan);
+    let next = later.fold(current, u64::min);
+    orphan < current
+        && first_of(orphan).is_some_and(|first| first_of(next).is_none_or(|of_next| first < of_next))
 }
