@@ -25,6 +25,7 @@ fn reach(machine: &Machine) -> Duration {
 fn small_disk_options(reserve_bytes: u64) -> Options {
     let mut options = options();
     options.gc.reserve_bytes = reserve_bytes;
+    options.recycled_bytes_max = 0;
     options.group_bytes_max = 16 << 10;
     options
 }
@@ -50,17 +51,19 @@ fn history_has_seven_days_and_little_more() {
 #[test]
 fn history_stays_within_its_share_of_the_disk() {
     let mut machine = Machine::new();
-    machine.disk.set_space(4 << 20);
+    machine.disk.set_space(3 << 20);
     let db = machine.open(small_disk_options(32 << 10));
     let limit = machine.disk.space(dir()).unwrap().total / 100;
     let mut has_reached_limit = false;
-    for _ in 0..300 {
-        machine.work(&db, 1, Duration::from_secs(60));
+    for _ in 0..120 {
+        // Keeps the disk from running low.
+        db.gc_run().unwrap();
+        machine.work(&db, 4, Duration::from_secs(60));
         let bytes = machine.history_bytes();
         assert!(bytes <= limit && (bytes > limit / 2 || !has_reached_limit), "{bytes} of {limit}");
         has_reached_limit |= bytes > limit * 9 / 10;
     }
-    assert!(has_reached_limit && !check_history(&machine.disk));
+    assert!(has_reached_limit && !check_history(&machine.disk), "{} of {limit}", machine.history_bytes());
     let parts = db.store().disk_map(&Census::default()).unwrap().parts.by_name();
     assert_eq!(parts["history"], machine.history_files().iter().map(|file| file.disk_bytes).sum::<u64>());
     assert!(!parts.contains_key("foreign"));
@@ -71,16 +74,19 @@ fn history_stays_within_its_share_of_the_disk() {
 #[test]
 fn history_yields_to_a_full_disk() {
     let mut machine = Machine::new();
-    let reserve = 384 << 10;
+    let reserve = 192 << 10;
     let db = machine.open(Options { manifest_history_percent: 100, ..small_disk_options(reserve) });
     machine.work(&db, 150, HOUR);
-    assert!(machine.history_bytes() > reserve / 16);
+    assert!(machine.history_bytes() > reserve / 16, "{:?}", machine.history_files());
     let bytes_with = |machine: &Machine, free_bytes| {
-        machine.disk.set_space(free_bytes);
-        machine.executor.advance(Duration::from_secs(10));
+        // Another program takes what GC frees meanwhile.
+        for _ in 0..30 {
+            machine.disk.set_space(free_bytes);
+            machine.executor.advance(Duration::from_secs(1));
+        }
         machine.history_bytes()
     };
-    assert!((1..=reserve / 16).contains(&bytes_with(&machine, 2 * reserve)));
+    assert!((1..=reserve / 16).contains(&bytes_with(&machine, 2 * reserve)), "{:?}", machine.history_files());
     assert_eq!(bytes_with(&machine, reserve / 8), 0);
     machine.disk.set_space(1 << 30);
     machine.work(&db, 20, HOUR);

@@ -154,9 +154,10 @@ fn explicit_rewrite_and_restore_drop_the_history() {
         }
         let machine = machine.on(machine.disk.crash_clone(&Survival::Synced));
         assert_eq!(machine.history_files(), []);
+        let last = dump_manifest(&machine.disk, dir()).unwrap().state.number;
         let db = machine.open(options());
         machine.executor.run_until_idle();
-        assert_eq!(numbers(&machine.changes()), [db.store().state().number]);
+        assert_eq!(numbers(&machine.changes()), (last + 1..=db.store().state().number).collect::<Vec<_>>());
     }
 }
 

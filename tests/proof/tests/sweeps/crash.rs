@@ -10,7 +10,7 @@ use kv_proof::crash::{Figures, Share, Subject, enumerate};
 use kv_proof::embedded::{Embedded, LongestBatch};
 use kv_proof::node::Node;
 use kv_proof::world::{TestProcess, dir, shared};
-use kv_vfs::MemVfs;
+use kv_vfs::{MemVfs, Op};
 
 /// Tests crashes of the workloads of these seeds. Callers also check the number of crashes, because a change of
 /// the workload could make the test too small.
@@ -50,7 +50,11 @@ fn two_runs_do_the_same_operations() {
     fn log<S: Subject>(subject: S) -> Vec<String> {
         let disk = MemVfs::new();
         subject.run(1, &shared(&disk), &TestProcess::new(S::Known::default())).unwrap();
-        disk.log().into_iter().map(|op| format!("{op:?}")).collect()
+        // The random identity of an embedded database changes the length of compressed change-sets.
+        let text = |op: Op| {
+            if op.path.ends_with("HISTORY.tmp") { format!("{:?}", op.kind) } else { format!("{op:?}") }
+        };
+        disk.log().into_iter().map(text).collect()
     }
     assert!(log(Node) == log(Node));
     assert!(log(Embedded) == log(Embedded));
