@@ -91,7 +91,7 @@ impl TableDamage {
     }
 
     /// Finds the gaps of a table. Reads all of it.
-    pub(super) fn of(table: &Arc<Table>) -> Result<Self, TableError> {
+    pub(crate) fn of(table: &Arc<Table>) -> Result<Self, TableError> {
         let mut cursor = GapCursor::new(table.reader.clone());
         let mut gaps = Vec::new();
         cursor.seek_first()?;

@@ -289,6 +289,22 @@ pub fn decide(
     Decision { priority, plan: None, verdicts: decisions }
 }
 
+/// Plans a job for one file, whatever its garbage and its age are. The error is the reason why no job can take it.
+pub(super) fn decide_on_request(
+    candidate: &Candidate,
+    options: &GcOptions,
+    limits: &SpaceLimits,
+) -> Result<Plan, FileDecision> {
+    let mut decision = [(candidate.usage.file, FileDecision::Waiting)];
+    choose(std::slice::from_ref(candidate), &[0], &mut decision, options, limits);
+    match (reason_to_keep(candidate, options, Priority::Emergency, limits), &candidate.obstacle, decision) {
+        (Some(needed @ FileDecision::Needed(_)), ..) => Err(needed),
+        (_, Some(obstacle), _) => Err(FileDecision::Obstacle(obstacle.clone())),
+        (.., [(_, no_space @ FileDecision::NoRoom { .. })]) => Err(no_space),
+        _ => Ok(Plan::of([&candidate.usage], limits.group_bytes_max)),
+    }
+}
+
 /// Chooses waiting files in order, as many as fit into one job. Also returns the files that are left for
 /// other jobs.
 fn choose(

@@ -7,17 +7,16 @@ use std::sync::atomic::Ordering;
 use kv_vfs::Patience;
 
 use super::job::GcJob;
-use super::repairs::{DamagedValue, ValueName, is_lost};
+use super::losses::list_lost_values;
+use super::repairs::{DamagedValue, is_lost};
 use super::usage::{Eligibility, eligibility};
 use crate::cold::access::waiting;
 use crate::cold::files::ColdFile;
 use crate::compaction::KeyRange;
 use crate::error::StoreError;
-use crate::keeping::{history_of, object_of, record_name};
-use crate::key::{InternalValue, ValuePointer};
+use crate::keeping::{history_of, object_of};
 use crate::parts::PartPointers;
 use crate::read::values::{ScanItem, ScanRange};
-use crate::read::versions::{KeptVersion, VersionUse};
 use crate::store::view::Table;
 use crate::store::{ExportRecord, Store};
 
@@ -103,7 +102,7 @@ impl Store {
 
     /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that
     /// were deleted meanwhile.
-    fn files_to_repair(&self) -> BTreeSet<u64> {
+    pub(super) fn files_to_repair(&self) -> BTreeSet<u64> {
         let gc = &self.shared.gc_state;
         let (segments, mut files) = (gc.repairs.segments(), gc.damaged_files());
         let (dropped, deleted) = self.shared.manifest.with_state(|state| {
@@ -115,6 +114,7 @@ impl Store {
         });
         gc.repairs.forget(dropped.into_iter());
         gc.forget_damage(&deleted);
+        gc.repairs.retain_searches(|file| files.contains(&file));
         files
     }
 
@@ -151,7 +151,8 @@ impl Store {
             Err(error) if is_lost(&error) => error,
             done => return done,
         };
-        self.list_lost_values(&segments)?;
+        self.shared.gc_state.repairs.make_space(&segments);
+        list_lost_values(self, &[file].into())?;
         if self.awaits_copy(&segments)? {
             return Err(error);
         }
@@ -171,44 +172,6 @@ impl Store {
         drop(view);
         self.compact_range(&ScanRange::through(&range.smallest, &range.largest))?;
         collect()
-    }
-
-    /// Reads the values in these segments that a compaction would keep, so that [`Store::lost_values`] lists those that cannot
-    /// be read.
-    fn list_lost_values(&self, segments: &BTreeSet<u64>) -> Result<(), StoreError> {
-        let verify = |name: ValueName<'_>, at: &ValuePointer| {
-            let is_wanted = segments.contains(&at.segment);
-            match is_wanted.then(|| self.values.verify_record(name, at, &(0..at.value_bytes))) {
-                Some(Err(error)) if !is_lost(&error) => Err(error),
-                _ => Ok(()),
-            }
-        };
-        let verify_version = |version: &KeptVersion<'_>| {
-            if let InternalValue::Pointer(at, _) = &version.value {
-                let (key, seq) = record_name(version.key, version.revision, version.metadata);
-                verify(ValueName::of(&key, seq), at)?;
-            }
-            for part in version.parts.into_iter().flat_map(PartPointers::iter) {
-                verify(ValueName { key: &part.key, revision: part.seq, owner: version.key }, &part.pointer)?;
-            }
-            Ok(())
-        };
-        let keeps_past = self.oldest_revision().is_some();
-        let mut verified = Ok(());
-        self.visit_versions(ScanRange::default(), |version| {
-            let is_needed = match version.usage {
-                VersionUse::Live => true,
-                // A compaction keeps each version that is newer than the oldest past revision, even if no read can see it.
-                VersionUse::Past | VersionUse::Dead => {
-                    keeps_past && self.shared.gc_state.repairs.has_space_for_past_revisions()
-                }
-            };
-            if is_needed {
-                verified = verify_version(version);
-            }
-            verified.is_ok()
-        })?;
-        verified
     }
 
     /// Returns the last log entry in damaged files, as far as it is in tables. Once the log is purged up to this entry,

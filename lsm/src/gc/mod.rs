@@ -15,10 +15,12 @@ mod disk_usage;
 mod freeable;
 mod heal;
 pub(crate) mod job;
+mod losses;
 pub(crate) mod parts;
 mod references;
 pub(crate) mod repairs;
 mod schedule;
+mod single;
 pub(crate) mod state;
 pub(crate) mod usage;
 pub(crate) mod worker;
@@ -37,7 +39,11 @@ pub use disk_usage::{options_for_urgency, options_when_idle};
 #[doc(hidden)]
 pub use freeable::freeable_bytes;
 #[doc(hidden)]
+pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files};
+#[doc(hidden)]
 pub use parts::Live;
+#[doc(hidden)]
+pub use single::collect_segment;
 #[doc(hidden)]
 pub use usage::{ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
 

@@ -84,6 +84,8 @@ struct State {
     extra_bytes: u64,
     /// Damaged files for which a compaction was run, and when.
     compacted_at: BTreeMap<u64, Duration>,
+    /// Damaged files that were searched for lost values; true if the search has listed all of them.
+    searches: BTreeMap<u64, bool>,
 }
 
 impl DamagedValue {
@@ -157,6 +159,32 @@ impl Repairs {
     /// the newest values.
     pub(super) fn has_space_for_past_revisions(&self) -> bool {
         self.0.lock().damaged.len() < DAMAGED_MAX / 2
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.0.lock().damaged.len() >= DAMAGED_MAX
+    }
+
+    /// Removes the values of these segments from a full list. Otherwise deleted values would keep all others out of it.
+    pub(super) fn make_space(&self, segments: &BTreeSet<u64>) {
+        let damaged = &mut self.0.lock().damaged;
+        if damaged.len() >= DAMAGED_MAX {
+            damaged.retain(|(segment, _), _| !segments.contains(segment));
+        }
+    }
+
+    /// Returns whether the last search of a file has listed all its lost values; `None` if it was not searched.
+    pub(super) fn search_of(&self, file: u64) -> Option<bool> {
+        self.0.lock().searches.get(&file).copied()
+    }
+
+    pub(super) fn note_search(&self, files: &BTreeSet<u64>, is_complete: bool) {
+        self.0.lock().searches.extend(files.iter().map(|file| (*file, is_complete)));
+    }
+
+    /// Forgets the searches of all files for which `keep` returns false.
+    pub(crate) fn retain_searches(&self, keep: impl Fn(u64) -> bool) {
+        self.0.lock().searches.retain(|file, _| keep(*file));
     }
 
     /// Returns the values without a copy.

@@ -109,12 +109,16 @@ impl Store {
     /// Reads and checks every record of one segment. Skips a cold file, except inside
     /// [`waiting`](crate::cold::waiting).
     pub fn verify_segment(&self, segment: &kv_manifest::SegmentMeta) -> Result<Verified, StoreError> {
-        self.walk_segment(segment).inspect_err(|error| match error {
-            StoreError::Vlog(error) => self.note_log_damage(error),
-            StoreError::Io(why) if is_bad_sector(why) || why.kind() == ErrorKind::NotFound => {
-                self.shared.gc_state.note_damage(&names::segment_name(segment.file), &why.to_string());
+        self.walk_segment(segment).inspect_err(|error| {
+            // The file may have more damage than at its last search.
+            self.shared.gc_state.repairs.retain_searches(|file| file != segment.file);
+            match error {
+                StoreError::Vlog(error) => self.note_log_damage(error),
+                StoreError::Io(why) if is_bad_sector(why) || why.kind() == ErrorKind::NotFound => {
+                    self.shared.gc_state.note_damage(&names::segment_name(segment.file), &why.to_string());
+                }
+                _ => {}
             }
-            _ => {}
         })
     }
 
