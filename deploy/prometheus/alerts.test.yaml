@@ -87,6 +87,15 @@ tests:
         eval_time: 1m
         exp_samples: [{labels: '{alertname="KvnodeDiskFull",instance="a",node="1"}', value: 1}]
 
+  - name: KvnodeDiskFull fires if only long values are refused
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_problem{job="kvnode",instance="a",node="1",kind="disk-tight"}', values: '1x5'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: [{labels: '{alertname="KvnodeDiskFull",instance="a",node="1"}', value: 1}]
+
   - name: KvnodeDamaged fires after 5 minutes, and only for damage
     interval: 1m
     input_series:

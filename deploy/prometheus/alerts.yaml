@@ -95,7 +95,7 @@ groups:
           runbook_url: docs/runbook.md#kvnodejobstuck
 
       - alert: KvnodeDiskFull
-        expr: max without (kind) (kvnode_problem{kind=~"disk-low|disk-full"}) == 1
+        expr: max without (kind) (kvnode_problem{kind=~"disk-tight|disk-low|disk-full"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -89,7 +89,7 @@ starts! {
     VALUE_REPLACED = (Failure, Replaced, before(b';', texts::REPLACED));
     DISK_NEARLY_FULL = (Failure, DiskFull, "the disk is nearly full");
     DISK_FULL = (Failure, DiskFull, "the disk is full");
-    FEW_INODES = (Failure, DiskFull, "the disk has only ");
+    DISK_HAS_ONLY = (Failure, DiskFull, "the disk has only ");
     DISKS_NEARLY_FULL = (Failure, DiskFull, "the disks of nodes ");
     TOO_MANY_UPLOADS = (Failure, TooManyUploads, "a user may have ");
     TOO_MANY_UPLOAD_BYTES = (Failure, TooManyUploadBytes, "the unfinished uploads of this user have ");
@@ -199,10 +199,10 @@ impl KvError {
 #[doc(hidden)]
 pub mod texts {
     use super::{
-        BUCKET_CLOSED, BUCKET_NOT_EMPTY, BUCKET_STATE, DELETE_MARKER, DISK_FULL, DISK_NEARLY_FULL,
-        DISKS_NEARLY_FULL, EMPTIED_GROUP, FEATURE_OFF, FEW_INODES, FIRST_BYTES, KEYS_LOST, NO_SUCH_VERSION,
-        NO_TOKEN, QUOTA_REACHED, RESTORED_GROUP, SPANS_UNITS, TOO_MANY_UPLOAD_BYTES, TOO_MANY_UPLOADS,
-        UNKNOWN_TOKEN, VERSION_LOCKED,
+        BUCKET_CLOSED, BUCKET_NOT_EMPTY, BUCKET_STATE, DELETE_MARKER, DISK_FULL, DISK_HAS_ONLY,
+        DISK_NEARLY_FULL, DISKS_NEARLY_FULL, EMPTIED_GROUP, FEATURE_OFF, FIRST_BYTES, KEYS_LOST,
+        NO_SUCH_VERSION, NO_TOKEN, QUOTA_REACHED, RESTORED_GROUP, SPANS_UNITS, TOO_MANY_UPLOAD_BYTES,
+        TOO_MANY_UPLOADS, UNKNOWN_TOKEN, VERSION_LOCKED,
     };
     use crate::KvError;
     use crate::uploads::UPLOADS_MAX;
@@ -268,8 +268,17 @@ pub mod texts {
     #[must_use]
     pub fn few_inodes(free: u64) -> KvError {
         KvError::Failed(format!(
-            "{FEW_INODES}{free} free inodes, so it can hold hardly any more files: delete files of other \
+            "{DISK_HAS_ONLY}{free} free inodes, so it can hold hardly any more files: delete files of other \
              programs, and writes resume automatically"
+        ))
+    }
+
+    /// Returns the error for a long value that exceeds its share of the free disk space.
+    #[must_use]
+    pub fn no_space_for_long_value(free_bytes: u64) -> KvError {
+        KvError::Failed(format!(
+            "{DISK_HAS_ONLY}{} MiB free for puts, and a long value may take half of that; free disk space or delete keys",
+            free_bytes >> 20
         ))
     }
 
@@ -369,6 +378,15 @@ pub mod texts {
         KvError::Failed(format!(
             "{TOO_MANY_UPLOAD_BYTES}{bytes} bytes, and `limits.upload_bytes_max` allows \
              {bytes_max}; {UPLOADS_ADVICE}"
+        ))
+    }
+
+    /// Returns the error for a part of a user whose uploads have their share of the free disk space.
+    #[must_use]
+    pub fn uploads_fill_disk(bytes: u64) -> KvError {
+        KvError::Failed(format!(
+            "{TOO_MANY_UPLOAD_BYTES}{bytes} bytes, and may take only half of the disk space that is free for puts \
+             (`limits.upload_bytes_max`); {UPLOADS_ADVICE}"
         ))
     }
 

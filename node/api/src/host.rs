@@ -72,6 +72,9 @@ pub trait GatewayHost: Send + Sync {
     /// Returns the limits of uploads, and the free disk space.
     fn upload_space(&self) -> UploadSpace;
 
+    /// Notes that a value was refused because the disk has only `free_bytes` free for puts.
+    fn note_lack_of_space(&self, free_bytes: u64);
+
     /// Checks the keys and sizes of a write as a node with these limits does. Writes nothing.
     fn check_write(&self, limits: &Limits, write: &AtomicWrite) -> Result<(), KvError>;
 

@@ -7,6 +7,8 @@
 //! - The reserve file ([`Reserve`]): disk space that the log can still use when the disk is full. When only a
 //!   part of it is left, deletes are refused, too. So the log always has space for the entries that it has
 //!   accepted: a log without space ends the process.
+//!
+//! The limit of uploads refuses long values before `put_free_min` is reached. The guard reports that as `disk-tight`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -76,6 +78,9 @@ impl Keeps {
     const KINDS: u64 = 5;
 }
 
+/// Kind of the problem of a node whose disk is too full for long values. It is not [`DISK_LOW`], for which a leader refuses
+/// short values, too.
+const DISK_TIGHT: &str = "disk-tight";
 /// Kind of the problem of a node whose disk is nearly full.
 pub const DISK_LOW: &str = "disk-low";
 /// Kind of the problem of a node whose disk has no space left, not even for deletes.
@@ -101,6 +106,10 @@ struct Measured {
     put_free_min: AtomicU64,
     /// Free bytes below which GC of a large store is urgent.
     urgent_bytes: AtomicU64,
+    /// Size of the disk in bytes.
+    total_bytes: AtomicU64,
+    /// Bytes that must be free for puts to end the problem [`DISK_TIGHT`]; 0 without it.
+    tight_until_bytes: AtomicU64,
     /// Free inodes; `u64::MAX` if the file system has no fixed number.
     free_files: AtomicU64,
     /// First and last time at which a put found too little space; `None` after a put that found enough.
@@ -127,6 +136,8 @@ impl DiskGuard {
             admitted: 0.into(),
             put_free_min: 0.into(),
             urgent_bytes: 0.into(),
+            total_bytes: 0.into(),
+            tight_until_bytes: 0.into(),
             free_files: u64::MAX.into(),
             put_refused: Mutex::default(),
             can_move_files: false.into(),
@@ -147,6 +158,10 @@ impl DiskGuard {
                 let free_files = store.free_files().ok().flatten();
                 self.0.free_files.store(free_files.unwrap_or(u64::MAX), Ordering::Relaxed);
                 self.0.urgent_bytes.store(store.urgent_free_bytes().unwrap_or(0), Ordering::Relaxed);
+                let (vfs, dir) = store.data_dir();
+                if let Ok(disk) = vfs.space(dir) {
+                    self.0.total_bytes.store(disk.total, Ordering::Relaxed);
+                }
                 self.update(space);
                 // The report takes time for each file, so only a disk that runs low asks for it.
                 let is_needed = store.options().cold.objects.is_some() && self.gives_up(Keeps::PastRevisions);
@@ -267,11 +282,47 @@ impl DiskGuard {
         if available >= put_free_min {
             return self.check_files(PUT_FREE_FILES_MIN);
         }
-        match texts::disk_nearly_full(available, put_free_min, self.0.why_no_file_moves.lock().as_deref()) {
+        let why_not_cold = self.0.why_no_file_moves.lock();
+        Err(self.with_advice(texts::disk_nearly_full(available, put_free_min, why_not_cold.as_deref())))
+    }
+
+    fn with_advice(&self, refusal: KvError) -> KvError {
+        match refusal {
             KvError::Failed(why) if self.0.keeps_versions.load(Ordering::Relaxed) => {
-                Err(KvError::Failed(why + OLD_VERSIONS_ADVICE))
+                KvError::Failed(why + OLD_VERSIONS_ADVICE)
             }
-            refused => Err(refused),
+            refusal => refusal,
+        }
+    }
+
+    /// Returns the error for a long value that does not fit into `free_bytes`, the space that is free for puts.
+    pub(crate) fn refusal_of_value(&self, free_bytes: u64) -> KvError {
+        self.with_advice(texts::no_space_for_long_value(free_bytes))
+    }
+
+    /// Notes that a long value did not fit into `free_bytes`. Returns true if the disk is nearly full, which is then a
+    /// problem. Otherwise the value is just too long, and one client must not stop a rolling restart with it.
+    pub(crate) fn note_refused_value(&self, free_bytes: u64) -> bool {
+        let (_, put_free_min) = self.bytes();
+        let total_bytes = self.0.total_bytes.load(Ordering::Relaxed);
+        let nearly_full_below = put_free_min.clamp(total_bytes / 20, total_bytes / 5);
+        let is_nearly_full = free_bytes < nearly_full_below;
+        if is_nearly_full {
+            // More than `free_bytes`: the parts of the refused value become free again, which changes nothing.
+            let until_bytes = nearly_full_below.min(free_bytes.saturating_mul(2));
+            self.0.tight_until_bytes.fetch_max(until_bytes, Ordering::Relaxed);
+        }
+        is_nearly_full
+    }
+
+    /// Returns an error if a long value was refused, and little space has become free since.
+    fn check_long_values(&self) -> Result<(), KvError> {
+        let (available, put_free_min) = self.bytes();
+        let free_bytes = available.saturating_sub(put_free_min);
+        let ended = |until_bytes| (free_bytes >= until_bytes).then_some(0);
+        match self.0.tight_until_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, ended) {
+            Ok(_) => Ok(()),
+            Err(_) => Err(self.refusal_of_value(free_bytes)),
         }
     }
 
@@ -400,12 +451,13 @@ impl DiskGuard {
     /// Returns the problem of this node's disk, if there is any, for the cluster's health report.
     pub fn problems(&self, node: u64) -> Vec<Problem> {
         let further_bytes = 0;
-        let (kind, refused) = match self.check_space(KEPT_BY_CLIENT_WRITES, further_bytes) {
-            Err(refused) => (DISK_FULL, refused),
-            Ok(()) => match self.check_put() {
-                Err(refused) => (DISK_LOW, refused),
-                Ok(()) => return Vec::new(),
-            },
+        let checks = [
+            (DISK_FULL, self.check_space(KEPT_BY_CLIENT_WRITES, further_bytes)),
+            (DISK_LOW, self.check_put()),
+            (DISK_TIGHT, self.check_long_values()),
+        ];
+        let Some((kind, Err(refused))) = checks.into_iter().find(|(_, check)| check.is_err()) else {
+            return Vec::new();
         };
         let why = if let KvError::Failed(why) = refused { why } else { refused.to_string() };
         let message = format!("node {node}: {why}");

@@ -35,6 +35,8 @@ async fn each_cause_survives_the_wire() {
         (texts::disk_nearly_full(1, 2, Some("no file is old enough")), Cause::DiskFull),
         (texts::disk_full(), Cause::DiskFull),
         (texts::few_inodes(3), Cause::DiskFull),
+        (texts::no_space_for_long_value(3), Cause::DiskFull),
+        (texts::uploads_fill_disk(3), Cause::TooManyUploadBytes),
         (texts::disks_nearly_full(&[2, 3]), Cause::DiskFull),
         (texts::too_many_uploads(), Cause::TooManyUploads),
         (texts::feature_off("node 3 does not answer".into()), Cause::FeatureOff),

@@ -132,7 +132,13 @@ impl BodyWriter {
             _ => return Ok(()),
         };
         // Only a user with the right to write learns the figures. The limits do not hold for objects, nor in other groups.
-        if client.can_join_parts(key).await? && client.is_in_home_group(key) { Err(refusal) } else { Ok(()) }
+        if !client.can_join_parts(key).await? || !client.is_in_home_group(key) {
+            return Ok(());
+        }
+        if let StoreBodyError::NoSpace { free, .. } = refusal {
+            self.host.note_lack_of_space(free);
+        }
+        Err(refusal)
     }
 }
 

@@ -26,6 +26,7 @@ pub const PROBLEM_KINDS: &[&str] = &[
     "differs",
     "disk-full",
     "disk-low",
+    "disk-tight",
     "distant",
     "down",
     "group-detached",

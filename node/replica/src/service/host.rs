@@ -110,6 +110,10 @@ impl GatewayHost for Host {
         uploads::upload_space(&self.shared)
     }
 
+    fn note_lack_of_space(&self, free_bytes: u64) {
+        self.shared.disk.note_refused_value(free_bytes);
+    }
+
     fn check_write(&self, limits: &Limits, write: &AtomicWrite) -> Result<(), KvError> {
         writing::check_write(limits, write)
     }

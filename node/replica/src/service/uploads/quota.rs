@@ -28,6 +28,7 @@ use tokio::time::{Instant, timeout};
 use super::index::UploadIndex;
 use super::receipt_hashes::ReceiptHashes;
 use super::tally::{UploadBounds, UploadExcess, UploadKind, UploadState, UploadStep, UploadTally};
+use crate::disk::DiskGuard;
 use crate::raft::problem_of;
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
@@ -63,11 +64,24 @@ pub(crate) fn upload_space(shared: &Shared) -> UploadSpace {
     UploadSpace { bytes_max, multiparts_max, free_bytes: free_bytes.saturating_sub(put_free_min) }
 }
 
-fn refusal(space: &UploadSpace, excess: &UploadExcess) -> KvError {
-    match excess {
+/// `value_bytes`: stored bytes of the upload to which the refused write adds a part.
+fn refusal(disk: &DiskGuard, space: &UploadSpace, excess: &UploadExcess, value_bytes: u64) -> KvError {
+    match *excess {
         UploadExcess::Count(UploadKind::Multipart) => texts::too_many_multiparts(space.multiparts_max),
         UploadExcess::Count(_) => texts::too_many_uploads(),
-        UploadExcess::Bytes { bytes, max, .. } => texts::too_many_upload_bytes(*bytes, *max),
+        UploadExcess::Bytes { bytes, max, .. } if space.bytes_max.is_some() => {
+            texts::too_many_upload_bytes(bytes, max)
+        }
+        UploadExcess::Bytes { bytes, .. } => {
+            let free_without_uploads = space.free_bytes.saturating_add(bytes);
+            let is_nearly_full = disk.note_refused_value(free_without_uploads);
+            // The other uploads of the user are the cause only if the part would pass without them.
+            if is_nearly_full || value_bytes >= free_without_uploads / 2 {
+                disk.refusal_of_value(free_without_uploads)
+            } else {
+                texts::uploads_fill_disk(bytes)
+            }
+        }
     }
 }
 
@@ -197,7 +211,7 @@ impl Uploads {
                 };
                 let has_changed = !tally.to_read(Some(limited)).is_empty();
                 if !has_changed && !is_storing {
-                    return Err(refusal(&space, &excess));
+                    return Err(refusal(&call.disk, &space, &excess, tally.stored_bytes_of(&steps)));
                 }
                 has_changed.then(|| limited.to_owned())
             };

@@ -234,6 +234,12 @@ impl UploadTally {
         self.leased.iter().copied().collect()
     }
 
+    /// Returns the stored bytes of the longest upload that these steps concern.
+    pub(super) fn stored_bytes_of(&self, steps: &[(UploadId, UploadStep)]) -> u64 {
+        let uploads = steps.iter().filter_map(|(id, _)| self.uploads.get(id));
+        uploads.map(|upload| upload.state.stored_bytes).max().unwrap_or(0)
+    }
+
     /// Returns the highest number of uploads of this kind that one user has.
     pub(super) fn highest_count(&self, kind: UploadKind) -> usize {
         self.by_user.values().map(|sums| sums.count(kind)).max().unwrap_or(0)
