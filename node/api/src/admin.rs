@@ -418,6 +418,49 @@ pub trait Admin {
     async fn bypassing_users() -> Result<Vec<String>, KvError>;
     /// Replaces the token of a user, and returns the user; `None`: there is none with this name.
     async fn rotate_user(name: String, token: SecretKey) -> Result<Option<OwnUser>, KvError>;
+    /// Returns the keys that the known damage of this node concerns. Nodes of commit fe6043cd do not support it, nor the
+    /// following calls.
+    async fn damaged_keys() -> Result<DamagedKeys, KvError>;
+    /// Collects the file that has the values of a segment, whatever its garbage is. Fails with the reason if GC cannot take it.
+    async fn collect_segment(segment: u64) -> Result<GcRun, KvError>;
+}
+
+/// Keys that a node cannot read, as far as the caller may see them.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedKeys {
+    /// Current values and kept versions that are damaged, by key.
+    pub values: Vec<DamagedVersion>,
+    /// Intervals in which tables have lost keys.
+    pub intervals: Vec<DamagedInterval>,
+    /// Number of further values and intervals, which are not within the prefixes of the caller.
+    pub withheld: u64,
+    /// False if the damage may concern more keys: a search has not ended or has failed, or a limit is reached.
+    pub is_complete: bool,
+}
+
+/// A value that a node cannot read.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedVersion {
+    /// The key.
+    pub key: Bytes,
+    /// Id of the version, 0 for the null version; `None` if a write or a delete of the key removes the value.
+    pub version: Option<u64>,
+    /// False for an old version.
+    pub is_current: bool,
+}
+
+/// Interval in which a table has lost keys. Its bounds are stored keys, so those of old versions are hidden ones.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedInterval {
+    /// Number of the table.
+    pub table: u64,
+    /// Start, inclusive.
+    pub first: Bytes,
+    /// End, inclusive.
+    pub last: Bytes,
 }
 
 /// Result of a comparison of the contents of all members.

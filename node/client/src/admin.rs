@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
-        CompactReport, ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport,
-        ScrubReport, SegmentStatus, TablesReport, VerifyReport,
+        CompactReport, ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem,
+        RecallReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
@@ -255,6 +255,15 @@ impl Admin {
         self.ask(&self.route(), repeat, &|| AdminRequest::Scrub { run }, reply!(Scrub)).await
     }
 
+    /// Returns the keys that the known damage of the node concerns.
+    ///
+    /// # Errors
+    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    #[doc(hidden)]
+    pub async fn damaged_keys(&self) -> Result<DamagedKeys, Error> {
+        self.call(&|| AdminRequest::DamagedKeys {}, reply!(DamagedKeys)).await
+    }
+
     /// Compares the contents of all members. Each of them reads all of its data, which takes long: see
     /// [`Client::with_deadline`].
     ///
@@ -459,6 +468,17 @@ impl Admin {
     /// See [`Error`].
     pub async fn gc_run(&self) -> Result<Vec<GcRun>, Error> {
         self.call(&|| AdminRequest::GcRun {}, reply!(GcRun)).await
+    }
+
+    /// Collects the file that has the values of a segment, whatever its garbage is.
+    ///
+    /// # Errors
+    /// [`Error::Failed`] with the reason if GC cannot take the file; [`Error::Protocol`] from an older node.
+    #[doc(hidden)]
+    pub async fn collect_segment(&self, segment: u64) -> Result<GcRun, Error> {
+        // With `Repeat::Read`, the other nodes would collect their segments of this number, too.
+        let request = || AdminRequest::CollectSegment { segment };
+        self.ask(&self.route(), Repeat::WriteOnce, &request, reply!(CollectSegment)).await
     }
 
     /// Pauses or resumes automatic garbage collection. A restart of the node ends the pause.

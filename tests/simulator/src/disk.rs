@@ -125,6 +125,18 @@ impl Disk {
         self.disk.files().iter().find_map(flip).expect("a file has the value");
     }
 
+    /// Flips a bit in each 256 bytes between two incompressible values of one file.
+    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+    pub fn damage_between(&self, first: &[u8], last: &[u8]) {
+        let flip = |path: &PathBuf| {
+            let content = self.disk.read_file(path).ok()?;
+            let offset_of = |value: &[u8]| content.windows(value.len()).position(|bytes| bytes == value);
+            let mut offsets = (offset_of(first)?..=offset_of(last)?).step_by(256);
+            offsets.try_for_each(|offset| self.disk.corrupt(path, offset as u64, 1)).ok()
+        };
+        self.disk.files().iter().find_map(flip).expect("a file has both values");
+    }
+
     /// Flips a bit in the first block of the newest table.
     #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
     pub fn damage_newest_table(&self) {

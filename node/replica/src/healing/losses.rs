@@ -88,15 +88,20 @@ pub(crate) async fn confirm_loss(repairer: &Repairer, key: &Bytes, item: ScanIte
     Ok(())
 }
 
+/// Returns the id by which users name a version; `None` if a write or a delete of its key removes it.
+pub(crate) fn kept_id(rules: &KeepRules, item: &ScanItem) -> Option<u64> {
+    let stamp = VersionStamp::of(item);
+    let is_kept = object_of(&item.key).is_some() || rules.rule_of(&item.key).is_some();
+    is_kept.then_some(if stamp.is_null { NULL_VERSION } else { stamp.id })
+}
+
 /// Names a current value or a kept version that cannot be read, and says what to do.
 fn advice_for(store: &Store, item: &ScanItem) -> String {
     let object = object_of(&item.key).unwrap_or_else(|| item.key.clone());
     let key = object.escape_ascii();
-    if KeepRules::of(store).rule_of(&object).is_none() {
+    let Some(id) = kept_id(&KeepRules::of(store), item).map(format_id) else {
         return format!("write or delete the key \"{key}\"");
-    }
-    let stamp = VersionStamp::of(item);
-    let id = format_id(if stamp.is_null { NULL_VERSION } else { stamp.id });
+    };
     format!(
         "mend version {id} of the key \"{key}\" with `kvadmin restore URL --prefix KEY --mend`, or remove it with \
          `kvadmin delete KEY --version {id} --accept-loss`"
@@ -120,10 +125,25 @@ pub(crate) async fn with_advice(store: &Arc<Store>, why: String) -> String {
 /// Returns the current value, or a kept version, that has this lost value or part.
 fn owner_of(store: &Arc<Store>, lost: &DamagedValue) -> Option<ScanItem> {
     let object = object_of(&lost.owner).unwrap_or_else(|| lost.owner.clone());
-    let current = store.find(&object).ok().flatten();
-    let old = store.scan(history_of(&object)).into_iter().flatten().map_while(Result::ok);
-    current.into_iter().chain(old).find(|version| {
-        VersionStamp::of(version).origin.unwrap_or(version.revision) == lost.revision
-            || version.parts().is_some_and(|parts| parts.iter().any(|part| part.seq == lost.revision))
-    })
+    let mut versions = versions_of(store, &object).map_while(Result::ok);
+    versions.find(|version| record_revisions(version).any(|revision| revision == lost.revision))
+}
+
+/// Returns the current value of an object, and then its kept versions.
+pub(crate) fn versions_of(
+    store: &Store,
+    object: &Bytes,
+) -> impl Iterator<Item = Result<ScanItem, StoreError>> {
+    let current = store.find(object).transpose();
+    let (old, failure) = match store.scan(history_of(object)) {
+        Ok(old) => (Some(old), None),
+        Err(error) => (None, Some(Err(error))),
+    };
+    current.into_iter().chain(old.into_iter().flatten()).chain(failure)
+}
+
+/// Returns the revisions in the records of a version: that of its value, and those of its parts.
+pub(crate) fn record_revisions(version: &ScanItem) -> impl Iterator<Item = u64> {
+    let parts = version.parts().into_iter().flat_map(|parts| parts.iter().map(|part| part.seq));
+    std::iter::once(VersionStamp::of(version).origin.unwrap_or(version.revision)).chain(parts)
 }

@@ -22,6 +22,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::blocking::run_blocking;
 use kv_lsm::compaction::KeyRange;
+use kv_lsm::gc::search_damaged_files;
 use kv_lsm::keeping::EntryResult;
 use kv_lsm::{
     DamagedValue, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList,
@@ -440,6 +441,12 @@ impl Repairer {
             Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) => {
                 tracing::warn!(target: LOG, why, "a damaged file was not repaired; trying again");
             }
+        }
+        // A repair ends at the first value without a copy, but the operator needs all keys.
+        if let Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) =
+            self.in_store(search_damaged_files).await
+        {
+            tracing::warn!(target: LOG, why, "the search for the keys of damaged values has failed");
         }
     }
 

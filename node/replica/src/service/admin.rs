@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{
     Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport,
-    ContentsReport, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport, ScrubReport,
+    ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport, ScrubReport,
     SegmentStatus, TablesReport, VerifyReport,
 };
 use kv_api::members::{Member, MemberChange, MembersChange};
@@ -23,7 +23,7 @@ use super::call::ClientCall;
 use super::maintenance::{self, WithoutLinks, run_job};
 use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
-use super::{access, backups, cold, inventory, scrub};
+use super::{access, backups, cold, damaged_keys, inventory, scrub};
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -90,6 +90,16 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {
         let runs = self.0.into().blocking(|shared| shared.store.gc_run()).await?;
         Ok(runs.into_iter().map(|run| GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }).collect())
+    }
+
+    async fn collect_segment(self, _: Context, segment: u64) -> Result<GcRun, KvError> {
+        let collect = move |shared: &Shared| kv_lsm::gc::collect_segment(&shared.store, segment);
+        match run_job(&self.0.into(), format!("request to collect segment {segment}"), collect).await? {
+            Ok(run) => Ok(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }),
+            Err(reason) => {
+                Err(KvError::Failed(format!("segment {segment} cannot be collected now: {reason}")))
+            }
+        }
     }
 
     async fn gc_pause(self, _: Context, paused: bool) -> Result<(), KvError> {
@@ -162,6 +172,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
             Ok(ScrubReport { node_id: raft.id(), damages: store.damages(), ..scrubs.counts() })
         };
         if run { scrub::run(&call).await } else { call.blocking(so_far).await }
+    }
+
+    async fn damaged_keys(self, _: Context) -> Result<DamagedKeys, KvError> {
+        let call = self.0.into();
+        let prefixes = call.user().map(|user| user.prefixes.clone()).unwrap_or_default();
+        call.blocking(move |shared| Ok(damaged_keys::list(&shared.store, prefixes))).await
     }
 
     async fn compare_contents(self, _: Context) -> Result<ContentsReport, KvError> {

@@ -6,6 +6,7 @@ mod backups;
 mod buckets;
 mod call;
 mod cold;
+mod damaged_keys;
 mod downloads;
 mod errors;
 mod hidden_keys;

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::healing::Repairer;
-use crate::healing::losses::with_advice;
 use crate::raft::Healing;
 
 const LOG: &str = "kvnode::service::scrub";
@@ -132,9 +131,6 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
     repair(shared).await;
     report.days = shared.scrubs.0.lock().days;
     report.damages.extend(shared.store.damages());
-    if let Some(last) = report.damages.pop() {
-        report.damages.push(with_advice(&shared.store, last).await);
-    }
     Ok(report)
 }
 

@@ -371,7 +371,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(59) {
+        match p.below(61) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
@@ -450,6 +450,8 @@ impl AnyCall for AdminRequest {
                 name: p.pick(&["bypass", "", "none"]).into(),
                 token: SecretKey::new(&Token::new([9; 32])),
             },
+            59 => Self::DamagedKeys {},
+            60 => Self::CollectSegment { segment: p.small(5).into() },
             39 => Self::StoreStatus {},
             // Only one in forty random commands would succeed.
             40 if p.has_ranges && p.one_in(2) => {

@@ -229,6 +229,13 @@ async fn collect_garbage(search: &SharedSearch, node: &Node) {
     };
     let outcome = wait().until(collect, |outcome| outcome == "Ok").await;
     search.lock().tally.count(AdminRequest::GcRun {}.kinds(), &outcome);
+    // GC can take the file that it has just written.
+    for file in node.client().admin().gc_status(false).await.unwrap().files {
+        let request = AdminRequest::CollectSegment { segment: file.owner };
+        let kinds = request.kinds();
+        let outcome = outcome_of(&ask(&admin, request).await);
+        search.lock().tally.count(kinds, &outcome);
+    }
 }
 
 /// Removes the members that do not run, and compares the others.

@@ -13,7 +13,27 @@ pub fn samples() -> Vec<Sample> {
         .chain(error_replies())
         .chain(super::ranges::of_admin())
         .chain(super::versions::of_admin())
+        .chain(of_single_keys_and_segments())
         .collect()
+}
+
+fn of_single_keys_and_segments() -> Vec<Sample> {
+    let keys = DamagedKeys {
+        values: vec![DamagedVersion { key: "key".into(), version: Some(300), is_current: true }],
+        intervals: vec![DamagedInterval { table: 7, first: "first".into(), last: "last".into() }],
+        withheld: 2,
+        is_complete: false,
+    };
+    let run = GcRun {
+        plan: GcPlan { files: vec![5], ..GcPlan::default() },
+        done: GcTotals { runs: 1, ..GcTotals::default() },
+    };
+    vec![
+        request_of("damaged keys", &AdminRequest::DamagedKeys {}),
+        reply_of("damaged keys", &AdminResponse::DamagedKeys(Ok(keys))),
+        request_of("collect a segment", &AdminRequest::CollectSegment { segment: 300 }),
+        reply_of("collect a segment", &AdminResponse::CollectSegment(Ok(run))),
+    ]
 }
 
 fn requests() -> Vec<Sample> {

@@ -95,7 +95,8 @@ impl Effect for KvRequest {
 
 impl Effect for AdminRequest {
     fn only_reads(&self) -> bool {
-        self.role() == UserRole::Read || matches!(self, Self::Users { .. } | Self::BypassingUsers { .. })
+        self.role() == UserRole::Read
+            || matches!(self, Self::Users { .. } | Self::BypassingUsers { .. } | Self::DamagedKeys { .. })
     }
 }
 
@@ -230,6 +231,8 @@ methods! {
         AddBypassingUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
         BypassingUsers { } needs Admin, Keys::None, "";
         RotateUser { } needs Admin, Keys::All, "all keys";
+        DamagedKeys { } needs Admin, Keys::None, "";
+        CollectSegment { } needs Admin, Keys::None, "";
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use kv_api::versions::ObjectLock;
+use kv_api::admin::DamagedVersion;
+use kv_api::versions::{ObjectLock, format_id};
 use kv_tests::{files, wait};
 
 use super::objects::store;
@@ -114,6 +115,17 @@ fn lose_value(world: &mut World, step: &Step, key: &str, version: &Version) -> u
     for machine in &site.machines.groups[group] {
         flip_value(site, machine, key, version);
     }
+    // In a group of several members, the scrub would wait 10 s for copies.
+    if site.machines.groups[group].len() > 1 {
+        return group;
+    }
+    let is_named = |value: &DamagedVersion| {
+        value.key == key && value.version.is_none_or(|id| format_id(id) == version.shown_id())
+    };
+    let admin = site.admin_of(&site.machines.groups[group][0]);
+    let named =
+        site.doors().call(admin.scrub(true)).and_then(|_| site.doors().call(admin.damaged_keys())).unwrap();
+    ensure!(Rule::ExitCode, named.values.iter().any(is_named), "{key} {version} is not among {named:?}");
     group
 }
 
