@@ -295,8 +295,15 @@ pub enum Gc {
         #[command(flatten)]
         at: OptionalDataDir,
     },
-    /// Collect all files of a node with at least 2 % garbage now.
-    Run(Nodes),
+    /// Collect all files of a node with at least 2 % garbage now, or one segment.
+    Run {
+        /// Collect only this segment, whatever its garbage is, or fail with the reason. Its number, or the name of its file.
+        #[arg(value_parser = segment, conflicts_with = "all_nodes")]
+        segment: Option<NumberOrFile>,
+        /// Nodes.
+        #[command(flatten)]
+        nodes: Nodes,
+    },
     /// Pause automatic garbage collection on a node, until `resume` or a restart.
     Pause(Nodes),
     /// Resume automatic garbage collection on a node.

@@ -285,7 +285,7 @@ pub enum Command {
 /// Commands for the verification of files that a node does by itself.
 #[derive(Debug, Subcommand)]
 pub enum Scrub {
-    /// Show how many files the node has verified since its start, and what is damaged. Exit 6 on damage.
+    /// Show how many files the node has verified since its start, and which files and keys are damaged. Exit 6 on damage.
     Status(Nodes),
     /// Verify all files now, and repair them. Exit 6 if damage remains.
     Run(Nodes),

@@ -10,10 +10,10 @@ use kv_api::admin::{
 };
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::problems_of_other_groups;
-use kv_client::{Admin, Cause, Error};
+use kv_client::{Admin, Cause, Client, Error};
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::{Change, Cluster};
 use crate::context::Context;
@@ -108,16 +108,23 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
     /// The document of `-o json`.
     #[derive(Serialize)]
     struct StatusJson<'a> {
-        #[serde(flatten)]
-        status: &'a ClusterStatus,
+        cluster_id: &'a str,
+        leader_id: Option<u64>,
+        nodes: Vec<NodeJson<'a>>,
         problems: &'a [Problem],
+    }
+    #[derive(Serialize)]
+    struct NodeJson<'a> {
+        #[serde(flatten)]
+        node: &'a NodeStatus,
+        version: Option<&'a String>,
     }
     let client = context.client()?;
     let ask = async |admin: Admin| admin.cluster_status().await;
     let status = context.ask_each(&client, ask, has_leader_and_majority);
     let ask = async |admin: Admin| admin.cluster_health().await;
     let health = context.ask_each(&client, ask, is_current);
-    let (status, health) = futures::future::join(status, health).await;
+    let (status, health, versions) = futures::future::join3(status, health, versions(&client)).await;
     let status = status?;
     let problems = match health {
         Ok(health) => health.problems,
@@ -126,9 +133,12 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
         Err(error) => return Err(error.into()),
     };
     if context.out.is_json() {
-        context.out.json(&StatusJson { status: &status, problems: &problems })?;
+        let ClusterStatus { cluster_id, leader_id, nodes } = &status;
+        let nodes = nodes.iter().map(|node| NodeJson { node, version: versions.get(&node.id) }).collect();
+        context.out.json(&StatusJson { cluster_id, leader_id: *leader_id, nodes, problems: &problems })?;
     } else {
         show_nodes(&status, context)?;
+        show_versions(&versions, context)?;
         show_problems(&problems, context)?;
     }
     // A cluster with one member down can still work. This command then succeeds, and `cluster health` fails.
@@ -136,6 +146,17 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
         && !is_removed(&problems)
         && !problems.iter().any(|problem| problem.kind == "no-quorum");
     Ok(if is_working { Exit::Ok } else { Exit::Unhealthy })
+}
+
+/// Returns the version of each member that has told it. An older or a slow node gives none, and the status is still shown.
+async fn versions(client: &Client) -> BTreeMap<u64, String> {
+    const WAIT_MAX: Duration = Duration::from_secs(2);
+    let admin = client.admin();
+    let recount = false;
+    let Ok(Ok((overview, _))) = timeout(WAIT_MAX, super::top::overview(&admin, recount)).await else {
+        return BTreeMap::new();
+    };
+    overview.members.into_iter().filter_map(|member| Some((member.id, member.version?))).collect()
 }
 
 async fn health(context: &mut Context) -> Result<Exit, Failure> {
@@ -259,6 +280,17 @@ fn show_nodes(status: &ClusterStatus, context: &mut Context) -> Result<(), Failu
         table.row(&mut context.out, row(node, status.leader_id))?;
     }
     table.end(&mut context.out)
+}
+
+/// Shows one line for each version. A further column would not fit into 80 characters.
+fn show_versions(versions: &BTreeMap<u64, String>, context: &mut Context) -> Result<(), Failure> {
+    let mut nodes_by_version = BTreeMap::<&str, Vec<String>>::new();
+    for (id, version) in versions {
+        nodes_by_version.entry(version).or_default().push(id.to_string());
+    }
+    nodes_by_version.iter().try_for_each(|(version, nodes)| {
+        context.out.text(&format!("version {}: node {}", keys::format(version.as_bytes()), nodes.join(", ")))
+    })
 }
 
 fn row(node: &NodeStatus, leader_id: Option<u64>) -> Vec<String> {

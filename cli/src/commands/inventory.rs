@@ -12,7 +12,7 @@ use kv_client::{Admin, Cause, Client, Error, Scan};
 use serde::Serialize;
 use serde_json::json;
 
-use super::key_versions::NewestVersions;
+use super::key_versions::{NewestVersions, advice_from_bucket};
 use super::node::require_attributes;
 use super::version_sizes::VersionSizes;
 use crate::context::{Context, SHORT_REQUEST_INTERVAL};
@@ -157,7 +157,7 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
             row(&others, old.total().bytes - shown, format!("({other_groups} more)")),
         )?;
     }
-    table.row(&mut context.out, row(&total, old.total().bytes, "(in all)".into()))?;
+    table.row(&mut context.out, row(&total, old.total().bytes, "(in all, before compression)".into()))?;
     table.end(&mut context.out)?;
     let largest =
         largest.iter().map(|(key, bytes)| format!("{} ({})", keys::format(key), short_size(*bytes)));
@@ -219,6 +219,7 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
     let versions = NewestVersions::read(&client, key, args.limit).await?;
     if revisions.is_empty() && versions.is_none() {
         let why = if keep.is_some() { "no past revision of it is kept" } else { NOT_KEPT };
+        let why = advice_from_bucket(&client, key).await.unwrap_or_else(|| why.into());
         let key = keys::format(key);
         return Err(Failure::new(Exit::NotFound, format!("no such key: {key}; {why}")));
     }

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::overview::short_size;
 use kv_api::versions::ObjectVersion;
-use kv_client::{Attributes, BrowseVersions, Cause, Client, Error, VersionCalls};
+use kv_client::{Attributes, BrowseVersions, Bytes, Cause, Client, Error, VersionCalls};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -85,6 +85,21 @@ impl NewestVersions {
         table.end(out)?;
         if self.has_more { out.text("the key has older versions: raise --limit") } else { Ok(()) }
     }
+}
+
+/// Explains why a key of a bucket with versions has no history. `None` in other buckets, or if the node does not tell.
+pub(super) async fn advice_from_bucket(client: &Client, key: &[u8]) -> Option<String> {
+    let calls = VersionCalls::new(client);
+    let folder = Bytes::from([key.strip_suffix(b"/").unwrap_or(key), b"/"].concat());
+    calls.versioning(&folder).await.ok()??;
+    let first = calls.list(BrowseVersions::prefix(folder.clone()).page_entries(1)).try_next().await.ok()?;
+    let folder = keys::as_argument(&folder);
+    Some(match first {
+        Some(_) => format!(
+            "it is a folder: `kvadmin ls {folder} --deleted` lists its deleted keys, and `kvadmin undo` brings them back"
+        ),
+        None => "its bucket keeps versions, but has none of this key".into(),
+    })
 }
 
 fn content_type(version: &ObjectVersion) -> Option<String> {

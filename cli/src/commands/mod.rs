@@ -28,6 +28,7 @@ mod restore;
 mod restore_keys;
 mod restore_loss;
 mod scan;
+mod scrub;
 mod share;
 mod sst;
 mod stat;
@@ -167,7 +168,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Restore(args) => boxed(restore::run(args, context)).await,
         Command::Verify(args) => boxed(verify::run(args, context)).await,
         Command::Cold(command) => boxed(cold::run(command, context)).await,
-        Command::Scrub(command) => boxed(node::scrub(&command, context)).await,
+        Command::Scrub(command) => boxed(scrub::run(&command, context)).await,
         Command::Manifest(args) => manifest::run(&args, context),
         Command::Vlog(args) => boxed(vlog::run(&args, context)).await,
         Command::Sst(args) => sst::run(&args, context),

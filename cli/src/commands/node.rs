@@ -1,4 +1,4 @@
-//! `flush`, `compact`, `checkpoint`, `scrub`: commands that a node executes on its store. The node continues even if
+//! `flush`, `compact`, `checkpoint`: commands that a node executes on its store. The node continues even if
 //! `--timeout` passes. `support-bundle`: collects the reports of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
 use futures::future::LocalBoxFuture;
-use kv_api::admin::{CheckpointReport, CompactReport, NodeStatus, Role, ScrubReport, TableSum};
+use kv_api::admin::{CheckpointReport, CompactReport, NodeStatus, Role, TableSum};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Browse, Client, Error};
 use serde::Serialize;
@@ -167,43 +167,6 @@ pub async fn checkpoint(args: &args::Checkpoint, context: &mut Context) -> Resul
     let (files, dir) = (count(*files, "file"), keys::format(report.dir.as_bytes()));
     context.out.result(&report, &format!("node {node_id}: {files}, {} in {dir}", short_size(*bytes)))?;
     Ok(Exit::Ok)
-}
-
-/// Runs `scrub status` and `scrub run`.
-///
-/// # Errors
-/// No node answers, or its version does not know the call.
-pub async fn scrub(command: &args::Scrub, context: &mut Context) -> Result<Exit, Failure> {
-    let (args::Scrub::Status(nodes) | args::Scrub::Run(nodes)) = command;
-    let run = matches!(command, args::Scrub::Run(_));
-    on_nodes(*nodes, context, async |_, context: &mut Context| scrub_node(run, context).await).await
-}
-
-async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let report = context.long_request(async |admin: Admin| admin.scrub(run).await).await??;
-    let ScrubReport { node_id, days, files, bytes, damaged, damages } = &report;
-    let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
-    lines.dedup();
-    let repaired = if *damaged > 0 && damages.is_empty() { ", all repaired" } else { "" };
-    let since = if run { "" } else { " since its start" };
-    lines.push(format!(
-        "node {node_id}: {}, {} verified{since}, {damaged} damaged{repaired}",
-        count(*files, "file"),
-        short_size(*bytes)
-    ));
-    lines.push(match days {
-        0 => "the node verifies files on request only (engine.scrub_days = 0)".into(),
-        days => format!("the node verifies each file once in {}", count(*days, "day")),
-    });
-    context.out.result(&report, &lines.join("\n"))?;
-    if damages.is_empty() {
-        return Ok(Exit::Ok);
-    }
-    message(
-        "the damage is not repaired: no other node has sent this data, the disk is full, or a scan still reads an \
-         older state. The log of the node has the reason; see docs/runbook.md",
-    );
-    Ok(Exit::Corruption)
 }
 
 #[derive(Serialize)]

@@ -26,7 +26,8 @@ pub async fn run(args: &args::Stats, context: &mut Context) -> Result<Exit, Fail
     }
     if let Some(disk) = &disk_use {
         context.out.text(&format!("{}\n", disk.summary))?;
-        parts(disk, &mut context.out)?;
+        parts(disk, stats.segments.held_bytes, &mut context.out)?;
+        context.out.text("Sizes are after compression; `kvadmin du` counts values before it.")?;
         context.out.line("")?;
     }
     levels(&stats.levels, &mut context.out)?;
@@ -53,7 +54,8 @@ struct StatsJson<'a> {
     disk_use: Option<&'a DiskOverview>,
 }
 
-fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
+/// `held_bytes`: size of the obsolete files that readers keep. They count as recycled files.
+fn parts(disk: &DiskOverview, held_bytes: u64, out: &mut Output) -> Result<(), Failure> {
     let mut table =
         TextTable::new(&[("PART", Align::Left), ("SIZE", Align::Right), ("TO FREE IT", Align::Left)]);
     let mut parts: Vec<_> = disk.parts.iter().collect();
@@ -64,7 +66,8 @@ fn parts(disk: &DiskOverview, out: &mut Output) -> Result<(), Failure> {
             ("versions", _) => "kvadmin bucket prune: see kvadmin du".into(),
             ("past", Some(keep)) => format!("lower {keep}"),
             ("followers", _) => "if it stays large: kvadmin cluster health".into(),
-            ("recycled", _) => "if it stays large: end the backups and scans that keep files".into(),
+            ("recycled", _) if held_bytes > 0 => "end the readers that KEPT FOR lists".into(),
+            ("recycled", _) => "nothing: the log reuses them, and a low disk frees them".into(),
             ("new", _) => "kvadmin flush shows what it is".into(),
             ("cold cache", _) => "lower cold.cache_bytes".into(),
             ("history", _) => "lower engine.manifest_history_days".into(),

@@ -16,7 +16,7 @@ use super::cold;
 use super::node::on_nodes;
 use crate::args::{Gc, NumberOrFile};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::views;
@@ -59,7 +59,12 @@ pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
             let files = cold::files_of(data_dir, &context.client()?.admin()).await?;
             explain(segment_number(segment, &status)?, &status, &files, context)
         }
-        Gc::Run(nodes) => on_nodes(*nodes, context, collect).await,
+        Gc::Run { segment, nodes } => {
+            on_nodes(*nodes, context, async |id, context: &mut Context| {
+                collect(id, segment.as_ref(), context).await
+            })
+            .await
+        }
         Gc::Pause(nodes) | Gc::Resume(nodes) => {
             let paused = matches!(command, Gc::Pause(_));
             on_nodes(*nodes, context, async |_, context: &mut Context| set_paused(paused, context).await)
@@ -332,8 +337,26 @@ fn explain_lines(segment: u64, file: Option<&GcFile>, held: &[&GcHeld], status: 
     lines
 }
 
-async fn collect(id: u64, context: &mut Context) -> Result<Exit, Failure> {
-    let runs = context.long_request(async |admin| admin.gc_run().await).await??;
+async fn collect_segment(named: &NumberOrFile, context: &Context) -> Result<GcRun, Failure> {
+    let as_if_disk_space_were_low = false;
+    let status =
+        context.long_request(async |admin| admin.gc_status(as_if_disk_space_were_low).await).await??;
+    let segment = segment_number(named, &status)?;
+    if !status.files.iter().any(|file| file.segments.contains(&segment)) {
+        return Err(Failure::new(
+            Exit::NotFound,
+            format!("there is no segment {segment}: see `kvadmin vlog list`"),
+        ));
+    }
+    let collected = context.long_request(async |admin| admin.collect_segment(segment).await).await?;
+    collected.map_err(failure_of_new_call)
+}
+
+async fn collect(id: u64, segment: Option<&NumberOrFile>, context: &mut Context) -> Result<Exit, Failure> {
+    let runs = match segment {
+        Some(segment) => vec![collect_segment(segment, context).await?],
+        None => context.long_request(async |admin| admin.gc_run().await).await??,
+    };
     let sum = |of: fn(&GcTotals) -> u64| runs.iter().map(|run| of(&run.done)).sum();
     let all = GcTotals {
         files: sum(|done| done.files),

@@ -20,5 +20,6 @@ mod ranges;
 mod remote_backups;
 mod run;
 mod stopped;
+mod running;
 mod tree;
 mod users;

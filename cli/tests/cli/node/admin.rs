@@ -19,7 +19,11 @@ impl State {
     pub(super) fn answer_admin(&mut self, request: AdminRequest) -> Option<AdminResponse> {
         use {AdminRequest as Request, AdminResponse as Response};
         Some(match request {
-            Request::AddS3User { .. } | Request::ChangeRanges { .. } | Request::StoreStatus {}
+            Request::AddS3User { .. }
+            | Request::ChangeRanges { .. }
+            | Request::StoreStatus {}
+            | Request::DamagedKeys {}
+            | Request::CollectSegment { .. }
                 if self.is_old =>
             {
                 return None;
@@ -69,6 +73,20 @@ impl State {
                     damaged: 1,
                     damages,
                 }))
+            }
+            Request::DamagedKeys {} => Response::DamagedKeys(Ok(damaged_keys())),
+            Request::CollectSegment { segment: 17 } => {
+                let done = GcTotals {
+                    runs: 1,
+                    files: 1,
+                    written_bytes: 900,
+                    freed_bytes: 1000,
+                    ..GcTotals::default()
+                };
+                Response::CollectSegment(Ok(GcRun { plan: gc_plan(), done }))
+            }
+            Request::CollectSegment { .. } => {
+                Response::CollectSegment(Err(KvError::Failed("why not".into())))
             }
             Request::Flush {} => Response::Flush(Ok(())),
             Request::Compact { from, to } => {
@@ -365,5 +383,25 @@ fn gc_plan() -> GcPlan {
         freed_bytes: 1000,
         reclaimed_bytes: 750,
         ..GcPlan::default()
+    }
+}
+
+fn damaged_keys() -> DamagedKeys {
+    let value =
+        |key: &'static str, version, is_current| DamagedVersion { key: key.into(), version, is_current };
+    DamagedKeys {
+        values: vec![
+            value("\0kv/user/ann", None, true),
+            value("fruit/apple", None, true),
+            value("shop/a", Some(300), true),
+            value("shop/a", Some(0), false),
+        ],
+        intervals: vec![DamagedInterval {
+            table: 7,
+            first: kv_lsm::keeping::kept_key(b"shop/b", 5),
+            last: "fruit".into(),
+        }],
+        withheld: 2,
+        is_complete: false,
     }
 }

@@ -127,13 +127,18 @@ async fn stats_du_and_history_say_where_the_space_went() {
     let largest = "Largest keys: movie (9.0 MiB), photos/2026/a (1.0 MiB)";
     assert_eq!(
         rows(&["du"]),
-        ["9.0 MiB 1 0 B movie", "1.0 MiB 1 4.0 MiB photos/", "10 MiB 2 4.0 MiB (in all)", largest]
+        [
+            "9.0 MiB 1 0 B movie",
+            "1.0 MiB 1 4.0 MiB photos/",
+            "10 MiB 2 4.0 MiB (in all, before compression)",
+            largest
+        ]
     );
     assert_eq!(
         rows(&["du", "photos/", "--limit", "1"])[..2],
         ["1.0 MiB 1 4.0 MiB photos/2026/", "0 B 0 2.9 KiB (1 more)"]
     );
-    assert_eq!(rows(&["du", "none"]), ["0 B 0 0 B (in all)"]);
+    assert_eq!(rows(&["du", "none"]), ["0 B 0 0 B (in all, before compression)"]);
     for (key, count) in [("movie", 1), ("photos/2026/a", 5), ("photos/b", 2)] {
         let history = client.admin().key_history(key.as_bytes(), 1_000).await.unwrap();
         assert_eq!((history.count, history.revisions.len() as u64), (count, count), "{history:?}");

@@ -1,5 +1,6 @@
 //! Versions and locks as an operator sees them.
 
+mod advice;
 mod commands;
 mod prune;
 mod restore;

@@ -230,8 +230,15 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
         files::flip_bit(&data.join(at["file"].as_str().unwrap()), at["offset"].as_u64().unwrap() + 1_000);
     }
     let shop = Shop { node: Launch::new(&data).start(), dir };
-    let scrub = shop.run("scrub run");
-    assert!(scrub.code == Some(6) && format!("{scrub:?}").contains(" the key "), "{scrub:?}");
+    let scrub = shop.run("scrub run").expect_code(6);
+    let old = shop.id_of("shop/a", 1);
+    for named in [
+        "plain".into(),
+        format!("shop/a (version {old})"),
+        format!("shop/unsaved (version {unsaved}, current)"),
+    ] {
+        assert!(scrub.contains(&format!("damaged key: {named}\n")), "{scrub}");
+    }
 
     assert_incomplete(
         shop.run("restore {dir}/backups --prefix plain"),

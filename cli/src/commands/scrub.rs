@@ -1,0 +1,127 @@
+//! `scrub status` and `scrub run`: the damaged files of a running node, and the keys that they concern.
+
+use kv_api::admin::{DamagedInterval, DamagedKeys, DamagedVersion, ScrubReport};
+use kv_api::overview::short_size;
+use kv_api::versions::format_id;
+use kv_client::{Admin, Error};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::node::on_nodes;
+use crate::context::Context;
+use crate::exit::{Exit, Failure};
+use crate::output::Base64;
+use crate::progress::message;
+use crate::stored::kept::{hidden_key_json, key_text};
+use crate::stored::reserved::meaning;
+use crate::views::count;
+use crate::{args, keys};
+
+/// The document of `-o json`.
+#[derive(Serialize)]
+struct ScrubJson<'a> {
+    #[serde(flatten)]
+    report: &'a ScrubReport,
+    /// `None` if the node does not tell them.
+    keys: Option<Value>,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// No node answers, or its version does not know the call.
+pub async fn run(command: &args::Scrub, context: &mut Context) -> Result<Exit, Failure> {
+    let (args::Scrub::Status(nodes) | args::Scrub::Run(nodes)) = command;
+    let run = matches!(command, args::Scrub::Run(_));
+    on_nodes(*nodes, context, async |_, context: &mut Context| scrub_node(run, context).await).await
+}
+
+async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
+    let report = context.long_request(async |admin: Admin| admin.scrub(run).await).await??;
+    let ScrubReport { node_id, days, files, bytes, damaged, damages } = &report;
+    let keys = if damages.is_empty() {
+        Ok(DamagedKeys { is_complete: true, ..DamagedKeys::default() })
+    } else {
+        context.long_request(async |admin: Admin| admin.damaged_keys().await).await?
+    };
+    let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
+    lines.dedup();
+    match &keys {
+        Ok(keys) => lines.extend(key_lines(keys)),
+        Err(Error::Protocol { .. }) => {
+            lines.push("this version of the node does not name damaged keys".into())
+        }
+        Err(error) => lines.push(format!("the node has not named the damaged keys: {error}")),
+    }
+    let repaired = if *damaged > 0 && damages.is_empty() { ", all repaired" } else { "" };
+    let since = if run { "" } else { " since its start" };
+    lines.push(format!(
+        "node {node_id}: {}, {} verified{since}, {damaged} damaged{repaired}",
+        count(*files, "file"),
+        short_size(*bytes)
+    ));
+    lines.push(match days {
+        0 => "the node verifies files on request only (engine.scrub_days = 0)".into(),
+        days => format!("the node verifies each file once in {}", count(*days, "day")),
+    });
+    let json = ScrubJson { report: &report, keys: keys.as_ref().ok().map(keys_json) };
+    context.out.result(&json, &lines.join("\n"))?;
+    if damages.is_empty() {
+        return Ok(Exit::Ok);
+    }
+    message(
+        "the damage is not repaired: no other node has sent this data, the disk is full, or a scan still reads an \
+         older state. The log of the node has the reason; see docs/runbook.md",
+    );
+    let values = keys.map(|keys| keys.values).unwrap_or_default();
+    if values.iter().any(|value| value.version.is_none()) {
+        message("if no node can read a damaged key, write or delete the key, and run `kvadmin scrub run`");
+    }
+    if values.iter().any(|value| value.version.is_some()) {
+        message(
+            "if no node can read a damaged version, mend it with `kvadmin restore URL --prefix KEY --mend`, or remove it \
+             with `kvadmin delete KEY --version ID --accept-loss`",
+        );
+    }
+    Ok(Exit::Corruption)
+}
+
+fn key_lines(DamagedKeys { values, intervals, withheld, is_complete }: &DamagedKeys) -> Vec<String> {
+    let value_line = |DamagedVersion { key, version, is_current }: &DamagedVersion| {
+        let current = if *is_current { ", current" } else { "" };
+        let version = version.map(|id| format!("version {}{current}", format_id(id)));
+        let detail = version.or_else(|| meaning(key, None)).map(|detail| format!(" ({detail})"));
+        format!("damaged key: {}{}", keys::format(key), detail.unwrap_or_default())
+    };
+    let interval_line = |DamagedInterval { table, first, last }: &DamagedInterval| {
+        format!("damaged keys: some from {} to {}, in table {table}", key_text(first), key_text(last))
+    };
+    let mut lines: Vec<String> =
+        values.iter().map(value_line).chain(intervals.iter().map(interval_line)).collect();
+    if *withheld > 0 {
+        lines.push(format!("damaged keys or intervals that are not within your prefixes: {withheld}"));
+    }
+    if !is_complete {
+        lines.push(
+            "more keys may be damaged: `kvadmin scrub run` searches for them, and names 1,000 at a time"
+                .into(),
+        );
+    }
+    lines
+}
+
+fn keys_json(DamagedKeys { values, intervals, withheld, is_complete }: &DamagedKeys) -> Value {
+    let value = |DamagedVersion { key, version, is_current }: &DamagedVersion| json!({ "key": Base64(key), "version": version.map(format_id), "current": is_current });
+    let interval = |DamagedInterval { table, first, last }: &DamagedInterval| {
+        json!({
+            "table": table, "from": Base64(first), "to": Base64(last),
+            "from_version": hidden_key_json(first), "to_version": hidden_key_json(last),
+        })
+    };
+    json!({
+        "values": Vec::from_iter(values.iter().map(value)),
+        "intervals": Vec::from_iter(intervals.iter().map(interval)),
+        "withheld": withheld,
+        "complete": is_complete,
+    })
+}
