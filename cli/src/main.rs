@@ -26,6 +26,7 @@ mod stopped;
 mod store_clock;
 mod stored;
 mod terminal;
+mod timeline;
 mod tree;
 mod version_list;
 mod versions;

@@ -61,6 +61,14 @@ impl OfflineDirectory {
         Ok(Self { vfs, path: path.into(), dump, later_state: RefCell::default() })
     }
 
+    /// Returns the directory in a state that the caller has read from the file with this name. Reads nothing.
+    pub fn in_state(path: &Path, file: &str, state: ManifestState) -> Self {
+        let identity = state.identity.clone();
+        let dump =
+            ManifestDump { identity, file: file.into(), change_sets: Vec::new(), state, torn_tail: None };
+        Self { vfs: Arc::new(RealVfs), path: path.into(), dump, later_state: RefCell::default() }
+    }
+
     /// Makes [`Self::vfs`] show cold files as segment files. Without `objects`, only their stubs can be read.
     ///
     /// # Errors

@@ -136,62 +136,6 @@ fn table(text: &str) -> Result<NamedFile, String> {
     or_other_file(text, NumberOrFile::parse(text, |name| matches!(name, FileName::Table(_)), "00000004.sst"))
 }
 
-/// Commands for the manifest. They work while the node runs.
-#[derive(Debug, Subcommand)]
-pub enum Manifest {
-    /// Show the owner of the data, its ranges, the last flushed entry, and all tables and segments.
-    Inspect {
-        /// Directory.
-        #[command(flatten)]
-        at: OptionalDataDir,
-        /// Also list the change-sets: number, time, cause and edits.
-        #[arg(long)]
-        changes: bool,
-    },
-    /// Verify the manifest, and compare it with the files in the directory. Exit 6 on damage.
-    Check(OptionalDataDir),
-    /// List the change-sets, oldest first: number, time, cause and edits. A rewrite of the manifest removes
-    /// older ones.
-    History {
-        /// Directory.
-        #[command(flatten)]
-        at: OptionalDataDir,
-        /// Filters.
-        #[command(flatten)]
-        filter: HistoryFilter,
-    },
-    /// Show the contents after a past change-set, in the format of `inspect`.
-    At {
-        /// Number of the change-set.
-        number: u64,
-        /// Directory.
-        #[command(flatten)]
-        at: OptionalDataDir,
-    },
-    /// Write the manifest again without its history. The node must be stopped.
-    Rewrite(DataDir),
-}
-
-/// Filters for change-sets.
-#[derive(Debug, Default, Args)]
-pub struct HistoryFilter {
-    /// First number.
-    #[arg(long, value_name = "N")]
-    pub from: Option<u64>,
-    /// Last number.
-    #[arg(long, value_name = "N")]
-    pub to: Option<u64>,
-    /// Only change-sets whose cause contains this text: flush, compact, gc, roll, ...
-    #[arg(long, value_name = "TEXT")]
-    pub cause: Option<String>,
-    /// Only change-sets that name this segment.
-    #[arg(long, value_name = "N")]
-    pub segment: Option<u64>,
-    /// Only the last N matching change-sets.
-    #[arg(long, value_name = "N")]
-    pub last: Option<usize>,
-}
-
 /// Segments.
 #[derive(Debug, Subcommand)]
 pub enum Vlog {
@@ -319,6 +263,10 @@ pub struct Report {
     /// The new file.
     #[arg(long, value_name = "FILE", default_value = "kvnode-report.html")]
     pub out: PathBuf,
+    /// Only draw the tree and the value log over time, from the manifests alone. Checks no other file, takes seconds, and
+    /// works while the node runs.
+    #[arg(long)]
+    pub history: bool,
 }
 
 /// Commands for tables. They work while the node runs.

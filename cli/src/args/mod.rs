@@ -7,6 +7,7 @@ mod files;
 mod help;
 mod keys;
 mod lenient;
+mod manifest;
 mod objects;
 mod ranges;
 mod versions;
@@ -25,8 +26,7 @@ pub use cluster::{
 };
 pub use cold::{Cold, ColdUrl};
 pub use files::{
-    Check, Find, Gc, HistoryFilter, InspectFilter, Inspected, Manifest, NamedFile, NumberOrFile,
-    OptionalDataDir, Recover, Repair, Report, Sst, VersionSelection, Vlog,
+    Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair, Report, Sst, VersionSelection, Vlog,
 };
 use keys::positive_duration;
 pub use keys::{
@@ -34,9 +34,10 @@ pub use keys::{
     WatchChanges, Workload, literal,
 };
 pub use lenient::asks_for_json;
+pub use manifest::{DiffEnd, HistoryFilter, Manifest, NumberOrTime, SumPeriod};
 pub use objects::{Origin, Share, Stat};
 pub use ranges::{GroupAction, MoveKeys, RangeAction};
-pub use versions::{KeepVersions, PastTime, Undo};
+pub use versions::{KeepVersions, Undo};
 
 /// Reads, writes and inspects a kvnode store. The S3 object NAME in BUCKET is the key BUCKET/NAME.
 ///
@@ -240,7 +241,10 @@ pub enum Command {
     /// Find damaged files of a running node, and repair them with copies from other nodes.
     #[command(subcommand)]
     Scrub(Scrub),
-    /// Show the manifest, which lists the contents of a data directory.
+    /// Show the manifest, which lists the contents of a data directory, and its history.
+    ///
+    /// In place of the directory, all commands but `rewrite` take a single manifest or history file. They mark damage, go on
+    /// behind it, and exit with 6.
     #[command(subcommand)]
     Manifest(Manifest),
     /// Show and verify segments, the files of the log and of large values.
@@ -256,9 +260,9 @@ pub enum Command {
     /// Reads manifest, tables, segments, pointers and values. Unfinished writes of a killed process are
     /// reported as notes, not as damage. Changes only the content of the lock file. Reads cold values only with --cold.
     Check(Check),
-    /// Write a web page that shows a stopped data directory and its history. Exit 6 on damage.
+    /// Write a web page that shows a data directory and its history. Exit 6 on damage.
     ///
-    /// Runs `check` first. The page has no keys and no values.
+    /// Without --history, it needs a stopped node, and runs `check` first. The page has no keys and no values.
     Report(Report),
     /// Copy all intact data of a damaged directory to a new one. Exit 6 if data is lost.
     ///

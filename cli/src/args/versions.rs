@@ -2,10 +2,13 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use chrono::{Local, TimeZone as _};
 use clap::Args;
 use kv_api::buckets::DAY_SECONDS;
 
 use super::keys::{Key, duration, key};
+use crate::progress::message;
+use crate::views;
 
 /// Options of `undo`.
 #[derive(Debug, Args)]
@@ -43,9 +46,23 @@ impl PastTime {
             Self::Ago(time) => now.saturating_sub(time.as_secs()),
         }
     }
+
+    /// Warns if a date without a zone means another time on this machine. `flag`: the words before the date.
+    pub fn warn_of_zone(self, flag: &str) {
+        if let Self::AtAssumedUtc(seconds) = self
+            && let Some(local) =
+                i64::try_from(seconds).ok().and_then(|time| Local.timestamp_opt(time, 0).single())
+            && local.offset().local_minus_utc() != 0
+        {
+            let date = views::seconds(seconds).replace('Z', &local.offset().to_string());
+            message(&format!(
+                "warning: a date without a zone is in UTC, but this machine has another zone. For its local time, write {flag}{date}"
+            ));
+        }
+    }
 }
 
-fn past_time(text: &str) -> Result<PastTime, String> {
+pub(super) fn past_time(text: &str) -> Result<PastTime, String> {
     if let Some(time) = text.strip_suffix("ago") {
         return age(time.trim()).map(PastTime::Ago);
     }

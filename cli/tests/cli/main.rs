@@ -21,5 +21,6 @@ mod remote_backups;
 mod run;
 mod stopped;
 mod running;
+mod timeline;
 mod tree;
 mod users;

@@ -37,7 +37,7 @@ async fn reports_of_a_node_and_of_its_directory_are_equal() {
     assert!(before.plan["plan"].is_object() && !states(&before).contains(&"moved"), "{}", before.plan);
     collect(&node);
     // Before the reports, so that the later history has each compaction that follows them.
-    let history = offline(&data, "manifest history")["changes"].as_array().unwrap().clone();
+    let history = change_sets(&data);
     let live = compare_reports(&node, &data);
     assert!(live.plan["totals"]["runs"].as_u64() > Some(0));
     for state in ["active", "sealed", "moved"] {
@@ -45,6 +45,13 @@ async fn reports_of_a_node_and_of_its_directory_are_equal() {
     }
     node.terminate().expect_code(0);
     check_after_stop(&live, &history, &data);
+}
+
+/// Returns the change-sets of a directory without the figures of their jobs, which a node records a moment later.
+fn change_sets(dir: &Path) -> Vec<Value> {
+    let mut changes = offline(dir, "manifest history")["changes"].as_array().unwrap().clone();
+    changes.iter_mut().for_each(|change| change["job"] = Value::Null);
+    changes
 }
 
 fn states(reports: &Reports) -> Vec<&str> {
@@ -177,7 +184,7 @@ fn assert_same_file(live: &Value, from_dir: &Value) {
 /// history.
 fn check_after_stop(live: &Reports, history: &[Value], dir: &Path) {
     let ended = reports(|line| offline(dir, line));
-    let changes = offline(dir, "manifest history")["changes"].as_array().unwrap().clone();
+    let changes = change_sets(dir);
     assert!(changes.len() > history.len() && changes.starts_with(history), "the history was changed");
     // If the node has compacted since the last report, the live bytes of segments may differ.
     let causes = changes[history.len()..].iter().map(|change| change["cause"].as_str().unwrap());

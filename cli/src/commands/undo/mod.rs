@@ -9,7 +9,6 @@ mod shown;
 use std::pin::pin;
 
 use bytes::Bytes;
-use chrono::{Local, TimeZone as _};
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketSettings, split_key};
@@ -20,7 +19,7 @@ use serde::Serialize;
 
 use self::plan::{UndoPlanner, UndoStep, gaps};
 use self::shown::ShownSteps;
-use crate::args::{PastTime, Undo};
+use crate::args::Undo;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::key_failures::KeyFailures;
@@ -108,7 +107,7 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.patient_client()?;
     let begun = store_clock::finish_second(&client).await?;
     let to = args.to.seconds(begun);
-    warn_of_zone(args.to);
+    args.to.warn_of_zone("--to ");
     if to > begun {
         let why = format!("this time is in the future: it is {} now", views::seconds(begun));
         return Err(Failure::new(Exit::Usage, why));
@@ -154,21 +153,6 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
         undoer.command(to)
     ));
     Ok(failures.exit())
-}
-
-/// Warns if a date without a zone means another time on this machine.
-fn warn_of_zone(to: PastTime) {
-    if let PastTime::AtAssumedUtc(seconds) = to
-        && let Some(local) =
-            i64::try_from(seconds).ok().and_then(|time| Local.timestamp_opt(time, 0).single())
-        && local.offset().local_minus_utc() != 0
-    {
-        let date = views::seconds(seconds);
-        message(&format!(
-            "warning: a date without a zone is in UTC, but this machine has another zone. For its local time, write --to {}",
-            date.replace('Z', &local.offset().to_string())
-        ));
-    }
 }
 
 /// Keys that need a warning.

@@ -163,6 +163,10 @@ const KVADMIN: &[&str] = &[
     "share KEY --ttl 7d --url https://files.example",
     "find KEY --data-dir D --cold URL --dump-value --out F",
     "restore URL --from A --until B",
+    "manifest history D --from 2027-01-05 --to 9 --table 1 --prefix P --from-key A --to-key B --sum hour",
+    "manifest at 2027-01-05T09:30Z D",
+    "manifest diff 1 2027-01-05 D",
+    "report D --history",
 ];
 
 /// The same for kvnode.

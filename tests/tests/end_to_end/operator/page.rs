@@ -86,4 +86,5 @@ async fn page_and_report_can_be_read_on_any_screen() {
     write_report().expect_code(0);
     assert!(!String::from_utf8(files::read(&report)).unwrap().contains("secret"));
     inspect(&mut browser, "report", &format!("file://{}", report.display()), "19 live", "state");
+    browser.wait_for("values in use: ");
 }
