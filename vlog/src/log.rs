@@ -261,14 +261,20 @@ impl Vlog {
     /// # Errors
     /// The log has failed, or is closed.
     pub fn end_segment(&self) -> Result<(), VlogError> {
-        let vote = {
-            let mut inner = self.shared.inner.lock();
-            inner.ends_segment = true;
-            inner.vote
-        };
-        // The record begins the new segment. The vote may have changed meanwhile.
+        self.shared.inner.lock().ends_segment = true;
+        // The record begins the new segment.
+        self.repeat_vote()
+    }
+
+    /// Appends the last vote once more, if there is one. Recovery then knows that no damage before it hides a newer one.
+    ///
+    /// # Errors
+    /// The log has failed, or is closed.
+    #[doc(hidden)]
+    pub fn repeat_vote(&self) -> Result<(), VlogError> {
+        // The vote may change until the record is appended.
         let repeat = |inner: &mut LogQueue, first| PendingRecord::Vote(inner.vote.unwrap_or(first));
-        vote.map_or(Ok(()), |first| self.append_record(Box::new(|_| {}), |inner| repeat(inner, first)))
+        self.vote().map_or(Ok(()), |first| self.append_record(Box::new(|_| {}), |inner| repeat(inner, first)))
     }
 
     /// Removes the entries from `next` on: reads do not return them any more. `callback` runs when the

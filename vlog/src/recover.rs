@@ -1,11 +1,15 @@
 //! Recovers the log from its segments, beginning with the first segment whose entries are not all in tables.
 //!
 //! Each group names the durable end of the log at the time when the group was written. An invalid group below
-//! the highest such end is corruption, and the log refuses to open. Above that end, an invalid group is a
-//! torn tail, and the log is cut there.
+//! the highest such end is damage. Above that end, an invalid group is a torn tail, and the log is cut there.
+//!
+//! After damage, the log opens only if recovery needs none of the damaged bytes: they are values of flushed entries, or
+//! the rest of the segment makes up for them (`behind_damage.rs`).
 //!
 //! The manifest records the cut before the first new acknowledgement. Nothing is appended to the cut segment:
 //! every open begins a new segment in a new epoch. So the groups after a cut can never become valid again.
+
+mod behind_damage;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -56,6 +60,17 @@ pub trait ReplayHandler {
     fn truncate(&mut self, next: u64) -> Result<(), Self::Error>;
     /// Entries below this index are committed.
     fn committed(&mut self, next: u64) -> Result<(), Self::Error>;
+    /// Returns the index of the last entry that the handler does not need, because it is in tables. If such entries are
+    /// damaged, recovery may leave them out. `None`: each damage is an error.
+    #[doc(hidden)]
+    fn flushed(&self) -> Option<u64> {
+        None
+    }
+    /// Returns false if the owner of the log does not vote, so that no damage can hide a vote.
+    #[doc(hidden)]
+    fn has_votes(&self) -> bool {
+        true
+    }
 }
 
 /// Result of recovery.
@@ -70,6 +85,9 @@ pub struct Recovered {
     pub torn: Option<String>,
     /// Bytes that fill the groups of the replayed segments up to whole blocks.
     pub padding_bytes: u64,
+    /// First damage of each segment that recovery has read in spite of it.
+    #[doc(hidden)]
+    pub damages: Vec<VlogError>,
     pub(crate) index: LogIndex,
     pub(crate) segments: Vec<SegmentDescriptor>,
     /// Segment and offset of the durable end of the log.
@@ -91,7 +109,10 @@ pub fn recover<R: ReplayHandler>(
     replay: &mut R,
 ) -> Result<Recovered, R::Error> {
     check_input(&input)?;
+    let newest = input.segments.iter().rfind(|segment| segment.kind == SegmentKind::Log);
     let mut log = Recovery {
+        newest: newest.map_or(0, |segment| segment.identity.segment),
+        damages: Vec::new(),
         index: LogIndex::default(),
         end: HardState { purged: input.purged, ..Default::default() },
         floor_next: input.purged.map(|purged| purged.index + 1),
@@ -133,8 +154,8 @@ pub fn recover<R: ReplayHandler>(
         log.end.committed_next = log.end.committed_next.max(purged.index + 1);
     }
     log.end.last = log.index.last();
-    let Recovery { index, end, padding_bytes, .. } = log;
-    Ok(Recovered { end, sealed, torn, index, segments: input.segments, durable_end, padding_bytes })
+    let Recovery { index, end, padding_bytes, damages, .. } = log;
+    Ok(Recovered { end, sealed, torn, index, segments: input.segments, durable_end, padding_bytes, damages })
 }
 
 /// Refuses numbers that would overflow. The input comes from a file, too: the caller's catalog.
@@ -162,13 +183,19 @@ pub fn scan_newest_change_set(vfs: &Arc<dyn Vfs>, segment: &SegmentDescriptor) -
     let mut scanner = SegmentScanner::open(&**vfs, &segment.path, end)?;
     scanner.check_identity(&segment.identity)?;
     let mut newest = scanner.header().log_state.change_set;
-    while let Ok(found) = scanner.next_group()? {
-        newest = newest.max(found.header.change_set);
+    loop {
+        match scanner.next_group()? {
+            Ok(found) => newest = newest.max(found.header.change_set),
+            Err(ScanEnd::Broken { .. }) => scanner.skip_damage()?,
+            Err(ScanEnd::Complete { .. }) => return Ok(newest),
+        }
     }
-    Ok(newest)
 }
 
 struct Recovery<'a, R> {
+    /// Number of the last segment of the log.
+    newest: u64,
+    damages: Vec<VlogError>,
     index: LogIndex,
     end: HardState,
     /// First index above the purge floor. `None` if nothing was purged; the log may then begin at any index.
@@ -210,8 +237,16 @@ impl<R: ReplayHandler> Recovery<'_, R> {
                 }
                 Err(ScanEnd::Broken { offset, why, is_stale }) => {
                     // Returns an error if the group was durable, because it is then damaged, not torn.
-                    let damage = refuse_damage(&mut scanner, &segment.path, offset, why, limit)?;
-                    let Some(why) = damage else { continue };
+                    let torn = match refuse_damage(&mut scanner, &segment.path, offset, why, limit) {
+                        Err(damage @ VlogError::Corruption { .. }) => {
+                            match self.pass_damage(&mut scanner, segment, damage)? {
+                                Some(end) => return Ok((end, None)),
+                                None => continue,
+                            }
+                        }
+                        torn => torn?,
+                    };
+                    let Some(why) = torn else { continue };
                     // The log ends at `offset`, but not with a torn write: unused space follows.
                     if is_stale {
                         return Ok((offset, None));
@@ -221,6 +256,29 @@ impl<R: ReplayHandler> Recovery<'_, R> {
                 }
             }
         }
+    }
+
+    /// Returns the damage of the next group as an error, unless recovery can do without the damaged bytes. Otherwise returns
+    /// the end of the segment if that was reached, and `None` if the scan can continue with this group.
+    fn pass_damage(
+        &mut self,
+        scanner: &mut SegmentScanner,
+        segment: &SegmentDescriptor,
+        damage: VlogError,
+    ) -> Result<Option<u64>, R::Error> {
+        let Some(flushed_next) = self.replay.flushed().map(|last| last.saturating_add(1)) else {
+            return Err(damage.into());
+        };
+        scanner.accept_damaged_values_below(flushed_next);
+        let mut end = None;
+        if !scanner.is_valid_now()? {
+            end = self.read_behind_damage(scanner, segment, flushed_next)?;
+            if end.is_none() {
+                return Err(damage.into());
+            }
+        }
+        self.damages.push(damage);
+        Ok(end)
     }
 
     /// Applies the state of the log that a segment header contains.
@@ -285,11 +343,16 @@ impl<R: ReplayHandler> Recovery<'_, R> {
         path: &Path,
         segment: u64,
         offset: u32,
-        mut entry: Entry,
+        entry: Entry,
         op_offsets: &[u32],
     ) -> Result<Entry, VlogError> {
         self.check_no_gap(path, offset, entry.at.index)?;
         self.index.push(segment, offset, &entry);
+        Ok(self.with_pointers(segment, entry, op_offsets))
+    }
+
+    /// Replaces the large values of an entry by pointers.
+    fn with_pointers(&self, segment: u64, mut entry: Entry, op_offsets: &[u32]) -> Entry {
         if let Payload::Ops(ops) = &mut entry.payload {
             for (op, offset) in ops.iter_mut().zip(op_offsets) {
                 if is_large(op, self.separate_bytes_min) {
@@ -297,7 +360,7 @@ impl<R: ReplayHandler> Recovery<'_, R> {
                 }
             }
         }
-        Ok(entry)
+        entry
     }
 
     /// Returns an error if entries before `index` are missing. At or below the purge floor they may be

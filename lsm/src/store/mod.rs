@@ -425,6 +425,8 @@ impl Store {
     pub fn close(&self) -> Result<(), StoreError> {
         let flushed = self.flush();
         self.stop_workers();
+        // In a group of its own, the vote lets the next start pass damage in any other one. `close` reports a failure.
+        _ = self.shared.log.wait_durable().and_then(|()| self.shared.log.repeat_vote());
         // Close the log after the workers have ended: sealing its last segment must be the last change-set.
         let closed = self.shared.log.close();
         flushed?;

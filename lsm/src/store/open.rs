@@ -133,12 +133,13 @@ impl Store {
         }
         let clock = environment.clock.clone();
         let manifest = Arc::new(SharedManifest::new(vfs.clone(), clock, dir, tree.options.clone(), manifest));
-        let (recovered, pending) =
+        let (mut recovered, pending) =
             recover(&tree, &mut applier, (!is_read_only).then_some(&manifest), dir, &state)?;
         tree.add_recovered_padding(&mut applier, recovered.padding_bytes);
         // The log records the number of the newest durable change-set. If the manifest ends before that one, it
         // has lost its end.
         manifest.require(recovered.end.change_set)?;
+        let damages = std::mem::take(&mut recovered.damages);
         let torn = recovered.torn.clone();
         if let Some(torn) = &torn {
             tracing::info!("cut a write that was never acknowledged: {torn}");
@@ -237,7 +238,7 @@ impl Store {
         let (cold_files, threads) = (shared.cold.files.clone(), shared.tree.options.read_threads);
         let prefetcher = ValuePrefetcher::new(values.clone(), cold_files, executor.clone(), threads);
         let uncommitted = Mutex::new(pending);
-        Ok(Arc::new(Self {
+        let store = Arc::new(Self {
             shared,
             executor,
             flusher,
@@ -247,7 +248,12 @@ impl Store {
             prefetcher,
             torn,
             uncommitted,
-        }))
+        });
+        for damage in &damages {
+            tracing::warn!("the log is damaged, but only in entries that the tables have: {damage}");
+            store.note_log_damage(damage);
+        }
+        Ok(store)
     }
 }
 
@@ -326,7 +332,9 @@ pub(crate) fn recover(
     let input = RecoverInput { durable: manifest.is_some(), ..recover_input(tree, dir, state) };
     let newest = input.segments.iter().rfind(|segment| segment.kind == SegmentKind::Log).cloned();
     let pending = VecDeque::new();
-    let mut replayer = Replayer { tree, applier, manifest, newest, pending, is_undecided: false };
+    let is_embedded = state.identity.node_id == 0;
+    let mut replayer =
+        Replayer { tree, applier, manifest, is_embedded, newest, pending, is_undecided: false };
     tree.view().active.defer_sorting();
     let recovered = kv_vlog::recover(&tree.vfs, input, &mut replayer)?;
     tree.view().active.sort();
@@ -342,7 +350,15 @@ pub(crate) fn recover_up_to_damage(
 ) -> Result<(u64, Vec<Entry>, Option<String>), StoreError> {
     let needed_from = tree.applied().map_or(0, |flushed| flushed.index.saturating_add(1));
     let pending = VecDeque::new();
-    let mut replayer = Replayer { tree, applier, manifest: None, newest: None, pending, is_undecided: false };
+    let mut replayer = Replayer {
+        tree,
+        applier,
+        manifest: None,
+        is_embedded: false,
+        newest: None,
+        pending,
+        is_undecided: false,
+    };
     tree.view().active.defer_sorting();
     let (committed_next, damage) =
         kv_vlog::replay_up_to_damage(&*tree.vfs, input, needed_from, &mut replayer)?;
@@ -408,6 +424,8 @@ struct Replayer<'a> {
     applier: &'a mut Applier,
     /// Records flushes of full memtables; `None`: nothing is flushed.
     manifest: Option<&'a Arc<SharedManifest>>,
+    /// True if the store is known to need no votes.
+    is_embedded: bool,
     /// The newest log segment; `None` once the manifest has been checked against it.
     newest: Option<SegmentDescriptor>,
     /// Entries that are not known to be committed yet, in order, with the checksums of their records.
@@ -479,6 +497,14 @@ impl ReplayHandler for Replayer<'_> {
 
     fn entry_with_checksum(&mut self, entry: Entry, checksum: u32) -> Result<(), StoreError> {
         self.add(entry, Some(checksum))
+    }
+
+    fn flushed(&self) -> Option<u64> {
+        self.tree.flushed.lock().map(|at| at.index)
+    }
+
+    fn has_votes(&self) -> bool {
+        !self.is_embedded
     }
 
     /// Removes the entries from `next` on.

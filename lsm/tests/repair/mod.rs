@@ -13,6 +13,7 @@ mod first_entries;
 mod fixture;
 mod histories;
 mod kept;
+mod last_segment;
 mod log;
 mod restore;
 mod script;

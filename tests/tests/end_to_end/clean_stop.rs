@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use kv_tests::{Launch, Node, files, seed};
+use kv_tests::{Launch, NO_NODE, Node, files, kvadmin, seed};
 use kv_vfs::{BLOCK, RealVfs};
 use kv_vlog::{GroupHeader, SegmentScanner};
 use rand::SeedableRng as _;
@@ -76,16 +76,17 @@ fn assert_refused(data: &Path, file: &Path, wrong: &str) {
     let all_but_lock =
         || files::tree(data).into_iter().filter(|(name, _)| name != Path::new("LOCK")).collect::<Vec<_>>();
     let before = all_but_lock();
-    uncompressed(data)
-        .run()
-        .fails_with_code(6, &["damaged", &name, wrong, "kvadmin check", "nothing was changed"]);
+    uncompressed(data).run().fails_with_code(
+        6,
+        &["damaged", &name, wrong, "kvadmin check", "kvadmin repair", "nothing was changed"],
+    );
     assert!(before == all_but_lock(), "something was changed");
 }
 
 /// Catches: a clean stop that does not record the end of the log. Damage at the end then looks like a torn
-/// write, and recovery cuts off an acknowledged write (Badger #434).
+/// write, and recovery cuts off an acknowledged write (Badger #434). Also a node that does not start because of one value.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_in_the_last_write_of_a_cleanly_stopped_node_is_refused() {
+async fn damage_in_the_last_write_of_a_cleanly_stopped_node_fails_only_its_reads() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let node = uncompressed(&data).start();
@@ -94,17 +95,22 @@ async fn damage_in_the_last_write_of_a_cleanly_stopped_node_is_refused() {
     node.terminate().expect_code(0);
     let (file, offset) = find(&data, &mark(2));
 
-    files::flip_bit(&file, offset + 1_000);
-    assert_refused(&data, &file, ", offset ");
-    files::flip_bit(&file, offset + 1_000);
-
     let whole = files::read(&file);
     files::truncate(&file, offset + 100);
     assert_refused(&data, &file, "bytes long instead of");
     files::write(&file, &whole);
 
+    // The value, and the header of its group.
+    files::flip_bit(&file, offset + 1_000);
+    files::flip_bit(&file, offset / BLOCK as u64 * BLOCK as u64 + 40);
     let node = uncompressed(&data).start();
-    assert_eq!(node.client().get("last").await.unwrap().unwrap().bytes, mark(2));
+    assert_eq!(node.client().get("first").await.unwrap().unwrap().bytes, mark(1));
+    let name = file.file_name().unwrap().to_str().unwrap();
+    node.kvadmin(["get", "last"]).fails_with_code(6, &[name]);
+    node.client().put("last", mark(3)).await.unwrap();
+    node.kvadmin(["--timeout", "60", "scrub", "run"]).expect_code(0);
+    node.terminate().expect_code(0);
+    kvadmin(NO_NODE, ["check", data.to_str().unwrap()]).expect_code(0);
 }
 
 /// Catches: a recovery that cuts the log at each bad checksum, even if a later group says that the damaged
@@ -119,9 +125,11 @@ async fn damage_before_the_end_of_the_log_is_refused_after_a_kill() {
     }
     node.kill();
     let (file, offset) = find(&data, &mark(1));
-    files::flip_bit(&file, offset + 1_000);
+    // Unlike damage in a value, this is refused even if the node has flushed.
+    let in_group_header = offset / BLOCK as u64 * BLOCK as u64 + 40;
+    files::flip_bit(&file, in_group_header);
     assert_refused(&data, &file, ", offset ");
-    files::flip_bit(&file, offset + 1_000);
+    files::flip_bit(&file, in_group_header);
     let node = uncompressed(&data).start();
     assert_eq!(node.client().get("first").await.unwrap().unwrap().bytes, mark(1));
 }

@@ -170,6 +170,8 @@ impl Vlog {
         let mut index = LogIndex::default();
         index.open(segment);
         let mut scanner = file.scan(end)?;
+        // A damaged value fails only the read of its own entry.
+        scanner.accept_damaged_values_below(u64::MAX);
         loop {
             match scanner.next_group()? {
                 Ok(found) => {

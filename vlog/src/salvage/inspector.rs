@@ -327,7 +327,8 @@ impl SegmentInspector {
             return Ok(Err(format!("group of {} bytes is cut short by the end of the file", header.length)));
         }
         let bytes = Bytes::copy_from_slice(self.file.read(offset, header.used.into())?);
-        let records = parse_records(&header, offset, &bytes, &mut Vec::new());
+        let accepts_values_below = 0;
+        let records = parse_records(&header, offset, &bytes, accepts_values_below, &mut Vec::new());
         if (records.is_err() || header.has_unknown)
             && let Some(what) = find_unknown(&header, &bytes)
         {

@@ -453,7 +453,12 @@ fn report_damaged<E>(
 /// `start` of `segment`. The record's checksum does not cover the values themselves, so it still matches.
 ///
 /// In the restored entry, pointers replace the large values and the damaged ones. Only reads of the damaged values fail.
-fn entry_without_values(bytes: &Bytes, segment: u64, start: u32, separate_bytes_min: u64) -> Option<Entry> {
+pub(crate) fn entry_without_values(
+    bytes: &Bytes,
+    segment: u64,
+    start: u32,
+    separate_bytes_min: u64,
+) -> Option<Entry> {
     let f = Fields(bytes);
     let (length, crc) = record::peek(bytes)?;
     if f.u8(0)? != kind::ENTRY || f.u8(1)? != payload::OPS {

@@ -13,6 +13,7 @@ use crate::error::{VlogError, file_name};
 use crate::format::header::{GroupHeader, SegmentHeader, SegmentIdentity};
 use crate::format::record::{self, Parsed};
 use crate::format::{GROUP_HEADER_BYTES, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, round_up};
+use crate::salvage::entry_without_values;
 
 /// Bytes that are read at a time; a longer group is read with one read. So a scan needs memory for this many
 /// bytes, or for the largest group.
@@ -82,6 +83,8 @@ pub struct SegmentScanner {
     number: u32,
     /// Checksums of the records of the last group.
     checksums: Vec<u32>,
+    /// Entries below this index count as valid if only their values are damaged.
+    accepts_values_below: u64,
 }
 
 impl SegmentScanner {
@@ -115,6 +118,7 @@ impl SegmentScanner {
             previous_crc: header.crc,
             number: 0,
             checksums: Vec::new(),
+            accepts_values_below: 0,
         })
     }
 
@@ -152,6 +156,28 @@ impl SegmentScanner {
             }
             Err(why) => Err(ScanEnd::Broken { offset, why, is_stale }),
         })
+    }
+
+    /// Lets entries below this index count as valid if only their values are damaged. They then have pointers in place of
+    /// the damaged values, and no offsets of operations.
+    pub(crate) fn accept_damaged_values_below(&mut self, index: u64) {
+        self.accepts_values_below = index;
+    }
+
+    /// Moves from an invalid group to the next valid group header, or to the end. A value may contain a copy of earlier
+    /// groups, so only a higher number counts.
+    pub(crate) fn skip_damage(&mut self) -> Result<(), VlogError> {
+        for at in (self.at..self.end).step_by(BLOCK).skip(1) {
+            if let Ok(header) = self.header_at(at)?
+                && self.is_of_this_segment(&header)
+                && header.number > self.number
+            {
+                (self.at, self.previous_crc, self.number) = (at, header.previous_crc, header.number);
+                return Ok(());
+            }
+        }
+        self.at = self.end;
+        Ok(())
     }
 
     /// Returns the checksums of the records that [`SegmentScanner::next_group`] has returned last.
@@ -247,7 +273,7 @@ impl SegmentScanner {
             return Ok(Err(format!("group of {} bytes is cut short by the end of the file", header.length)));
         };
         let bytes = Bytes::copy_from_slice(bytes.get(..header.used as usize).unwrap_or_default());
-        let records = parse_records(&header, offset, &bytes, &mut self.checksums);
+        let records = parse_records(&header, offset, &bytes, self.accepts_values_below, &mut self.checksums);
         if (records.is_err() || header.has_unknown)
             && let Some(what) = crate::format::newer::find_unknown(&header, &bytes)
         {
@@ -287,6 +313,7 @@ pub(crate) fn parse_records(
     header: &GroupHeader,
     offset: u64,
     bytes: &Bytes,
+    accepts_values_below: u64,
     checksums: &mut Vec<u32>,
 ) -> Result<Vec<(u32, u32, Record)>, String> {
     checksums.clear();
@@ -299,11 +326,15 @@ pub(crate) fn parse_records(
             return Err("group ends before its last record".into());
         }
         let rest = bytes.slice(at..);
-        let (length, _) = record::peek(&rest).ok_or("record is cut short")?;
-        let (parsed, crc) = record::parse(&rest)?;
+        let (length, stored_crc) = record::peek(&rest).ok_or("record is cut short")?;
+        let start = offset as u32 + at as u32;
+        let (parsed, crc) = record::parse(&rest).or_else(|why| {
+            let entry = entry_without_values(&rest, header.segment, start, u64::MAX);
+            let accepted = entry.filter(|entry| entry.at.index < accepts_values_below);
+            accepted.map(|entry| (Parsed::Entry(entry, Vec::new()), stored_crc)).ok_or(why)
+        })?;
         digest.update(&crc.to_le_bytes());
         checksums.push(crc);
-        let start = offset as u32 + at as u32;
         found.push((start, length, to_record(parsed, start)));
         at += length as usize;
     }
