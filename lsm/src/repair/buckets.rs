@@ -13,8 +13,9 @@ use crate::keeping::{KeepRules, VersionLock, kept_range};
 use crate::key::RESERVED_PREFIX;
 use crate::read::values::ScanRange;
 
-const LOST: &str = "they were in a lost part of a table. The bucket still keeps its versions and their locks";
-const MAY_BE_LOST: &str = "if the bucket had any, they were in a lost part of a table";
+pub(super) const SETTINGS_LOST: &str =
+    "they were in a lost part of a table. The bucket still keeps its versions and their locks";
+pub(super) const SETTINGS_MAY_BE_LOST: &str = "if the bucket had any, they were in a lost part of a table";
 
 /// Returns the start that all keys in the bucket of this key have.
 pub(super) fn bucket_prefix(key: &[u8]) -> Option<&[u8]> {
@@ -56,7 +57,7 @@ pub(super) fn survey_stamps(
     Ok(())
 }
 
-/// Reports the buckets whose settings are lost. Only their keep rules and their keys `NAME/` still name them.
+/// Finds the buckets whose settings are lost. Only their keep rules and their keys `NAME/` still name them.
 pub(super) struct LostSettings<'a> {
     state: FoundState<'a>,
     rules: &'a KeepRules,
@@ -64,21 +65,20 @@ pub(super) struct LostSettings<'a> {
 }
 
 impl<'a> LostSettings<'a> {
-    /// Reports the buckets that keep versions.
+    /// Examines the buckets that keep versions. Also returns the keys of their lost settings.
     pub(super) fn begin(
         state: FoundState<'a>,
         log: &'a RestoredLog,
         report: &mut RepairReport,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<(Self, Vec<Bytes>), StoreError> {
         let mut settings = Self { state, rules: &log.rules, records: ExistingKeys::new(state) };
         let lacks_entries = !report.lost_entries.is_empty() || report.uncommitted > 0;
         let has_lost_keys =
             |keys: &ScanRange| state.lost.certainty_of_range(keys, log.complete_from) != Certainty::Certain;
         let mut concerned = Vec::new();
+        let mut lost = Vec::new();
         for prefix in log.rules.by_prefix().keys() {
-            if let Some(key) = settings.lost_record(prefix)? {
-                report.lost_keys.add(&key, 0, LOST);
-            }
+            lost.extend(settings.lost_record(prefix)?);
             let objects = ScanRange::prefix(prefix);
             if lacks_entries || has_lost_keys(&objects) || has_lost_keys(&kept_range(&objects)) {
                 concerned.push(name_in(prefix).escape_ascii().to_string());
@@ -90,20 +90,19 @@ impl<'a> LostSettings<'a> {
                 concerned.join(", ")
             ));
         }
-        Ok(settings)
+        Ok((settings, lost))
     }
 
-    /// Reports another bucket, if this is its key.
-    pub(super) fn check_bucket(&mut self, key: &Bytes, report: &mut RepairReport) -> Result<(), StoreError> {
+    /// If this is the key of another bucket whose settings may be lost, returns the key of these.
+    pub(super) fn check_bucket(&mut self, key: &Bytes) -> Result<Option<Bytes>, StoreError> {
         // Without a manifest, this would name each bucket that has the default settings.
-        if !self.state.lost.is_unbounded()
-            && bucket_prefix(key) == Some(key)
-            && !self.rules.by_prefix().contains_key(key)
-            && let Some(record) = self.lost_record(key)?
+        if self.state.lost.is_unbounded()
+            || bucket_prefix(key) != Some(key)
+            || self.rules.by_prefix().contains_key(key)
         {
-            report.doubtful_keys.add(&record, 0, MAY_BE_LOST);
+            return Ok(None);
         }
-        Ok(())
+        self.lost_record(key)
     }
 
     /// Returns the key of a bucket's settings if it is missing, and a lost part of a table may have had it.

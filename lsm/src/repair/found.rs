@@ -1,7 +1,7 @@
 //! Lists manifest, tables and segments: each file is identified by its content, not by its name. Also defines
 //! the report of a repair.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -73,6 +73,8 @@ pub(super) struct Inventory {
     pub stopped_at: Option<u64>,
     /// Index of the last entry that any file shows to have been applied, whether the manifest names the file or not.
     pub applied_at_least: Option<u64>,
+    /// True if there are cold files, which `segments` lacks.
+    pub skips_cold: bool,
 }
 
 /// A file with the name of a table.
@@ -83,10 +85,11 @@ struct TableFile {
 }
 
 impl Inventory {
-    /// Opens all files of a directory, and adds their problems to the report.
+    /// Opens all files of a directory, and adds their problems to the report. `may_skip_cold`: leaves out cold files.
     pub(super) fn take(
         cold: &Arc<ColdFiles>,
         dir: &Path,
+        may_skip_cold: bool,
         report: &mut RepairReport,
     ) -> Result<Self, StoreError> {
         let vfs = &cold.as_vfs();
@@ -113,12 +116,15 @@ impl Inventory {
         // The manifest of another directory names objects with the values of that directory.
         let (state, origin) = (&manifest.state, origin_of_files(&manifest.state, &tables, &segments));
         let catalog = if origin == origin_in_manifest(state) { &state.cold } else { &ColdCatalog::default() };
-        for (number, damage) in cold.salvage(catalog, is_current(&manifest, origin, &segments))? {
-            let problem = problem_of(&names::stub_name(number), damage)?;
-            report.add_problem(problem.file, problem.offset, problem.why);
-        }
-        for file in cold.all() {
-            segments.extend(open_segment(&**vfs, dir, file.number, report)?);
+        let skips_cold = may_skip_cold && (!cold.is_empty() || catalog.files().next().is_some());
+        if !skips_cold {
+            for (number, damage) in cold.salvage(catalog, is_current(&manifest, origin, &segments))? {
+                let problem = problem_of(&names::stub_name(number), damage)?;
+                report.add_problem(problem.file, problem.offset, problem.why);
+            }
+            for file in cold.all() {
+                segments.extend(open_segment(&**vfs, dir, file.number, report)?);
+            }
         }
         segments.sort_by_key(|(number, _)| *number);
         // The tables of an unfinished transfer are ahead of the log, and lack most keys. They are no source of versions.
@@ -133,6 +139,7 @@ impl Inventory {
         let origin = origin_of_files(&manifest.state, &tables, &segments);
         let named = current_manifest(&**vfs, dir).ok();
         let mut inventory = Self::with_manifest(manifest, named, origin, &segments, report);
+        inventory.skips_cold = skips_cold;
         inventory.stopped_at = stopped_at(&**vfs, dir, origin.1);
         // The table of an unfinished snapshot or fork is ahead of the log.
         let of_own_log = |table: &&Arc<TableReader>| {
@@ -287,7 +294,8 @@ impl Inventory {
             });
             self.segments.push(self.segment(file, known));
         }
-        for segment in expected.unwrap_or_default().into_values() {
+        let is_skipped = |file| self.skips_cold && self.partial_state.cold.object_of(file).is_some();
+        for segment in expected.unwrap_or_default().into_values().filter(|it| !is_skipped(it.file)) {
             let why = format!("the file of segment {} is missing", segment.segment);
             report.add_problem(names::segment_name(segment.file), None, why);
         }
@@ -367,6 +375,18 @@ pub struct RepairedKey {
     pub why: String,
 }
 
+/// A lost or doubtful version, at the time when it is found.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct ReportedKey<'a> {
+    /// The version.
+    pub version: &'a RepairedKey,
+    /// False if it is only doubtful.
+    pub is_lost: bool,
+    /// Name of the damaged or missing file that had a lost value, if that is known.
+    pub file: Option<&'a str>,
+}
+
 /// Lost or doubtful keys: the first ones, and the number of all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RepairedKeys {
@@ -437,6 +457,14 @@ impl RepairReport {
             && self.uncommitted == 0
     }
 
+    /// Sorts the problems, and removes repeated problems and notes: several parts of a file may add the same one.
+    pub(super) fn remove_duplicates(&mut self) {
+        self.problems.sort_unstable();
+        self.problems.dedup();
+        let mut seen = BTreeSet::new();
+        self.notes.retain(|note| seen.insert(note.clone()));
+    }
+
     /// Notes that the log makes up for a lost table.
     pub(super) fn note_restored(&mut self, table: &str) {
         self.notes.push(format!("{table}: all that was lost of it is in the log"));
@@ -455,10 +483,10 @@ impl RepairReport {
 }
 
 impl RepairedKeys {
-    pub(super) fn add(&mut self, key: &Bytes, revision: Seq, why: impl Into<String>) {
+    pub(super) fn add(&mut self, version: RepairedKey) {
         self.count += 1;
         if self.count <= LIST_MAX {
-            self.listed.push(RepairedKey { key: key.clone(), revision, why: why.into() });
+            self.listed.push(version);
         }
     }
 }

@@ -153,6 +153,7 @@ impl<'a> ObjectHistories<'a> {
             seq,
             copies: vec![row.value],
             metadata: row.extras.metadata,
+            parts: None,
             in_tables: None,
         }))
     }

@@ -1,6 +1,6 @@
 //! Key spaces of a repaired directory. Only the manifest has their names.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kv_manifest::{Edit, KeySpaces};
@@ -18,13 +18,36 @@ pub(super) struct FoundKeySpaces {
 }
 
 impl FoundKeySpaces {
-    /// Records the key spaces of the old manifest in the new store.
-    pub(super) fn begin(inventory: &Inventory, store: &Store) -> Result<Self, StoreError> {
+    pub(super) fn of(inventory: &Inventory) -> Self {
         let known = inventory.partial_state.key_spaces.clone();
-        if known.highest() > 0 {
-            store.change_key_spaces("repair", known.edits())?;
+        Self { known, unknown: inventory.state.is_none().then(BTreeSet::new) }
+    }
+
+    /// Records the key spaces of the old manifest in the new store.
+    pub(super) fn begin(&self, store: &Store) -> Result<(), StoreError> {
+        if self.known.highest() > 0 {
+            store.change_key_spaces("repair", self.known.edits())?;
         }
-        Ok(Self { known, unknown: inventory.state.is_none().then(BTreeSet::new) })
+        Ok(())
+    }
+
+    /// Returns the words for a key of a key space. The stored key has only the number, which no handle shows.
+    pub(super) fn describe(&self, key: &[u8]) -> Option<String> {
+        let number = number_in(key)?;
+        let name = if self.unknown.as_ref().is_some_and(|unknown| unknown.contains(&number)) {
+            self.new_name(number)
+        } else {
+            self.known.iter().find(|(_, known)| *known == number)?.0.to_owned()
+        };
+        Some(format!("key {} of the key space {name:?}", quoted(key.get(HEAD_BYTES..).unwrap_or_default())))
+    }
+
+    fn new_name(&self, number: u32) -> String {
+        let mut name = format!("recovered-{number}");
+        while self.known.number_of(&name).is_some() {
+            name.push('+');
+        }
+        name
     }
 
     /// Returns true if the new store gets this key, and notes its key space.
@@ -49,11 +72,8 @@ impl FoundKeySpaces {
             report.notes.push(note.into());
         }
         let mut edits = Vec::new();
-        for number in self.unknown.into_iter().flatten() {
-            let mut name = format!("recovered-{number}");
-            while self.known.number_of(&name).is_some() {
-                name.push('+');
-            }
+        for &number in self.unknown.iter().flatten() {
+            let name = self.new_name(number);
             report.notes.push(format!(
                 "the name of key space {number} is lost: it is now called {name}. It may have been dropped, or have \
                  replaced another key space that was cleared"
@@ -63,18 +83,6 @@ impl FoundKeySpaces {
         if !edits.is_empty() {
             store.change_key_spaces("repair", edits)?;
         }
-        name_key_spaces(&store.key_spaces(), report);
         Ok(())
-    }
-}
-
-/// Adds the name of its key space to each reported key. The stored key has only the number, which no handle shows.
-fn name_key_spaces(spaces: &KeySpaces, report: &mut RepairReport) {
-    let names: BTreeMap<u32, &str> = spaces.iter().map(|(name, number)| (number, name)).collect();
-    for listed in report.lost_keys.listed.iter_mut().chain(&mut report.doubtful_keys.listed) {
-        if let Some(name) = number_in(&listed.key).and_then(|number| names.get(&number)) {
-            let key = quoted(listed.key.get(HEAD_BYTES..).unwrap_or_default());
-            listed.why = format!("{} (key {key} of the key space {name:?})", listed.why);
-        }
     }
 }

@@ -154,7 +154,7 @@ impl<'a> LogReading<'a> {
             self.last = Some(Position { term: 0, index });
             self.complete_from = INDEX_MAX;
         }
-        self.into_result()
+        Ok(self.into_result())
     }
 
     /// Reads the segments after the base. Returns `None` as soon as the log turns out to be broken.
@@ -173,7 +173,7 @@ impl<'a> LogReading<'a> {
         if self.is_broken || self.last.is_none() && self.pending.is_empty() {
             return Ok(None);
         }
-        self.into_result().map(Some)
+        Ok(Some(self.into_result()))
     }
 
     /// Returns the segments to read, each with true if it is the newest one.
@@ -188,11 +188,10 @@ impl<'a> LogReading<'a> {
         log().map(|found| (found, found.file.stamp() == newest)).collect()
     }
 
-    fn into_result(self) -> Result<RestoredLog, StoreError> {
-        self.scratch.spill()?;
+    fn into_result(self) -> RestoredLog {
         let Self { last, complete_from, term, time, sessions, ownership, rules, doubts, stamps, .. } = self;
         let had_sessions = !sessions.encode(time).is_empty();
-        Ok(RestoredLog { last, complete_from, term, time, had_sessions, ownership, rules, doubts, stamps })
+        RestoredLog { last, complete_from, term, time, had_sessions, ownership, rules, doubts, stamps }
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {
@@ -600,7 +599,7 @@ impl<'a> LogReading<'a> {
         if flushed.is_some_and(|at| at.index >= next && may_be_truncated(&self.pending, at.term)) {
             self.pending.clear();
         }
-        let is_embedded = inventory.partial_state.number > 0 && inventory.partial_state.identity.node_id == 0;
+        let is_embedded = inventory.is_embedded();
         if ends_after_damage && !is_embedded {
             self.doubt_replaced_entries(flushed_next..self.committed_next.max(backup_next), holes);
         }

@@ -112,6 +112,12 @@ impl Lost {
         self.parts.is_empty()
     }
 
+    /// Returns the ranges of the tables that are known to be damaged or missing.
+    pub(super) fn of_known_tables(self) -> Vec<LostRange> {
+        let known = self.parts.into_iter().filter(|part| part.certainty == Certainty::Unknown);
+        known.map(|part| part.range).collect()
+    }
+
     /// Returns true if any table may be lost, because there is no complete manifest.
     pub(super) fn is_unbounded(&self) -> bool {
         self.is_unbounded
@@ -275,12 +281,16 @@ impl Scratch {
         self.spill()
     }
 
+    /// Returns a cursor for each of the tables `first`, then for each temporary table, and then for the memtable.
+    pub(super) fn cursors_after(&self, first: &[Arc<TableReader>]) -> Vec<Box<dyn Cursor + Send>> {
+        let tables = first.iter().chain(&self.tables).map(|table| Box::new(table.cursor()) as Box<_>);
+        let memtable: Box<dyn Cursor + Send> = Box::new(self.memtable.cursor());
+        tables.chain([memtable]).collect()
+    }
+
     /// Writes the memtable to a temporary table.
-    pub(super) fn spill(&mut self) -> Result<(), StoreError> {
+    fn spill(&mut self) -> Result<(), StoreError> {
         let memtable = std::mem::take(&mut self.memtable);
-        if memtable.is_empty() {
-            return Ok(());
-        }
         let mut writer = self.writer()?;
         let mut cursor = memtable.cursor();
         cursor.seek_first()?;

@@ -19,7 +19,7 @@
 //!    records, or the empty one before the first entry. A table may be lost if the log has all of its versions.
 //! 2. The log ends where the last readable segment ends (`log_end.rs`).
 //!
-//! `docs/runbook.md` describes the result for each kind of damage.
+//! `kvadmin check` names the losses with the same steps (`preview.rs`). `docs/runbook.md` describes the result for each kind of damage.
 
 mod base;
 mod buckets;
@@ -32,6 +32,7 @@ mod log;
 mod log_end;
 mod lost;
 mod newest;
+mod preview;
 mod restore;
 mod sources;
 mod stamps;
@@ -43,7 +44,7 @@ use std::sync::Arc;
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{Manifest, ManifestError};
 use kv_vfs::Vfs;
-use kv_vlog::{LogTime, Position, Vote};
+use kv_vlog::{LogTime, Vote};
 
 use crate::cold::files::ColdFiles;
 use crate::db::new_identity;
@@ -54,16 +55,18 @@ use crate::offline::CheckProgress;
 use crate::options::{Options, options_for_replacement};
 use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
-use crate::store::{Environment, Store, StoreIdentity, visible_after};
+use crate::store::{Environment, Store, StoreIdentity};
 use build::Build;
 use found::Inventory;
+#[doc(hidden)]
+pub use found::ReportedKey;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
 use key_spaces::FoundKeySpaces;
 use log::LogSettings;
-use newest::FoundState;
+#[doc(hidden)]
+pub use preview::{RepairPreview, preview};
 pub use restore::{RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy};
 use sources::VersionSources;
-use values::ValueCopier;
 
 /// Maximum lag of a modification time behind the write. The kernel takes it from a coarse clock, and some file systems
 /// round it down to 2 seconds.
@@ -122,7 +125,8 @@ fn copy_intact(
     if !cold.all().is_empty() {
         cold.access.configured()?;
     }
-    let inventory = Inventory::take(&cold, dir, &mut report)?;
+    let may_skip_cold = false;
+    let inventory = Inventory::take(&cold, dir, may_skip_cold, &mut report)?;
     if inventory.is_empty() {
         return Err(ManifestError::Missing { dir: dir.into() }.into());
     }
@@ -136,10 +140,9 @@ fn copy_intact(
         ));
         node
     });
-    let was_embedded = old_node == Some(0);
     let settings = LogSettings {
         separate_bytes_min: store_options.separate_bytes_min,
-        with_uncommitted: options.whole_log.unwrap_or(was_embedded),
+        with_uncommitted: options.whole_log.unwrap_or(inventory.is_embedded()),
         last_entry,
     };
     let new = StoreIdentity { node_id, ..new_identity(environment) };
@@ -160,11 +163,7 @@ fn copy_intact(
     // All data is durable, so the directory gets its final name.
     created.and_then(|()| Ok(vfs.rename(&work, into)?)).inspect_err(|_| discard(&**vfs, &work))?;
     vfs.sync_dir(parent(into))?;
-    report.problems.sort_unstable();
-    report.problems.dedup();
-    // Removes duplicates: the same note may have been added for several parts of a file.
-    let mut seen = std::collections::BTreeSet::new();
-    report.notes.retain(|note| seen.insert(note.clone()));
+    report.remove_duplicates();
     Ok(report)
 }
 
@@ -201,17 +200,11 @@ fn fill(
     progress: &dyn Fn(CheckProgress),
 ) -> Result<(), StoreError> {
     let mut sources = VersionSources::find(vfs, work, &inventory, settings, report)?;
-    let (last, term, time) = (sources.log.last, sources.log.term, sources.log.time);
-    let undecided = sources.log.doubts.take_changes();
+    let (term, time) = (sources.log.term, sources.log.time);
     report.files += inventory.tables.len() as u64 + inventory.damaged.len() as u64;
-    // If the last entry is only known from tables, its term is unknown. The highest term that was found takes
-    // its place.
-    let at = last.map(|at| if at.term == 0 { Position { term: term.max(1), ..at } } else { at });
-    report.applied = at;
-    let mut key_spaces = FoundKeySpaces::begin(&inventory, store)?;
-    let Some(at) = at else { return Ok(()) };
-    let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
-    let values = ValueCopier::open(inventory, report);
+    let mut key_spaces = FoundKeySpaces::of(&inventory);
+    key_spaces.begin(store)?;
+    let Some(at) = sources.last_entry() else { return Ok(()) };
     let mut import = store.begin_import()?;
     import.ownership = sources.log.ownership.clone();
     import.rules = sources.log.rules.clone();
@@ -219,11 +212,7 @@ fn fill(
         // Writes may be lost, so no answer is valid any more.
         import.sessions = Sessions::forgotten_until(time);
     }
-    let VersionSources { tables, scratch, salvaged, lost, .. } = &sources;
-    let state =
-        FoundState { tables, scratch, salvaged: *salvaged, lost, seq_max: visible_after(at.index), time };
-    Build { state, sources: &sources, values, undecided, into: &mut import, report, progress, total_bytes }
-        .run(&mut key_spaces)?;
+    Build::run(&mut sources, inventory, &mut key_spaces, Some(&mut import), report, progress, &mut |_| {})?;
     key_spaces.finish(store, report)?;
     // The new store begins without the membership of the old cluster.
     let membership = None;
@@ -269,6 +258,10 @@ fn parent(path: &Path) -> &Path {
 }
 
 impl Inventory {
+    fn is_embedded(&self) -> bool {
+        self.partial_state.number > 0 && self.partial_state.identity.node_id == 0
+    }
+
     fn is_empty(&self) -> bool {
         self.partial_state.number == 0
             && self.segments.is_empty()

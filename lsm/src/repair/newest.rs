@@ -11,6 +11,7 @@ use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::keeping::{VersionStamp, object_of};
 use crate::key::{InternalValue, Seq};
+use crate::parts::PartPointers;
 use crate::read::values::ScanRange;
 use crate::table::TableReader;
 
@@ -23,6 +24,8 @@ pub(super) struct NewestVersion {
     pub copies: Vec<InternalValue>,
     /// Metadata from any source that has it. A value record has none.
     pub metadata: VersionMetadata,
+    /// Locations of the parts of a joined value, if a table has them.
+    pub parts: Option<PartPointers>,
     /// Newest version of the key that a table of the old directory has.
     pub in_tables: Option<Seq>,
 }
@@ -63,9 +66,7 @@ pub(super) struct ExistingKeys<'a> {
 
 impl<'a> ExistingKeys<'a> {
     pub(super) fn new(state: FoundState<'a>) -> Self {
-        let tables = state.tables.iter().chain(&state.scratch.tables);
-        let merge = MergeCursor::new(tables.map(|table| Box::new(table.cursor()) as Box<_>).collect());
-        Self { state, merge, passed: None }
+        Self { state, merge: MergeCursor::new(state.scratch.cursors_after(state.tables)), passed: None }
     }
 
     /// Returns the next key before `end`. Without a [`skip_to`](Self::skip_to), the cursor begins at the first key.
@@ -116,6 +117,7 @@ impl<'a> ExistingKeys<'a> {
                 });
                 if newest.seq == seq {
                     newest.copies.push(merge.slot());
+                    newest.parts = newest.parts.take().or_else(|| merge.parts().cloned());
                     if newest.metadata.is_empty() {
                         newest.metadata = merge.extras().metadata.clone();
                     }

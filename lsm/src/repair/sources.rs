@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kv_manifest::names;
 use kv_vfs::Vfs;
+use kv_vlog::Position;
 
 use super::base::ReplayBase;
 use super::buckets::survey_stamps;
@@ -29,6 +30,12 @@ pub(super) struct VersionSources {
 }
 
 impl VersionSources {
+    /// Returns the last entry that the sources include; `None` if they are empty.
+    pub(super) fn last_entry(&self) -> Option<Position> {
+        // If the entry is only known from tables, its term is unknown. The highest term that was found takes its place.
+        self.log.last.map(|at| if at.term == 0 { Position { term: self.log.term.max(1), ..at } } else { at })
+    }
+
     /// Returns exact sources if there are any: a whole state, and an unbroken log after it. Otherwise returns all that can
     /// be read. Temporary tables go to `work`.
     pub(super) fn find(

@@ -1,6 +1,6 @@
 //! Finds values by their pointers, in files that may be damaged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use crate::entry::{Op, OpValue, Pointer, with_seqs};
@@ -42,6 +42,8 @@ pub struct SalvageReader {
     files: Vec<(SalvageFile, Option<FileRemap>)>,
     /// For each segment, the positions in `files` of the files that were written as this segment.
     by_segment: BTreeMap<u64, Vec<usize>>,
+    /// For each segment, the positions in `files` of the files whose remaps name it.
+    by_remap: BTreeMap<u64, BTreeSet<usize>>,
     /// Files whose remap is damaged: position in `files`, and all values.
     by_version: Vec<(usize, Versions)>,
     /// Uses positions in `files` as file numbers.
@@ -68,6 +70,9 @@ impl SalvageReader {
         };
         if let Some(stamp) = file.stamp {
             self.by_segment.entry(stamp.segment).or_default().push(number);
+        }
+        for (segment, _) in remap.iter().flat_map(|remap| remap.head.pages()) {
+            self.by_remap.entry(segment).or_default().insert(number);
         }
         self.files.push((file, remap));
         damage
@@ -132,8 +137,8 @@ impl SalvageReader {
         let own = own.filter_map(|number| self.files.get(*number));
         let mut locations: Vec<_> = own.map(|(file, _)| (file, pointer)).collect();
         // Files whose remap has the pointer.
-        for (number, (file, remap)) in self.files.iter().enumerate() {
-            let Some(FileRemap { head, body_at }) = remap else { continue };
+        for &number in self.by_remap.get(&pointer.segment).into_iter().flatten() {
+            let Some((file, Some(FileRemap { head, body_at }))) = self.files.get(number) else { continue };
             let Some(page) = head.page(pointer.segment, pointer.offset) else { continue };
             let at = body_at + page.at as u64;
             let entries = match self.pages.get(number as u64, at) {
