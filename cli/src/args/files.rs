@@ -338,6 +338,9 @@ pub struct Check {
     /// Directory.
     #[command(flatten)]
     pub at: OptionalDataDir,
+    /// Write all lost and doubtful keys to this file, one in each line. With -o json, each line is an object.
+    #[arg(long, value_name = "FILE")]
+    pub lost_keys: Option<PathBuf>,
     /// Object storage.
     #[command(flatten)]
     pub cold: ColdUrl,

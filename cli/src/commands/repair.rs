@@ -13,6 +13,7 @@ use crate::offline::{environment, failure, lock_to_read, new_directory};
 use crate::output::Base64;
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::stored::kept::{hidden_key_json, key_text};
+use crate::stored::reserved::meaning;
 use crate::{cold_storage, views};
 
 /// Runs the command.
@@ -65,10 +66,7 @@ pub fn create_repaired(
 /// Returns a report as a JSON object.
 pub fn report_json(report: &RepairReport) -> Value {
     let problem = |problem: &kv_lsm::offline::Problem| json!({ "file": problem.file, "offset": problem.offset, "why": problem.why });
-    // `u64::MAX` stands for the unknown end of the log: null in JSON.
-    let entries =
-        |(from, to): &(u64, u64)| json!({ "from": from, "to": Some(to).filter(|to| **to < u64::MAX) });
-    json!({
+    let mut json = json!({
         "complete": report.is_complete(),
         "by_manifest": report.by_manifest,
         "applied": report.applied.map(|at| at.index),
@@ -79,25 +77,43 @@ pub fn report_json(report: &RepairReport) -> Value {
         "content_hash": report.content_hash,
         "files": report.files,
         "problems": report.problems.iter().map(problem).collect::<Vec<_>>(),
-        "lost_keys": keys_json(&report.lost_keys),
-        "lost_ranges": report.lost_ranges.iter().map(range_json).collect::<Vec<_>>(),
-        "lost_entries": report.lost_entries.iter().map(entries).collect::<Vec<_>>(),
-        "doubtful_keys": keys_json(&report.doubtful_keys),
         "notes": report.notes,
-    })
+    });
+    if let Some(fields) = json.as_object_mut() {
+        fields.extend(loss_fields(report).map(|(name, value)| (name.into(), value)));
+    }
+    json
 }
 
-fn keys_json(keys: &RepairedKeys) -> Value {
-    let key = |RepairedKey { key, revision, why }: &RepairedKey| {
-        let fields = [("key", json!(Base64(key))), ("revision", json!(revision)), ("why", json!(why))];
-        let version = hidden_key_json(key).map(|version| ("version", version));
-        let bucket = bucket_of_settings(key).map(|name| ("bucket", json!(name)));
-        Value::from_iter(fields.into_iter().chain(version).chain(bucket))
+/// Returns the fields of JSON that list the losses.
+pub fn loss_fields(report: &RepairReport) -> [(&'static str, Value); 4] {
+    // `u64::MAX` stands for the unknown end of the log: null in JSON.
+    let entries =
+        |(from, to): &(u64, u64)| json!({ "from": from, "to": Some(to).filter(|to| **to < u64::MAX) });
+    let keys = |keys: &RepairedKeys| {
+        let listed: Vec<Value> = keys.listed.iter().map(|key| key_fields(key).collect()).collect();
+        json!({ "count": keys.count, "listed": listed })
     };
-    json!({ "count": keys.count, "listed": keys.listed.iter().map(key).collect::<Vec<_>>() })
+    [
+        ("lost_keys", keys(&report.lost_keys)),
+        ("lost_ranges", report.lost_ranges.iter().map(range_json).collect()),
+        ("lost_entries", report.lost_entries.iter().map(entries).collect()),
+        ("doubtful_keys", keys(&report.doubtful_keys)),
+    ]
 }
 
-fn range_json(range: &LostRange) -> Value {
+/// Returns the fields of JSON for a lost or doubtful key.
+pub fn key_fields(
+    RepairedKey { key, revision, why }: &RepairedKey,
+) -> impl Iterator<Item = (&'static str, Value)> {
+    let fields = [("key", json!(Base64(key))), ("revision", json!(revision)), ("why", json!(why))];
+    let version = hidden_key_json(key).map(|version| ("version", version));
+    let bucket = bucket_of_settings(key).map(|name| ("bucket", json!(name)));
+    fields.into_iter().chain(version).chain(bucket)
+}
+
+/// Returns a range of a table as a JSON object.
+pub fn range_json(range: &LostRange) -> Value {
     json!({
         "file": range.file,
         "from": range.from.as_ref().map(|key| Base64(key)),
@@ -114,6 +130,23 @@ pub fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<Str
     let mut lines: Vec<String> =
         report.problems.iter().map(|problem| format!("damaged: {problem}")).collect();
     lines.extend(report.notes.iter().map(|note| format!("note: {note}")));
+    lines.extend(loss_lines(report, usize::MAX));
+    let applied = report
+        .applied
+        .map_or_else(|| "nothing".into(), |at| format!("entry {} of term {}", at.index, at.term));
+    lines.push(format!("{} read; restored up to {applied}", views::count(report.files, "file")));
+    let RepairReport { keys, value_bytes, content_hash, .. } = report;
+    lines.push(format!(
+        "{} with {value_bytes} bytes of values, content hash {content_hash}",
+        views::count(*keys, "key")
+    ));
+    lines.push(loss_summary(report).unwrap_or_else(|| message_if_complete.to_owned()));
+    lines
+}
+
+/// Returns the losses as text, with at most `lines_max` lines for each kind.
+pub fn loss_lines(report: &RepairReport, lines_max: usize) -> Vec<String> {
+    let mut lines = Vec::new();
     if !report.by_manifest && !report.lost_ranges.is_empty() {
         lines.push(
             "note: without a complete manifest, nothing shows whether tables are missing. All tables and segments \
@@ -125,54 +158,66 @@ pub fn report_lines(report: &RepairReport, message_if_complete: &str) -> Vec<Str
         lines.push(format!(
             "left out: the last {} entries of the log. The directory does not show whether they are committed, but they \
              may have been acknowledged: check whether another member has them, or include them with \
-             --whole-log",
+             `repair --whole-log`",
             report.uncommitted
         ));
     }
-    lines.extend(report.lost_ranges.iter().map(range_text));
+    let ranges = report.lost_ranges.iter().map(|range| range_text("lost", range));
+    lines.extend(bounded("lost", "range", ranges, report.lost_ranges.len() as u64, lines_max));
     if report.lost_ranges.iter().any(may_have_settings) {
         lines.push(
             "note: settings of buckets may be among these keys: check `kvadmin bucket list`, and set what is missing"
                 .into(),
         );
     }
-    lines.extend(report.lost_entries.iter().map(|(from, to)| match to {
+    let holes = report.lost_entries.iter().map(|(from, to)| match to {
         &u64::MAX => {
             format!("lost: entries from {from} on, if there were any: the end of the log is unknown")
         }
         to => format!("lost: entries {from} to {to} of the log"),
-    }));
-    lines.extend(keys_text("lost", &report.lost_keys));
-    lines.extend(keys_text("doubtful", &report.doubtful_keys));
-    let applied = report
-        .applied
-        .map_or_else(|| "nothing".into(), |at| format!("entry {} of term {}", at.index, at.term));
-    lines.push(format!("{} read; restored up to {applied}", views::count(report.files, "file")));
-    let RepairReport { keys, value_bytes, content_hash, lost_keys, doubtful_keys, .. } = report;
-    lines.push(format!(
-        "{} with {value_bytes} bytes of values, content hash {content_hash}",
-        views::count(*keys, "key")
-    ));
-    lines.push(if report.is_complete() {
-        message_if_complete.to_owned()
-    } else {
-        let has_unknown_keys =
-            !report.lost_ranges.is_empty() || !report.lost_entries.is_empty() || report.uncommitted > 0;
-        let more = if has_unknown_keys { "; further writes may be missing" } else { "" };
+    });
+    lines.extend(bounded("lost", "hole", holes, report.lost_entries.len() as u64, lines_max));
+    for (state, keys) in [("lost", &report.lost_keys), ("doubtful", &report.doubtful_keys)] {
+        let listed = keys.listed.iter().map(|key| key_line(state, key));
+        lines.extend(bounded(state, "key", listed, keys.count, lines_max));
+    }
+    lines
+}
+
+/// Returns the first `lines_max` lines, and one that counts the others of `all`.
+pub fn bounded(
+    state: &str,
+    noun: &str,
+    lines: impl Iterator<Item = String>,
+    all: u64,
+    lines_max: usize,
+) -> Vec<String> {
+    let mut lines: Vec<String> = lines.take(lines_max).collect();
+    let others = all.saturating_sub(lines.len() as u64);
+    lines.extend((others > 0).then(|| format!("{state}: {}", views::count(others, &format!("more {noun}")))));
+    lines
+}
+
+/// Returns the numbers of lost and doubtful keys as text; `None` if nothing is lost.
+pub fn loss_summary(report: &RepairReport) -> Option<String> {
+    let RepairReport { lost_keys, doubtful_keys, lost_ranges, lost_entries, uncommitted, .. } = report;
+    let has_unknown_keys = !lost_ranges.is_empty() || !lost_entries.is_empty() || *uncommitted > 0;
+    let more = if has_unknown_keys { "; further writes may be missing" } else { "" };
+    (!report.is_complete()).then(|| {
         format!(
             "{} keys known to be lost, {} that may be outdated{more}",
             lost_keys.count, doubtful_keys.count
         )
-    });
-    lines
+    })
 }
 
-fn range_text(range: &LostRange) -> String {
+/// Returns a range of a table as a line that begins with its `state`.
+pub fn range_text(state: &str, range: &LostRange) -> String {
     let key = |key: &Option<bytes::Bytes>| key.as_ref().map_or_else(|| "?".into(), |key| key_text(key));
     let versions = range.versions.map_or_else(String::new, |(versions, tombstones)| {
         format!(": {versions} versions, {tombstones} of them deletions")
     });
-    format!("lost: {}, keys {} to {}{versions}", range.file, key(&range.from), key(&range.to))
+    format!("{state}: {}, keys {} to {}{versions}", range.file, key(&range.from), key(&range.to))
 }
 
 /// Returns true if the range overlaps the keys with the settings of buckets.
@@ -186,19 +231,17 @@ fn bucket_of_settings(key: &[u8]) -> Option<String> {
     key.strip_prefix(BUCKET_PREFIX).filter(|name| !name.is_empty()).map(crate::keys::format)
 }
 
-fn keys_text(what: &str, keys: &RepairedKeys) -> Vec<String> {
-    let line = |RepairedKey { key, revision, why }: &RepairedKey| {
-        if let Some(bucket) = bucket_of_settings(key) {
-            format!("{what}: the settings of the bucket {bucket}: {why}")
-        } else if key.starts_with(KEPT_PREFIX) {
-            format!("{what}: key {}: {why}", key_text(key))
-        } else {
-            format!("{what}: key {}, version {revision}: {why}", key_text(key))
-        }
-    };
-    let unlisted = keys.count.saturating_sub(keys.listed.len() as u64);
-    let more = (unlisted > 0).then(|| format!("{what}: {unlisted} more keys"));
-    keys.listed.iter().map(line).chain(more).collect()
+/// Returns a lost or doubtful key as a line that begins with its `state`.
+pub fn key_line(state: &str, RepairedKey { key, revision, why }: &RepairedKey) -> String {
+    if let Some(bucket) = bucket_of_settings(key) {
+        format!("{state}: the settings of the bucket {bucket}: {why}")
+    } else if key.starts_with(KEPT_PREFIX) {
+        format!("{state}: key {}: {why}", key_text(key))
+    } else if let Some(meaning) = meaning(key, None) {
+        format!("{state}: {meaning}, version {revision}: {why}")
+    } else {
+        format!("{state}: key {}, version {revision}: {why}", key_text(key))
+    }
 }
 
 #[cfg(test)]
@@ -211,7 +254,7 @@ mod tests {
         let [one, all] = [kv_lsm::keeping::kept_key(b"b/k", 255), kv_lsm::keeping::history_of(b"b/l").from];
         let range = LostRange { file: "7.sst".into(), from: Some(one), to: Some(all), versions: None };
         assert_eq!(
-            range_text(&range),
+            range_text("lost", &range),
             "lost: 7.sst, keys b/k (version 00000000000000ff) to b/l (all older versions)"
         );
         assert_eq!(range_json(&range)["to_version"], json!({ "key": "Yi9s", "id": null }));

@@ -2,7 +2,7 @@
 //!
 //! [`check`] reads everything, and collects all problems instead of stopping at the first one. It checks the
 //! manifest and the directory, then each table, then each segment with the pointers into it, and then the
-//! combined contents of log and tables.
+//! combined contents of log and tables. Files that no usable manifest names are checked alone.
 //!
 //! Memory is limited to:
 //!
@@ -12,6 +12,7 @@
 //! - 16 bytes for each entry of one segment
 //! - one value, one group of the log, and 10,000 problems
 
+mod alone;
 mod cold;
 mod contents;
 pub(crate) mod files;
@@ -104,8 +105,10 @@ pub fn check_with_objects(
         Ok(manifest) => check.run(&manifest, objects)?,
         Err(error) => {
             check.report_damage("CURRENT", error.into())?;
+            check.check_alone(&|_| true)?;
         }
     }
+    check.check_directory_identity()?;
     files.check()?;
     check.report.finish();
     Ok(check.report)
@@ -184,7 +187,7 @@ impl DirectoryCheck<'_> {
                 "{file}: from offset {offset} on, a change-set that was never acknowledged is left out: {why}"
             ));
         }
-        self.check_directory(manifest)?;
+        let orphans = self.check_directory(manifest)?;
         self.check_stubs(state, objects)?;
         self.progress.total_bytes = total_bytes(state);
         let readers = self.check_tables(state)?;
@@ -196,27 +199,32 @@ impl DirectoryCheck<'_> {
             self.report
                 .note("keys and values were not read as a whole, because files are damaged or missing");
         }
-        if self.report.problems.is_empty() {
-            return Ok(());
+        if !self.report.problems.is_empty() {
+            // A wrong or incomplete manifest can be the cause of the other problems.
+            self.compare_manifest_with_files(manifest)?;
         }
-        // A wrong or incomplete manifest can be the cause of the other problems.
-        self.compare_manifest_with_files(manifest)
+        if self.report.problems.iter().any(|problem| problem.file == manifest.file_name()) {
+            return self.check_alone(&|name| orphans.contains(name));
+        }
+        for orphan in orphans {
+            self.report.note(format!("{orphan}: not in the manifest; the next start removes it"));
+        }
+        Ok(())
     }
 
-    fn check_directory(&mut self, manifest: &Manifest) -> Result<(), StoreError> {
+    /// Compares the manifest with the names and lengths of the files. Returns the files that it does not name.
+    fn check_directory(&mut self, manifest: &Manifest) -> Result<BTreeSet<String>, StoreError> {
         let found = cross_check(&*self.vfs, &self.dir, manifest.state())?;
-        for orphan in found.orphans {
+        for orphan in &found.orphans {
             // A segment that records a later change-set is no orphan: the manifest has lost its end.
-            if let Some(number) = store::later_change_set(&*self.vfs, &self.dir, manifest.state(), &orphan)? {
+            if let Some(number) = store::later_change_set(&*self.vfs, &self.dir, manifest.state(), orphan)? {
                 let last = manifest.state().number;
                 let why = format!(
                     "change-sets are missing: {last} is the last one here, but {orphan} was written after \
                      {number} was durable"
                 );
                 self.report_manifest_problem(manifest, why);
-                continue;
             }
-            self.report.note(format!("{orphan}: not in the manifest; the next start removes it"));
         }
         for foreign in found.unknown {
             self.report.note(format!("{foreign}: does not belong to this program"));
@@ -225,7 +233,7 @@ impl DirectoryCheck<'_> {
             self.suspect.insert(problem.file.clone());
             self.report.add_problem(Problem { file: problem.file, offset: None, why: problem.why });
         }
-        Ok(())
+        Ok(found.orphans.into_iter().collect())
     }
 
     /// Adds damage in `file` to the report. Returns any other error.

@@ -1,11 +1,17 @@
-//! `check`: verifies a whole data directory.
+//! `check`: verifies a whole data directory, and names the keys that its damage costs.
+
+mod key_list;
+mod losses;
 
 use std::sync::Arc;
 
-use kv_lsm::offline::{CheckReport, Problem, check_with_objects};
+use kv_lsm::offline::{CheckProgress, CheckReport, Problem, check_with_objects};
+use kv_lsm::repair::ReportedKey;
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::{Value, json};
 
+use self::key_list::KeyListFile;
+use self::losses::DirectoryLosses;
 use crate::args::Check;
 use crate::cold_storage;
 use crate::context::Context;
@@ -17,17 +23,42 @@ use crate::views::count;
 /// Runs the command.
 ///
 /// # Errors
-/// The directory holds no data, is in use, or was written by a newer program.
+/// The directory holds no data, is in use, or was written by a newer program; the list of keys cannot be written.
 pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
     let (dir, objects) = (given_or_default(&args.at)?, cold_storage::open(args.cold.url.as_ref())?);
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
-    let report = {
-        let progress = ProgressLine::start(context.progress(), "check", Unit::Bytes, TOTAL_FOLLOWS);
-        check_with_objects(&vfs, dir, objects, &|step| progress.set_of(step.done_bytes, step.total_bytes))
-            .map_err(failure)?
+    let create_list = |path: &_| KeyListFile::create(path, dir, context.out.is_json());
+    let mut key_list = args.lost_keys.as_deref().map(create_list).transpose()?;
+    let start_progress = |label| {
+        let line = ProgressLine::start(context.progress(), label, Unit::Bytes, TOTAL_FOLLOWS);
+        move |step: CheckProgress| line.set_of(step.done_bytes, step.total_bytes)
     };
-    context.out.result(&report_json(&report), &report_lines(&report).join("\n"))?;
+    let mut report =
+        check_with_objects(&vfs, dir, objects.clone(), &start_progress("check")).map_err(failure)?;
+    let losses = if report.problems.is_empty() {
+        Some(DirectoryLosses::default())
+    } else {
+        let mut add_to_list = |key: ReportedKey<'_>| {
+            if let Some(list) = &mut key_list {
+                list.add(key);
+            }
+        };
+        let found = DirectoryLosses::find(
+            &vfs,
+            dir,
+            objects,
+            &mut report,
+            &start_progress("lost keys"),
+            &mut add_to_list,
+        );
+        found.inspect_err(|error| report.notes.push(format!("the lost keys are unknown: {error}"))).ok()
+    };
+    let losses = losses.as_ref();
+    context.out.result(&report_json(&report, losses), &report_lines(&report, losses).join("\n"))?;
+    if let Some(list) = key_list.filter(|_| losses.is_some()) {
+        list.finish()?;
+    }
     if report.problems.is_empty() {
         return Ok(Exit::Ok);
     }
@@ -38,12 +69,13 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Corruption)
 }
 
-fn report_json(report: &CheckReport) -> Value {
+/// `losses`: `None` if they are unknown.
+fn report_json(report: &CheckReport, losses: Option<&DirectoryLosses>) -> Value {
     let problem = |problem: &Problem| {
         let Problem { file, offset, why } = problem;
         json!({ "file": file, "offset": offset, "why": why })
     };
-    json!({
+    let mut json = json!({
         "applied": report.applied.map(|at| at.index),
         "applied_term": report.applied.map(|at| at.term),
         "uncommitted": report.uncommitted,
@@ -57,14 +89,23 @@ fn report_json(report: &CheckReport) -> Value {
         "unlisted_problems": report.unlisted,
         "problems": report.problems.iter().map(problem).collect::<Vec<_>>(),
         "notes": report.notes,
-    })
+    });
+    if let Some(fields) = json.as_object_mut() {
+        let none = DirectoryLosses::default();
+        for (name, value) in losses.unwrap_or(&none).fields() {
+            fields.insert(name.into(), if losses.is_some() { value } else { Value::Null });
+        }
+    }
+    json
 }
 
-fn report_lines(report: &CheckReport) -> Vec<String> {
+fn report_lines(report: &CheckReport, losses: Option<&DirectoryLosses>) -> Vec<String> {
+    let losses = losses.filter(|_| !report.problems.is_empty());
     let CheckReport { tables, segments, records, keys, value_bytes, .. } = report;
     let mut lines: Vec<String> =
         report.problems.iter().map(|problem| format!("damaged: {problem}")).collect();
     lines.extend(report.notes.iter().map(|note| format!("note: {note}")));
+    lines.extend(losses.into_iter().flat_map(DirectoryLosses::lines));
     let applied = report.applied.map_or_else(
         || "nothing applied".into(),
         |at| format!("applied up to entry {} of term {}", at.index, at.term),
@@ -77,6 +118,7 @@ fn report_lines(report: &CheckReport) -> Vec<String> {
         count(*records, "record")
     ));
     lines.push(format!("{} with {value_bytes} bytes of values, content hash {hash}", count(*keys, "key")));
+    lines.extend(losses.map(DirectoryLosses::summary));
     let problems = report.problems.len();
     lines.push(if problems == 0 { "no damage".into() } else { count(problems as u64, "problem") });
     lines
@@ -98,15 +140,15 @@ mod tests {
             notes: vec!["a torn tail".into()],
             ..CheckReport::default()
         };
-        let json = report_json(&report);
+        let json = report_json(&report, None);
         assert_eq!((&json["applied"], &json["applied_term"]), (&json!(9), &json!(2)));
         assert_eq!((&json["content_hash"], &json["keys"]), (&json!("ab"), &json!(3)));
         assert_eq!(json["problems"][0], json!({ "file": "00000003.seg", "offset": 4096, "why": "checksum" }));
         assert!(json["problems"][1]["offset"].is_null());
-        let text = report_lines(&report).join("\n");
+        let text = report_lines(&report, None).join("\n");
         assert!(text.starts_with("damaged: 00000003.seg, offset 4096: checksum\ndamaged: CURRENT: missing"));
         assert!(text.contains("entry 9 of term 2") && text.ends_with("2 problems"), "{text}");
-        let empty = report_json(&CheckReport::default());
+        let empty = report_json(&CheckReport::default(), None);
         assert!(empty["applied"].is_null() && empty["content_hash"].is_null());
     }
 }
