@@ -22,5 +22,6 @@ mod run;
 mod stopped;
 mod running;
 mod timeline;
+mod sweep;
 mod tree;
 mod users;
