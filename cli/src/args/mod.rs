@@ -26,7 +26,8 @@ pub use cluster::{
 };
 pub use cold::{Cold, ColdUrl};
 pub use files::{
-    Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair, Report, Sst, VersionSelection, Vlog,
+    Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair,
+    Report, Sst, VersionSelection, Vlog,
 };
 use keys::positive_duration;
 pub use keys::{

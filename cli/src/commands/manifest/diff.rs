@@ -15,6 +15,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{Align, Output, TextTable};
 use crate::stored::edits;
 use crate::stored::group::GroupAndSessions;
+use crate::timeline::Timeline;
 use crate::views::count;
 
 /// The uses of the disk that a manifest tells.
@@ -32,6 +33,11 @@ pub fn run(
     out: &mut Output,
 ) -> Result<Exit, Failure> {
     let mut ends = [PastManifest::at(path, Some(from))?, PastManifest::at(path, to)?];
+    for PastManifest { stamp, .. } in &mut ends {
+        // The state may be that of a rewrite, which has a later time than the change-set that it repeats.
+        let mut earlier = Timeline::open(path, HistoryPoint::Number(stamp.number).start())?;
+        *stamp = earlier.find(|step| step.stamp().number == stamp.number).map_or(*stamp, |step| step.stamp());
+    }
     let damage = BTreeSet::from_iter(ends.iter_mut().flat_map(|end| end.timeline.new_damage()));
     let [before, after] = &ends;
     if out.is_json() {

@@ -15,7 +15,7 @@ use kv_manifest::names;
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::json;
 
-use self::states::{PastStates, levels};
+use self::states::{ReportedStates, levels};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure, given_or_default, lock_to_read, require_outside};
@@ -48,7 +48,7 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
         );
     }
     let _lock = if args.history { None } else { lock_to_read(&*vfs, dir, "kvadmin report")? };
-    let (mut states, mut timeline) = PastStates::read(dir)?;
+    let (mut states, mut timeline) = ReportedStates::read(dir)?;
     let Some(identity) = timeline.last_known().map(|state| state.identity.clone()) else {
         return Err(timeline.unanswered("no state of the directory can be read"));
     };

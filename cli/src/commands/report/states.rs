@@ -20,7 +20,7 @@ const ENTRIES_MAX: u64 = 200 * SEGMENTS_MAX as u64;
 
 /// The directory after a change-set.
 #[derive(Serialize)]
-pub struct PastState {
+pub struct ReportedState {
     at_ms: u64,
     number: u64,
     cause: String,
@@ -77,8 +77,8 @@ fn samples(path: &Path) -> Result<[EvenSample; 2], Failure> {
 
 /// The states of a report, oldest first.
 #[derive(Default)]
-pub struct PastStates {
-    states: Vec<PastState>,
+pub struct ReportedStates {
+    states: Vec<ReportedState>,
     /// Entries of the last state, by file.
     entries: BTreeMap<u64, SegmentOverview>,
     follows_gap: bool,
@@ -86,7 +86,7 @@ pub struct PastStates {
     previous: Option<(TimelineStep, bool)>,
 }
 
-impl PastStates {
+impl ReportedStates {
     /// Reads the history, and takes all states but the last one. Also returns the timeline at its end.
     ///
     /// # Errors
@@ -120,7 +120,7 @@ impl PastStates {
         let now = BTreeMap::from_iter(entries.into_iter().map(|entry| (entry.file, entry)));
         let before = std::mem::take(&mut self.entries);
         let set = step.found.change_set;
-        self.states.push(PastState {
+        self.states.push(ReportedState {
             at_ms: set.unix_ms,
             number: set.number,
             cause: set.cause,
@@ -134,7 +134,7 @@ impl PastStates {
     }
 
     /// Returns the states.
-    pub fn all(&self) -> &[PastState] {
+    pub fn all(&self) -> &[ReportedState] {
         &self.states
     }
 }
