@@ -33,7 +33,7 @@ pub const LONG: &str = "long/";
 const PART_BYTES: usize = 22_000;
 
 /// A stopped node.
-pub struct StoppedNode {
+pub struct SweptNode {
     home: TempDir,
     pub state: ManifestState,
     /// Current values, without reserved keys.
@@ -49,7 +49,7 @@ struct Writer {
     values: BTreeMap<Bytes, Bytes>,
 }
 
-impl StoppedNode {
+impl SweptNode {
     /// `is_killed`: the last entries are in no table. Otherwise, the node has stopped cleanly.
     pub fn create(seed: u64, is_killed: bool) -> Self {
         let home = tempfile::tempdir().unwrap();

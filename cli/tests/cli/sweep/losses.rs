@@ -10,12 +10,12 @@ use kv_manifest::{SegmentKind, names};
 use kv_testkit::damage::{flip, linked_copy, truncate};
 use serde_json::{Value, json};
 
-use super::directory::{LONG, StoppedNode};
+use super::directory::{LONG, SweptNode};
 use super::tools::{Tools, listed_keys};
 use crate::run::finish;
 
 /// Returns the local files of the segments that no start reads.
-fn flushed_segments(node: &StoppedNode) -> BTreeSet<String> {
+fn flushed_segments(node: &SweptNode) -> BTreeSet<String> {
     let files = node.state.segments.values().map(|segment| names::segment_name(segment.file));
     files.filter(|file| node.data().join(file).exists() && !node.is_replayed(file)).collect()
 }
@@ -24,7 +24,7 @@ fn flushed_segments(node: &StoppedNode) -> BTreeSet<String> {
 /// count as lost only because `--cold` is missing.
 #[test]
 fn keys_of_a_missing_segment_are_named_as_users_know_them() {
-    let node = StoppedNode::create(1, true);
+    let node = SweptNode::create(1, true);
     let mut texts = String::new();
     for file in flushed_segments(&node) {
         let copy = linked_copy(&node.data());
@@ -54,7 +54,7 @@ fn keys_of_a_missing_segment_are_named_as_users_know_them() {
 /// Catches: a damaged manifest that hides all other damage.
 #[test]
 fn without_a_manifest_each_file_is_checked_alone() {
-    let node = StoppedNode::create(1, false);
+    let node = SweptNode::create(1, false);
     let manifest = kv_manifest::dump_manifest(&kv_vfs::RealVfs, &node.data()).unwrap();
     let table = names::table_name(*node.state.tables.keys().next_back().unwrap());
     let collected = node.state.segments.values().find(|it| it.kind == SegmentKind::Values).unwrap();
@@ -81,7 +81,7 @@ fn without_a_manifest_each_file_is_checked_alone() {
 /// Catches: a node that does not start, although `check` finds no damage.
 #[test]
 fn damaged_identity_of_the_directory_is_named() {
-    let node = StoppedNode::create(1, false);
+    let node = SweptNode::create(1, false);
     let copy = linked_copy(&node.data());
     flip(&copy.path().join(names::DIRECTORY_IDENTITY), 0);
     let (code, checked) = Tools::new(copy.path(), node.cold()).json("check DIR");
@@ -91,7 +91,7 @@ fn damaged_identity_of_the_directory_is_named() {
 /// Catches: a check that names no keys in a container without `/tmp`, or that calls unknown losses none.
 #[test]
 fn only_a_damaged_table_needs_a_temporary_directory() {
-    let node = StoppedNode::create(1, true);
+    let node = SweptNode::create(1, true);
     let copy = linked_copy(&node.data());
     let check = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvadmin"));

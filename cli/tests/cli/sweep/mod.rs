@@ -24,7 +24,7 @@ use kv_testkit::quick_or_long;
 use kv_vlog::{SegmentScanner, USER_PREFIX};
 use serde_json::Value;
 
-use directory::{SECRET, StoppedNode, USER};
+use directory::{SECRET, SweptNode, USER};
 use tools::{ListedRecord, Tools, is_in_ranges, listed_keys};
 
 /// Commands whose output is only searched for the secret.
@@ -66,7 +66,7 @@ enum Damage {
 
 /// An intact directory, and what the tools list of its tables and segments.
 struct Sweep {
-    node: StoppedNode,
+    node: SweptNode,
     records: BTreeMap<String, BTreeSet<ListedRecord>>,
     is_killed: bool,
 }
@@ -86,7 +86,7 @@ fn all_tools_survive_the_loss_of_any_file_after_a_clean_stop() {
 impl Sweep {
     fn run(is_killed: bool) {
         let seed = std::env::var("KV_SEED").map_or(1, |seed| seed.parse().unwrap());
-        let node = StoppedNode::create(seed, is_killed);
+        let node = SweptNode::create(seed, is_killed);
         let files: Vec<String> = listing(&node.data())
             .iter()
             .map(|(path, ..)| path.file_name().unwrap().to_str().unwrap().into())
@@ -355,7 +355,7 @@ fn offset_of(bytes: &[u8], part: &[u8]) -> Option<u64> {
 }
 
 /// Checks that the directory has the kinds of files and data that the sweep is about.
-fn require_all_kinds(node: &StoppedNode, files: &[String], is_killed: bool) {
+fn require_all_kinds(node: &SweptNode, files: &[String], is_killed: bool) {
     let ending = if is_killed { ".seg" } else { names::CHANGES };
     for part in [".sst", ".cold", ".free", "MANIFEST-", "HISTORY-", names::CURRENT, names::CLOCK, ending] {
         assert!(files.iter().any(|file| file.contains(part)), "no {part} in {files:?}");
