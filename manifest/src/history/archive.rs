@@ -229,11 +229,13 @@ impl HistoryArchive {
     /// A file cannot be deleted. The next call tries again.
     pub fn trim(&mut self, limits: &ArchiveLimits) -> io::Result<u64> {
         // Not by the time of the last change-set: the state after it holds until the manifest is replaced.
-        let is_old = |file: &ArchivedFile| {
-            matches!(file.contents, ArchivedContents::Packed(header)
-                if header.packed_ms.saturating_add(limits.age_ms) < limits.now_ms)
-        };
-        let last_old = self.files.iter().rfind(|(_, file)| is_old(file)).map(|(number, _)| *number);
+        let packed = self.files.iter().filter_map(|(number, file)| match file.contents {
+            ArchivedContents::Packed(header) => Some((*number, header.packed_ms)),
+            _ => None,
+        });
+        // A file that was packed while the clock was behind looks old. It must not take the earlier ones with it.
+        let old = packed.take_while(|(_, packed_ms)| packed_ms.saturating_add(limits.age_ms) < limits.now_ms);
+        let last_old = old.last().map(|(number, _)| number);
         let mut bytes = self.bytes();
         let mut early = 0;
         while let Some((&number, &file)) = self.files.first_key_value() {

@@ -31,8 +31,6 @@ pub enum HistoryStart {
     Number(u64),
     /// Before this time, in milliseconds since 1970.
     UnixMs(u64),
-    /// At the beginning of the manifest in use; without one, of the newest file.
-    Current,
 }
 
 /// A change-set, and its place.
@@ -331,7 +329,6 @@ impl HistoryDirectory {
                 HistoryStart::Oldest => false,
                 HistoryStart::Number(wanted) => first().is_some_and(|(first, _)| first < wanted),
                 HistoryStart::UnixMs(wanted) => first().is_some_and(|(_, first)| first < wanted),
-                HistoryStart::Current => self.current.is_none_or(|current| *number <= current),
             }
         };
         if let Some(first) = self.unread.iter().copied().rfind(begins_before) {

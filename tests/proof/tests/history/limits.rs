@@ -1,5 +1,6 @@
 //! Age and size of the history.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::{Census, Options};
@@ -45,6 +46,21 @@ fn history_has_seven_days_and_little_more() {
     machine.clock.advance(8 * DAY);
     machine.executor.run_timers();
     assert!(machine.history_files().len() <= 2, "{:?}", machine.history_files());
+}
+
+#[test]
+fn clock_that_was_behind_deletes_no_earlier_history() {
+    let mut machine = Machine::new();
+    machine.clock.advance(30 * DAY);
+    let db = machine.open(options());
+    machine.work(&db, 48, HOUR);
+    drop(db);
+    let mut machine = Machine::with(machine.disk.kill_clone(), Arc::default());
+    let db = machine.open(options());
+    machine.work(&db, 20, Duration::ZERO);
+    machine.clock.advance(32 * DAY);
+    machine.executor.run_timers();
+    assert_eq!(machine.changes()[0].change_set.number, 1);
 }
 
 /// Catches: a limit that counts only the age; a new manifest that displaces all packed files before it is packed itself.

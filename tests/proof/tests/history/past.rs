@@ -89,8 +89,6 @@ fn reader_begins_shortly_before_each_number() {
         let found = numbers(&changes(machine.reader(HistoryStart::Number(number))));
         assert!(found.contains(&number) && found[0] + 40 > number, "{number}: {found:?}");
     }
-    let in_manifest = dump_manifest(&machine.disk, dir()).unwrap().change_sets.len();
-    assert_eq!(machine.reader(HistoryStart::Current).count(), in_manifest);
 }
 
 /// Catches: a reader that reports a gap or a missing file, because the store has renamed or joined files meanwhile.
