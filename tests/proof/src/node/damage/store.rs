@@ -200,8 +200,22 @@ impl<'a> DamagedStore<'a> {
                 self.wait_long();
             }
         }
-        self.trial.fail(Violation::FailedHealing, &format!("damage is left: {reason}"));
+        if !self.awaits_new_entries() {
+            self.trial.fail(Violation::FailedHealing, &format!("damage is left: {reason}"));
+        }
         Ok(())
+    }
+
+    /// Returns true if all known damage is in segments that end with truncated entries. They can be purged only after a
+    /// leader has replaced these entries, which [`Self::catch_up`] does not do.
+    fn awaits_new_entries(&self) -> bool {
+        let last = self.store.log().state().last.map(|at| at.index);
+        let state = self.store.state();
+        let beyond_log =
+            state.segments.values().filter(|it| it.sealed.as_ref().is_some_and(|end| end.last_index > last));
+        let files: Vec<String> = beyond_log.map(|segment| names::segment_name(segment.file)).collect();
+        let damages = self.store.damages();
+        !damages.is_empty() && damages.iter().all(|why| files.iter().any(|file| why.contains(file)))
     }
 
     /// Lets much time pass, as for a node, which repeats its rounds for ever.
