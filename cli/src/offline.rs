@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use kv_lsm::offline::{ReplayedDirectory, segment_input};
+use kv_lsm::offline::{ReplayedDirectory, change_set_after, missing_change_sets, segment_input};
 use kv_lsm::table::TableError;
 use kv_lsm::{Environment, ScanRange, StoreError, VersionUse};
 use kv_manifest::names::{self, FileName};
@@ -17,7 +17,7 @@ use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
     resolved,
 };
-use kv_vlog::{SalvageFile, USER_PREFIX};
+use kv_vlog::USER_PREFIX;
 
 use crate::args::{NumberOrFile, OptionalDataDir};
 use crate::exit::{Exit, Failure};
@@ -80,27 +80,13 @@ impl OfflineDirectory {
     /// Does the same as [`Self::open`], and checks that the manifest has not lost its end.
     ///
     /// # Errors
-    /// Those of [`Self::open`]; a segment that the manifest does not name was written after a later change-set.
+    /// Those of [`Self::open`]; a segment was written after a later change-set.
     pub fn open_whole(path: &Path) -> Result<Self, Failure> {
         let directory = Self::open(path)?;
-        let state = directory.state();
-        let durable_number = |entry: &DirEntry| {
-            let Some(FileName::Segment(file)) = names::parse(&entry.name) else { return None };
-            state.owner_of(file).is_none().then_some(())?;
-            let file = SalvageFile::open(&RealVfs, &path.join(&entry.name)).ok()?;
-            let is_ours = file.header().ok()?.identity.incarnation == state.identity.incarnation;
-            is_ours.then(|| file.change_set())
-        };
-        let durable = RealVfs.list(path)?.iter().filter_map(durable_number).max().unwrap_or_default();
-        // A running node may have added the change-sets meanwhile.
-        if durable <= state.number || directory.current_state().is_some_and(|now| now.number >= durable) {
-            return Ok(directory);
+        match lost_end(path, directory.state()) {
+            Some(why) => Err(Failure::new(Exit::Corruption, why).of(&directory.dump.file)),
+            None => Ok(directory),
         }
-        let why = format!(
-            "{} ends with change-set {}, but {durable} was durable",
-            directory.dump.file, state.number
-        );
-        Err(Failure::new(Exit::Corruption, why))
     }
 
     /// Does the same as [`Self::open_whole`], but only warns if `CURRENT` is damaged, or the manifest has lost its end. Also
@@ -119,11 +105,7 @@ impl OfflineDirectory {
         let salvaged = kv_manifest::salvage_manifest(&RealVfs, path).ok().filter(is_usable);
         let Some(SalvagedManifest { file: Some(file), state, .. }) = salvaged else { return Err(damage) };
         message(&format!("damaged: {damage}"));
-        let identity = state.identity.clone();
-        let dump = ManifestDump { identity, file, change_sets: Vec::new(), state, torn_tail: None };
-        let directory =
-            Self { vfs: Arc::new(RealVfs), path: path.into(), dump, later_state: RefCell::default() };
-        Ok((directory, Exit::Corruption))
+        Ok((Self::in_state(path, &file, state), Exit::Corruption))
     }
 
     /// Checks that a file which the manifest names exists.
@@ -281,6 +263,15 @@ impl OfflineDirectory {
     }
 }
 
+/// Describes the loss if `state` is the last one in the manifest, and segments prove that there were later ones.
+pub fn lost_end(dir: &Path, state: &ManifestState) -> Option<String> {
+    // A segment that cannot be read proves nothing.
+    let durable = change_set_after(&RealVfs, dir, state).ok()??;
+    // A running node may have added the change-sets meanwhile. They were in the manifest before a segment named them.
+    let has_grown = kv_manifest::dump_manifest(&RealVfs, dir).is_ok_and(|now| now.state.number >= durable);
+    (!has_grown).then(|| missing_change_sets(state.number, durable))
+}
+
 /// Returns the environment for operations that create a data directory.
 pub fn environment() -> Environment {
     Environment {
@@ -397,6 +388,18 @@ pub fn require_outside(path: &Path) -> Result<(), Failure> {
         ))),
         None => Ok(()),
     }
+}
+
+/// Does the same as [`require_outside`] for the output of a command that reads `dir`, which may be too damaged to be recognised.
+///
+/// # Errors
+/// The path is inside a data directory.
+pub fn require_outside_of(path: &Path, dir: &Path) -> Result<(), Failure> {
+    require_outside(path)?;
+    if kv_vfs::is_inside(&RealVfs, path, dir) {
+        return Err(Failure::error("is in the data directory: choose a file outside").of(path.display()));
+    }
+    Ok(())
 }
 
 /// Returns the path of a new data directory, without links and `..`. An existing directory is no error.

@@ -2,7 +2,7 @@
 //! collects what cannot be read. Takes no lock.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_manifest::history::{HistoryChangeSet, HistoryDamage, HistoryItem, HistoryReader, HistoryStart};
@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, Failure};
-use crate::offline::{failure, require_existing};
+use crate::offline::{failure, lost_end, require_existing};
 use crate::progress::message;
 use crate::{keys, local, views};
 
@@ -85,6 +85,10 @@ impl TimelineStep {
 /// Iterator over the steps, oldest first. Memory: two states, and [`FINDINGS_MAX`] findings of each kind.
 pub struct Timeline {
     reader: HistoryReader,
+    /// The directory, until the end of its manifest has been checked.
+    unchecked: Option<PathBuf>,
+    /// Offset after the last change-set that was read.
+    end_offset: u64,
     /// The step that was returned last, and the file that has it.
     returned: Option<(ChangeStamp, String)>,
     /// The change-set before that step, and the last file that has its state.
@@ -105,7 +109,8 @@ impl Timeline {
     /// # Errors
     /// The path cannot be read, or the directory has neither a manifest nor a history.
     pub fn open(path: &Path, start: HistoryStart) -> Result<Self, Failure> {
-        let reader = if local::is_file(path) {
+        let is_file = local::is_file(path);
+        let reader = if is_file {
             HistoryReader::of_file(&RealVfs, path)
         } else {
             require_existing(path)?;
@@ -113,6 +118,8 @@ impl Timeline {
         };
         Ok(Self {
             reader: reader.map_err(failure)?,
+            unchecked: (!is_file).then(|| path.into()),
+            end_offset: 0,
             returned: None,
             reached: None,
             before_gap: None,
@@ -206,7 +213,18 @@ impl Timeline {
         }
     }
 
+    /// Adds damage if the segments prove that change-sets have followed the last one.
+    fn check_end(&mut self) {
+        // The change-sets of a newer program are unreadable, but not lost.
+        let dir = self.unchecked.take().filter(|_| self.damage.iter().all(|damage| !damage.is_newer));
+        if let Some(why) = dir.zip(self.state()).and_then(|(dir, state)| lost_end(&dir, state)) {
+            let file = self.file().to_owned();
+            self.add_damage(HistoryDamage { file, offset: self.end_offset, bytes: 0, why, is_newer: false });
+        }
+    }
+
     fn step(&mut self, found: HistoryChangeSet, missing: Option<(u64, u64)>) -> TimelineStep {
+        self.end_offset = found.offset + found.length;
         let gap = missing.zip(self.reached()).map(|((first, last), before)| TimelineGap {
             first,
             last,
@@ -230,8 +248,8 @@ impl Iterator for Timeline {
     fn next(&mut self) -> Option<TimelineStep> {
         self.reached = self.returned.take().or(self.reached.take());
         let mut missing = None;
-        loop {
-            match self.reader.next()? {
+        while let Some(item) = self.reader.next() {
+            match item {
                 HistoryItem::ChangeSet(found) => return Some(self.step(found, missing)),
                 HistoryItem::Gap { first, last } => {
                     missing = Some((first, last));
@@ -241,6 +259,8 @@ impl Iterator for Timeline {
                 HistoryItem::Torn(torn) => self.torn_tail = Some(torn),
             }
         }
+        self.check_end();
+        None
     }
 }
 

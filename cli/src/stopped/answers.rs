@@ -173,11 +173,12 @@ impl StoppedKeys {
         }
     }
 
-    /// Names the losses among the old versions of these keys.
-    fn name_lost_versions(&self, read: &KeySpan) {
+    /// Names the losses among the old versions of these keys. `found`: as for [`Self::name_losses`].
+    fn name_lost_versions(&self, read: &KeySpan, found: Option<u64>) {
         for ScanRange { from, to } in self.owned.within(read).map(|own| kept_range(&range_of(&own))) {
             let hidden = KeySpan { from, to };
-            self.store.losses().into_iter().for_each(|loss| self.omissions.add_loss(loss, &hidden));
+            let losses = self.store.losses().into_iter().filter(|loss| found <= Some(loss.newest));
+            losses.for_each(|loss| self.omissions.add_loss(loss, &hidden));
         }
     }
 
@@ -235,19 +236,21 @@ impl StoppedKeys {
         let needs_history = false;
         let mut scan = self.store.versions(range_of(&span), needs_history)?;
         let mut unlimited = u64::MAX;
-        while self.owned.contains(key)
+        let mut found = None;
+        while found.is_none()
+            && self.owned.contains(key)
             && let VersionStep::Version(version) = scan.next_within(&mut unlimited)?
         {
-            let stamp = version.stamp;
-            if stamp.id == id || stamp.is_null && id == NULL_VERSION {
-                let is_current = version.item.key == *key;
-                let opened = self.begin_download(request, stamp.id, version.item)?;
-                return Ok(Some(OpenedVersion { opened, facts: facts_of(&stamp), is_current }));
-            }
+            found = Some(version).filter(|it| it.stamp.id == id || it.stamp.is_null && id == NULL_VERSION);
         }
-        self.name_losses(&span, None);
-        self.name_lost_versions(&span);
-        Ok(None)
+        // A lost write may have replaced or removed the version.
+        let revision = found.as_ref().map(|version| version.item.revision);
+        self.name_losses(&span, revision);
+        self.name_lost_versions(&span, revision);
+        let Some(version) = found else { return Ok(None) };
+        let is_current = version.item.key == *key;
+        let opened = self.begin_download(request, version.stamp.id, version.item)?;
+        Ok(Some(OpenedVersion { opened, facts: facts_of(&version.stamp), is_current }))
     }
 
     /// Returns the wanted bytes if they are few. Otherwise keeps the version for its pieces, which carry `number`.
@@ -400,7 +403,7 @@ impl StoppedKeys {
                 page.entries.push(ObjectVersion { stored, facts: facts_of(&version.stamp), is_latest: true });
             }
             self.name_losses(&own, None);
-            self.name_lost_versions(&own);
+            self.name_lost_versions(&own, None);
             if page.next.is_some() {
                 break;
             }
@@ -431,7 +434,7 @@ impl StoppedKeys {
                     return Ok(KeptUsagePage { rows, next: Some((request.from.clone(), after(&item.key))) });
                 }
             }
-            self.name_lost_versions(&own);
+            self.name_lost_versions(&own, None);
         }
         Ok(KeptUsagePage { rows, next: None })
     }

@@ -66,6 +66,9 @@ impl StoppedNode {
         let group = group.transpose()?;
         print_notes(&store, group.as_ref());
         let keys = Arc::new(StoppedKeys::new(store, group, cold.url.is_some()));
+        if keys.store.awaits_transfer() {
+            keys.omissions.add_transfer();
+        }
         Ok(Self { keys, _lock: lock.map(Arc::from) })
     }
 
@@ -122,6 +125,11 @@ impl OwnNode for StoppedNode {
 }
 
 fn print_notes(store: &StoppedStore, group: Option<&RecordedGroup>) {
+    if let Some(torn) = store.torn() {
+        message(&format!(
+            "note: leaves out the last write of the log, which is unfinished or damaged: {torn}"
+        ));
+    }
     if store.uncommitted_writes() > 0 {
         let writes = count(store.uncommitted_writes() as u64, "write");
         message(&format!(

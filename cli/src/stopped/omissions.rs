@@ -36,6 +36,14 @@ impl Omissions {
         named.exit.get_or_insert(Exit::Error);
     }
 
+    /// Says that the directory lacks the result of a transfer.
+    pub(super) fn add_transfer(&self) {
+        message(
+            "any key may be missing or outdated: a transfer from another node is unfinished; read the directory of another node",
+        );
+        self.named().exit.get_or_insert(Exit::Error);
+    }
+
     /// Names a loss if it concerns these stored keys, and is new.
     pub(super) fn add_loss(&self, KeyLoss { keys, why, .. }: KeyLoss, read: &KeySpan) {
         let lost = KeySpan { from: keys.from, to: keys.to };

@@ -11,6 +11,7 @@ mod gc;
 mod golden;
 mod keys;
 mod lone_files;
+mod lost_ends;
 mod maintenance;
 mod man_pages;
 mod node;

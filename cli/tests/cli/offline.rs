@@ -250,7 +250,7 @@ fn damage_is_named_and_exits_with_6() {
     let within_manifest_name = 15;
     damage(dir.path(), "CURRENT", within_manifest_name);
     assert!(run_at(dir.path(), "manifest inspect").stdout(6).contains("damaged: CURRENT"));
-    assert!(run_at(dir.path(), "manifest check").failure(6).contains("CURRENT"));
+    assert!(run_at(dir.path(), "manifest check").stdout(6).contains("damaged: CURRENT"));
     assert_eq!(json_at(dir.path(), "check", 6)["problems"][0]["file"], "CURRENT");
 }
 

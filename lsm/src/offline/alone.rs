@@ -1,11 +1,10 @@
 //! Checks files without a manifest: each one against its own checksums.
 
-use std::convert::Infallible;
 use std::io::ErrorKind;
 
 use kv_manifest::DirectoryIdentity;
 use kv_manifest::names::{self, FileName};
-use kv_vlog::{SalvageFile, Salvaged};
+use kv_vlog::{Record, SegmentDamage, SegmentInspector, VlogError};
 
 use super::{DirectoryCheck, Problem};
 use crate::cold::stub::Stub;
@@ -56,29 +55,27 @@ impl DirectoryCheck<'_> {
     }
 
     fn check_segment_alone(&mut self, name: &str) -> Result<(), StoreError> {
-        let file = SalvageFile::open(&*self.vfs, &self.dir.join(name))?;
-        let problem = |offset, why| Problem { file: name.into(), offset: Some(offset), why };
-        let report = &mut self.report;
-        report.segments += 1;
-        if let Err(why) = file.header() {
-            report.add_problem(problem(0, why.into()));
-        }
-        // Only a segment of the log can end with an unfinished write, and only before it has its footer.
-        let is_durable = file.has_footer() || file.is_value_segment();
-        let separate_bytes_min = 0;
-        let Ok(()) = file.salvage(file.bytes(), is_durable, separate_bytes_min, &mut |found| {
-            match found {
-                Salvaged::Entry(entry) => report.records += 1 + entry.payload.ops().len() as u64,
-                Salvaged::Values(values) => report.records += 1 + values.len() as u64,
-                Salvaged::Vote(_) | Salvaged::Truncate(_) => report.records += 1,
-                Salvaged::Committed(_) => {}
-                Salvaged::Damage { from, why, .. } => report.add_problem(problem(from, why)),
-                Salvaged::Torn { from, why } => report.note(format!(
-                    "{name}, offset {from}: what follows is unused, an unfinished write, or damage: {why}"
-                )),
+        // An unreadable file is a problem in the report, and does not end the check.
+        let of_file = |error| match error {
+            VlogError::Io(error) => StoreError::Io(error),
+            other => other.into(),
+        };
+        let mut inspector =
+            SegmentInspector::open(&*self.vfs, &self.dir.join(name), None).map_err(of_file)?;
+        self.report.segments += 1;
+        while let Some(group) = inspector.next_group().map_err(of_file)? {
+            for SegmentDamage { offset, why, .. } in group.damage {
+                self.report.add_problem(Problem { file: name.into(), offset: Some(offset), why });
             }
-            Ok::<(), Infallible>(())
-        });
+            for (_, _, record) in &group.records {
+                self.report.records += match record {
+                    Record::Entry(_, ops) => 1 + ops.len() as u64,
+                    Record::Values(values) => 1 + values.len() as u64,
+                    Record::Vote(_) | Record::Truncate(_) => 1,
+                    Record::Footer => 0,
+                };
+            }
+        }
         Ok(())
     }
 }

@@ -9,6 +9,7 @@ use kv_vfs::Vfs;
 use kv_vlog::{LogTime, SegmentFiles, VlogError};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::ends::missing_entries;
 use super::files::missing_change_sets;
 use super::{DirectoryCheck, OF_KEY, PROBLEMS_MAX, Problem, ReplayedDirectory, problem_of};
 use crate::error::StoreError;
@@ -169,14 +170,7 @@ impl DirectoryCheck<'_> {
         if state.number < change_set {
             self.report_manifest_problem(manifest, missing_change_sets(state.number, change_set));
         }
-        if let Some(flushed) = &state.flushed
-            && last_index.is_none_or(|last| last < flushed.index)
-        {
-            let end = last_index.map_or_else(|| "is empty".into(), |last| format!("ends at entry {last}"));
-            let why = format!(
-                "the log {end}, but entries up to {} are in tables: segments lost their end",
-                flushed.index
-            );
+        if let Some(why) = missing_entries(state, last_index) {
             self.report_manifest_problem(manifest, why);
         }
     }

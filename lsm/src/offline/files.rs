@@ -94,7 +94,9 @@ impl DirectoryCheck<'_> {
 }
 
 /// Returns the message for a manifest that has lost its end.
-pub(crate) fn missing_change_sets(last: u64, durable: u64) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn missing_change_sets(last: u64, durable: u64) -> String {
     format!("change-sets are missing: {last} is the last one here, but {durable} was durable")
 }
 

@@ -15,6 +15,7 @@
 mod alone;
 mod cold;
 mod contents;
+mod ends;
 pub(crate) mod files;
 mod replayed;
 mod stopped;
@@ -33,7 +34,8 @@ use kv_vlog::{Position, SegmentDescriptor, VlogError};
 pub use cold::cold_report;
 pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
-pub use files::table_identity;
+pub use ends::change_set_after;
+pub use files::{missing_change_sets, table_identity};
 pub use replayed::{OfflinePieces, ReplayedDirectory, SessionsSummary, ownership_detail};
 pub use stopped::StoppedStore;
 pub use values::DistinctValues;

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{ManifestState, TableMeta};
 use kv_vfs::Vfs;
-use kv_vlog::{Entry, Op, Payload, SegmentFiles, VlogError};
+use kv_vlog::{Entry, Op, Payload, Recovered, SegmentFiles, VlogError};
 
 use super::contents::{OPEN_SEGMENTS_MAX, UnflushedKey, read_record, undecided_reason};
+use super::ends::{change_set_after, missing_entries, torn_write};
+use super::files::missing_change_sets;
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
 use crate::keeping::{KeepRules, record_name};
@@ -65,6 +67,10 @@ pub struct ReplayedDirectory<'a> {
     pending: Vec<Entry>,
     /// Damage that has destroyed entries which are not in tables.
     log_damage: Option<String>,
+    /// Message for a log that ends before the tables do.
+    missing_entries: Option<String>,
+    /// Place of an invalid last write of the log, and the reason.
+    pub(super) torn: Option<String>,
 }
 
 impl<'a> ReplayedDirectory<'a> {
@@ -96,17 +102,29 @@ impl<'a> ReplayedDirectory<'a> {
         let (mut tree, mut applier) = open_tree()?;
         let input = recover_input(&tree, dir, state);
         let manifest_to_change = None;
-        let (committed_next, pending, log_damage) =
+        let ((committed_next, pending, log_damage), missing_entries, torn) =
             match recover(&tree, &mut applier, manifest_to_change, dir, state) {
-                Ok((recovered, pending)) => (recovered.end.committed_next, pending, None),
+                Ok((Recovered { end, torn, .. }, pending)) => (
+                    (end.committed_next, pending, None),
+                    missing_entries(state, end.last.map(|at| at.index)),
+                    torn,
+                ),
                 Err(error) if is_loss(&error) => {
                     (tree, applier) = open_tree()?;
-                    recover_up_to_damage(&tree, &mut applier, &input)?
+                    (recover_up_to_damage(&tree, &mut applier, &input)?, None, torn_write(&**vfs, dir, state))
                 }
                 Err(error) => return Err(error),
             };
         let files = SegmentFiles::unopened(vfs, &input.segments, OPEN_SEGMENTS_MAX)?;
-        Ok(Self { state, tree, applier, files, committed_next, pending, log_damage })
+        Ok(Self { state, tree, applier, files, committed_next, pending, log_damage, missing_entries, torn })
+    }
+
+    /// Adds a lost end of the manifest or of the log to [`Self::lost_entries`]. No node may use the directory.
+    pub(super) fn check_ends(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<(), StoreError> {
+        let of_manifest = change_set_after(vfs, dir, self.state)?
+            .map(|durable| format!("in the manifest, {}", missing_change_sets(self.state.number, durable)));
+        self.log_damage = of_manifest.or(self.log_damage.take()).or(self.missing_entries.take());
+        Ok(())
     }
 
     /// Describes the damage that has ended the replay early. Any key may have a later write.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a value, or its segment | reads of the value fail |
 //! | a table, or a block of one | lookups of its keys fail; scans go on, and add a [`KeyLoss`] |
-//! | entries that are in no table | the contents are those before them, with a [`KeyLoss`] of all keys |
+//! | entries that are in no table, or the end of the manifest | the contents are those before them, with a [`KeyLoss`] of all keys |
 //!
 //! Memory: the indexes of the tables, the block cache, and the entries that are in no table.
 
@@ -48,6 +48,8 @@ pub struct StoppedStore {
     history_floor: Option<u64>,
     clock: ClockOffsets,
     uncommitted_writes: usize,
+    torn: Option<String>,
+    awaits_transfer: bool,
 }
 
 impl StoppedStore {
@@ -65,8 +67,10 @@ impl StoppedStore {
         let state = manifest.state();
         let offsets = ClockRecord::open(&**vfs, dir, &manifest)?.offsets();
         let mut replayed = ReplayedDirectory::open_up_to_damage(&readable(vfs, dir, objects)?, dir, state)?;
+        replayed.check_ends(&**vfs, dir)?;
         let (uncommitted_writes, log_damage) = replayed.apply_rest()?;
-        let ReplayedDirectory { tree, files, .. } = replayed;
+        let ReplayedDirectory { tree, files, torn, .. } = replayed;
+        let applied = tree.applied().map(|at| at.index);
         let losses = Arc::<KeyLosses>::default();
         if let Some(why) = log_damage {
             losses.add(ScanRange::default(), Seq::MAX, &why);
@@ -86,6 +90,8 @@ impl StoppedStore {
             history_floor: state.history_floor,
             clock: offsets.unwrap_or_default(),
             uncommitted_writes,
+            torn,
+            awaits_transfer: state.transfer.is_some_and(|mark| applied < Some(mark.index)),
         })
     }
 
@@ -93,6 +99,18 @@ impl StoppedStore {
     #[must_use]
     pub fn uncommitted_writes(&self) -> usize {
         self.uncommitted_writes
+    }
+
+    /// Returns file, offset and reason if the last write of the log is unfinished or damaged, and is left out.
+    #[must_use]
+    pub fn torn(&self) -> Option<&str> {
+        self.torn.as_deref()
+    }
+
+    /// Returns true if a transfer from another node is unfinished. The keys are then those from before it.
+    #[must_use]
+    pub fn awaits_transfer(&self) -> bool {
+        self.awaits_transfer
     }
 
     /// Returns the losses that the open and the scans have found so far.

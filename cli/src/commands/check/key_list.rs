@@ -4,13 +4,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kv_lsm::repair::ReportedKey;
-use kv_vfs::RealVfs;
 use serde_json::json;
 
 use crate::commands::repair::{key_fields, key_line};
 use crate::exit::Failure;
 use crate::local::AtomicFile;
-use crate::offline::require_outside;
+use crate::offline::require_outside_of;
 
 /// Bytes that are collected for one write.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -31,11 +30,7 @@ impl KeyListFile {
     /// # Errors
     /// The path is in a data directory, or cannot be written.
     pub fn create(path: &Path, dir: &Path, is_json: bool) -> Result<Self, Failure> {
-        require_outside(path)?;
-        // A damaged directory may not be recognised as one.
-        if kv_vfs::is_inside(&RealVfs, path, dir) {
-            return Err(Failure::error("is in the data directory: choose a file outside").of(path.display()));
-        }
+        require_outside_of(path, dir)?;
         let file =
             AtomicFile::following_links(path).map_err(|error| Failure::from(error).of(path.display()))?;
         Ok(Self { path: path.into(), file, is_json, buffer: String::new(), written: Ok(0) })

@@ -12,6 +12,7 @@ mod sums;
 use std::path::Path;
 use std::sync::Arc;
 
+use kv_manifest::history::HistoryDamage;
 use kv_manifest::{CrossCheck, cross_check};
 use kv_vfs::{RealVfs, SystemClock, Vfs};
 use serde_json::json;
@@ -21,6 +22,7 @@ use crate::args::{DiffEnd, Manifest};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure, given_or_default, lock};
+use crate::progress::message;
 use crate::timeline::{NEWEST_STATE, Timeline};
 use crate::views::count;
 use crate::{keys, local};
@@ -73,7 +75,13 @@ fn check_alone(file: &Path, context: &mut Context) -> Result<Exit, Failure> {
 }
 
 fn check(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
-    let (directory, found) = compare(dir)?;
+    let mut timeline = Timeline::open(dir, NEWEST_STATE)?;
+    timeline.by_ref().for_each(drop);
+    let (directory, found) = if timeline.exit() == Exit::Corruption {
+        without_comparison(dir, &mut timeline)?
+    } else {
+        compare(dir)?
+    };
     let (file, state) = (&directory.dump.file, directory.state());
     let (number, tables, segments) = (state.number, state.tables.len(), state.segments.len());
     let problem = |problem: &kv_manifest::Problem| json!({ "file": problem.file, "why": problem.why });
@@ -100,6 +108,26 @@ fn check(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
     ));
     context.out.result(&json, &lines.join("\n"))?;
     Ok(if found.problems.is_empty() { Exit::Ok } else { Exit::Corruption })
+}
+
+/// Returns the last known state, with the damage of the timeline as problems. Files that this state lacks may be in use.
+fn without_comparison(
+    dir: &Path,
+    timeline: &mut Timeline,
+) -> Result<(OfflineDirectory, CrossCheck), Failure> {
+    let Some(state) = timeline.last_known().cloned() else {
+        return Err(timeline.unanswered("no state of the directory can be read"));
+    };
+    message(
+        "note: because of the damage, the manifest is not compared with the files: `kvadmin check` verifies them",
+    );
+    let problem = |HistoryDamage { file, offset, why, .. }: &HistoryDamage| kv_manifest::Problem {
+        file: file.clone(),
+        why: format!("offset {offset}: {why}"),
+    };
+    let found =
+        CrossCheck { problems: timeline.damage().iter().map(problem).collect(), ..CrossCheck::default() };
+    Ok((OfflineDirectory::in_state(dir, timeline.file(), state), found))
 }
 
 /// Compares the manifest with the files. A running node may change the files after the manifest was read. So

@@ -18,7 +18,7 @@ use serde_json::json;
 use self::states::{ReportedStates, levels};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
-use crate::offline::{OfflineDirectory, failure, given_or_default, lock_to_read, require_outside};
+use crate::offline::{OfflineDirectory, failure, given_or_default, lock_to_read, require_outside_of};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit};
 use crate::stored::values::counted_tables;
 use crate::timeline::damage_text;
@@ -41,7 +41,7 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     if local::is_link(&args.out) || vfs.exists(&args.out).map_err(of_file)? {
         return Err(Failure::error(format!("{} exists: name a new file with --out", args.out.display())));
     }
-    require_outside(&args.out)?;
+    require_outside_of(&args.out, dir)?;
     if !args.history && local::is_file(dir) {
         return Err(
             Failure::new(Exit::Usage, "is a file: add --history, or name a data directory").of(dir.display())

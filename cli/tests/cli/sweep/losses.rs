@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use kv_lsm::keeping::version_in;
+use kv_lsm::keeping::{object_of, version_in};
 use kv_lsm::{Batch, Db};
 use kv_manifest::{SegmentKind, names};
 use kv_testkit::damage::{flip, linked_copy, truncate};
@@ -149,4 +149,20 @@ fn text_and_json_are_bounded_and_the_file_has_all_keys() {
     let last: Value = serde_json::from_str(lines_of("json").lines().nth(KEYS - 1).unwrap()).unwrap();
     assert_eq!([&last["key"], &last["state"], &last["file"]], ["azEwMDAw", "lost", &file]);
     assert!(tools.run("check DIR --lost-keys DIR/list").failure(1).contains("data directory"));
+}
+
+/// Catches: a version that passes for present, although a lost write may have removed it.
+#[test]
+fn version_that_is_found_does_not_hide_lost_writes() {
+    let node = SweptNode::create(1, true);
+    let kept =
+        node.files_by_key.keys().filter(|key| object_of(key).is_some_and(|object| *object == *b"versions/b"));
+    let oldest = kept.filter_map(|key| version_in(key)).min().unwrap();
+    let copy = linked_copy(&node.data());
+    let tools = Tools::new(copy.path(), node.cold());
+    let line = format!("get versions/b --version {oldest:016x} --data-dir DIR");
+    let value = tools.run(&line).bytes(0);
+    let open = node.state.segments.values().find(|segment| segment.sealed.is_none()).unwrap();
+    fs::remove_file(copy.path().join(names::segment_name(open.file))).unwrap();
+    assert_eq!(tools.run(&line).bytes(6), value);
 }

@@ -1,0 +1,189 @@
+//! Directories that look whole, but are not: the manifest or the log has lost its end, or a transfer is unfinished.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_fixture::dice::noise;
+use kv_lsm::{Db, Options};
+use kv_manifest::{Edit, Manifest, ManifestDump, TransferMark, names};
+use kv_testkit::damage::{flip, listing, replace, truncate};
+use kv_vfs::{ManualClock, RealVfs};
+use tempfile::TempDir;
+
+use crate::run::{Run, without_node};
+
+const BLOCK: usize = 4096;
+const READS: [&str; 5] = ["get k", "get d", "ls", "du", "export OUT"];
+const OF_MANIFEST: [&str; 5] =
+    ["manifest inspect", "manifest history", "manifest at 2", "manifest check", "report --history --out OUT"];
+
+/// `OUT` stands for a new path outside of the directory.
+fn run(dir: &Path, line: &str) -> Run {
+    let home = tempfile::tempdir().unwrap();
+    let line = line.replace("OUT", home.path().join("out").to_str().unwrap());
+    without_node(line.split(' ').chain(["--data-dir", dir.to_str().unwrap()]))
+}
+
+fn open(dir: &Path) -> Db {
+    let idle_after = Duration::from_secs(3600);
+    Db::open(dir, Options { segment_bytes: 64 << 10..=64 << 10, idle_after, ..Options::default() }).unwrap()
+}
+
+/// Returns the directory of a killed store that has overwritten `k` and deleted `d`, after `between`.
+fn killed(between: fn(&Db)) -> TempDir {
+    let home = tempfile::tempdir().unwrap();
+    let db = open(home.path());
+    db.put("k", "old").unwrap();
+    db.put("d", "deleted").unwrap();
+    between(&db);
+    db.put("k", "new").unwrap();
+    db.delete("d").unwrap();
+    let copy = tempfile::tempdir().unwrap();
+    for (path, ..) in listing(home.path()) {
+        fs::copy(&path, copy.path().join(path.file_name().unwrap())).unwrap();
+    }
+    assert_eq!(run(copy.path(), "get k").stdout(0), "new");
+    copy
+}
+
+fn roll(db: &Db) {
+    for seed in 1..=5 {
+        db.put("large", noise(seed, 20_000)).unwrap();
+    }
+}
+
+fn flush(db: &Db) {
+    db.store().flush().unwrap();
+}
+
+fn manifest(dir: &Path) -> ManifestDump {
+    kv_manifest::dump_manifest(&RealVfs, dir).unwrap()
+}
+
+fn open_segment(dir: &Path) -> PathBuf {
+    dir.join(names::segment_name(manifest(dir).state.segments.values().next_back().unwrap().file))
+}
+
+/// Returns a directory whose manifest ends before a roll, and one whose manifest ends before a flush.
+fn with_cut_manifests() -> [TempDir; 2] {
+    [killed(roll), killed(flush)].map(|dir| {
+        let dump = manifest(dir.path());
+        let is_lost = |edit: &Edit| matches!(edit, Edit::SealSegment { .. } | Edit::AddTable(_));
+        let first_lost = dump.change_sets.iter().find(|logged| logged.change_set.edits.iter().any(is_lost));
+        truncate(&dir.path().join(&dump.file), first_lost.unwrap().offset);
+        dir
+    })
+}
+
+#[track_caller]
+fn require_all(dir: &Path, lines: &[&str], code: i32, words: &str) {
+    for line in lines {
+        let ended = run(dir, line);
+        assert!(ended.code == code && ended.stderr.contains(words), "{line}: {}", ended.stderr);
+    }
+}
+
+/// Catches: outdated and deleted values that pass for the present ones.
+#[test]
+fn reads_of_keys_name_a_lost_end() {
+    for dir in with_cut_manifests() {
+        require_all(dir.path(), &READS, 6, "change-sets are missing");
+    }
+    let dir = killed(flush);
+    truncate(&open_segment(dir.path()), BLOCK as u64);
+    require_all(dir.path(), &READS, 6, "segments lost their end");
+}
+
+/// Catches: an old state that passes for the newest one; the advice that the only copy of the last writes is a leftover.
+#[test]
+fn tools_of_the_manifest_name_its_lost_end() {
+    for dir in with_cut_manifests() {
+        for line in OF_MANIFEST {
+            let text = run(dir.path(), line).stdout(6);
+            let words = if line.starts_with("report") { "1 problem" } else { "change-sets are missing" };
+            assert!(text.contains(words) && !text.contains("next start"), "{line}: {text}");
+        }
+        require_all(dir.path(), &["find k", "vlog verify"], 6, "change-sets are missing");
+    }
+}
+
+/// Catches: segments of a running store that count as proof against the manifest that was read before them.
+#[test]
+fn manifest_that_grows_meanwhile_has_lost_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = open(dir.path());
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (0..300).for_each(|_| roll(&db)));
+        for line in OF_MANIFEST.iter().cycle() {
+            run(dir.path(), line).stdout(0);
+            if writer.is_finished() {
+                break;
+            }
+        }
+    });
+}
+
+/// Catches: a note that is missing if other damage keeps the log from being recovered as in a start.
+#[test]
+fn torn_last_write_gets_a_note() {
+    let dir = killed(roll);
+    let note = "note: leaves out the last write of the log";
+    assert!(!run(dir.path(), "get k").stderr.contains(note));
+    let segment = open_segment(dir.path());
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes.truncate((bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1).next_multiple_of(BLOCK));
+    replace(&segment, &[bytes, vec![b'x'; BLOCK]].concat());
+    require_all(dir.path(), &["get k", "ls --plain"], 0, note);
+
+    let first = manifest(dir.path()).state.segments.values().next().unwrap().file;
+    let in_overwritten_value = 25_000;
+    flip(&dir.path().join(names::segment_name(first)), in_overwritten_value);
+    require_all(dir.path(), &["get k"], 0, note);
+
+    // Without a manifest, nothing shows that the write is unfinished.
+    fs::remove_file(dir.path().join(names::CURRENT)).unwrap();
+    for line in ["check", "vlog verify"] {
+        let damage = format!("damaged: {}", segment.file_name().unwrap().display());
+        assert!(run(dir.path(), line).stdout(6).contains(&damage), "{line}");
+    }
+}
+
+/// Catches: the keys from before a transfer that pass for complete; an error for a transfer that the log has overtaken.
+#[test]
+fn unfinished_transfer_is_an_error() {
+    let dir = killed(flush);
+    let mark = |index| {
+        let clock = Arc::new(ManualClock::default());
+        let edit = Edit::Transfer(Some(TransferMark { index, distrusts: false }));
+        Manifest::open(Arc::new(RealVfs), clock, dir.path()).unwrap().append("transfer", vec![edit]).unwrap();
+    };
+    mark(1);
+    run(dir.path(), "ls").stdout(0);
+    mark(1_000);
+    require_all(dir.path(), &READS, 1, "a transfer from another node is unfinished");
+}
+
+/// Catches: a new file in a directory that is not recognised as a data directory.
+#[test]
+fn nothing_is_written_into_a_directory_without_current() {
+    let dir = killed(flush);
+    fs::remove_file(dir.path().join(names::CURRENT)).unwrap();
+    let before = listing(dir.path()).len();
+    for (line, code) in [
+        ("report --out", 1),
+        ("report --history --out", 1),
+        ("check --lost-keys", 1),
+        ("get k --out", 6),
+        ("export", 6),
+    ] {
+        run(dir.path(), &format!("{line} {}/new", dir.path().display())).failure(code);
+        assert_eq!(listing(dir.path()).len(), before, "{line}");
+    }
+    let checked = run(dir.path(), "manifest check -o json").json(6);
+    assert_eq!(
+        [&checked["problems"][0]["file"], &checked["tables"]],
+        [&serde_json::json!("CURRENT"), &1.into()]
+    );
+}
