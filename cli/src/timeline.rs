@@ -111,6 +111,10 @@ impl Timeline {
     pub fn open(path: &Path, start: HistoryStart) -> Result<Self, Failure> {
         let is_file = local::is_file(path);
         let reader = if is_file {
+            if path.ends_with(kv_manifest::names::HISTORY_JOBS) {
+                let why = "has only the figures of jobs, and no change-sets: name its directory";
+                return Err(Failure::new(Exit::Usage, why).of(path.display()));
+            }
             HistoryReader::of_file(&RealVfs, path)
         } else {
             require_existing(path)?;

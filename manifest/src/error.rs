@@ -23,8 +23,8 @@ pub enum ManifestError {
     /// `CURRENT` is missing, but other files exist: the directory is damaged, not empty.
     #[error(
         "{} has no CURRENT although it holds {found}: the directory lost a file and is not empty; nothing \
-         was changed. See `kvadmin check --data-dir {}`; restore CURRENT or the whole directory from a backup, \
-         or wipe it and let the node rejoin as a new one", dir.display(), dir.display()
+         was changed. See `kvadmin check --data-dir {}`. `kvadmin repair` copies all that is left to a new directory; \
+         you can also restore a backup, or replace the node if its cluster has other members", dir.display(), dir.display()
     )]
     LostCurrent {
         /// The data directory.
