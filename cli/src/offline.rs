@@ -402,6 +402,20 @@ pub fn require_outside_of(path: &Path, dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Checks that the output of a command would not replace a file of a store, or become one.
+///
+/// # Errors
+/// The path leads to the name of such a file, and the file exists or would be in a data directory.
+pub fn require_no_store_file(path: &Path) -> Result<(), Failure> {
+    let Ok(target) = resolved(&RealVfs, path) else { return Ok(()) };
+    if names::is_own(&name_of(&target)) && (local::is_file(&target) || containing(&target).is_some()) {
+        return Err(
+            Failure::error("is the name of a file of a store: choose another name").of(path.display())
+        );
+    }
+    Ok(())
+}
+
 /// Returns the path of a new data directory, without links and `..`. An existing directory is no error.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ use kv_manifest::TableMeta;
 use super::reserved::without_secret;
 use crate::exit::{Exit, Failure};
 use crate::local::AtomicFile;
-use crate::offline::{OfflineDirectory, failure};
+use crate::offline::{OfflineDirectory, failure, require_no_store_file};
 use crate::output::Output;
 use crate::progress::message;
 
@@ -44,6 +44,7 @@ pub fn dump(
     file: Option<&Path>,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
+    file.map(require_no_store_file).transpose()?;
     let file = file.map(AtomicFile::following_links).transpose()?;
     let mut offset = 0;
     for piece in pieces {

@@ -418,6 +418,9 @@ fn dump(
     file: Option<&Path>,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
+    if let Some(file) = file.filter(|file| kv_vfs::is_inside(&kv_vfs::RealVfs, file, &source.path)) {
+        return Err(Failure::error("is the file that is read: choose another name").of(file.display()));
+    }
     let (key, value) = read_value_at(source, inspector, offset)?.ok_or_else(|| {
         Failure::new(
             Exit::NotFound,

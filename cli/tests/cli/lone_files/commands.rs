@@ -339,3 +339,31 @@ fn the_runbook_shows_how_a_damaged_file_is_read() {
     }
     assert_eq!(fs::read(mail.path().join("value")).unwrap(), value_of(6));
 }
+
+#[test]
+fn a_dumped_value_replaces_no_file_of_a_store() {
+    let dir = shop();
+    let dir = dir.path();
+    let found = json_on(dir, "find shop/04", 0);
+    let segment = dir.join(found["file"].as_str().unwrap());
+    let other = tempfile::tempdir().unwrap();
+    let sent = other.path().join("sent");
+    fs::copy(&segment, &sent).unwrap();
+    let link = other.path().join("link");
+    std::os::unix::fs::symlink(&segment, &link).unwrap();
+    let before = (listing(dir), fs::read(&sent).unwrap());
+
+    let inspect =
+        |out: &Path| format!("vlog inspect --dump-value {} --out {}", found["offset"], out.display());
+    let find = |out: &Path| format!("find shop/04 --dump-value --out {}", out.display());
+    for out in [&segment, &link, &dir.join("CURRENT"), &dir.join("00009999.sst")] {
+        assert!(run_on(dir, &find(out)).failure(1).contains("choose another name"), "{out:?}");
+        assert!(run_on(&sent, &inspect(out)).failure(1).contains("choose another name"), "{out:?}");
+    }
+    assert!(run_on(&sent, &inspect(&sent)).failure(1).contains("the file that is read"));
+    assert!((listing(dir), fs::read(&sent).unwrap()) == before);
+
+    let out = other.path().join("value");
+    run_on(&sent, &inspect(&out)).stdout(0);
+    assert_eq!(fs::read(out).unwrap(), value_of(4));
+}
