@@ -84,7 +84,7 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
                 SettingKind::Switch => "false",
                 SettingKind::Storage => "/mnt/cold",
                 SettingKind::Level => "debug",
-                SettingKind::Count { .. } => "7",
+                SettingKind::Count { .. } => "9",
                 SettingKind::Bytes { .. } => "300KiB",
                 SettingKind::Millis { .. } => "1777",
                 SettingKind::Name | SettingKind::Names | SettingKind::Secret => "some-name",
