@@ -115,7 +115,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("bootstrap not confirmed before the first write",
         &[Simulation(1..=1, &["--first-member-misses-bootstrap"], "an acknowledged write is lost")]),
     ("late member recorded before it has caught up",
-        &[Simulation(1..=4, &["--late-member-misses-bootstrap"], "two leaders in term")]),
+        &[Simulation(1..=4, &["--late-member-misses-bootstrap"], "an acknowledged write is lost")]),
     ("any data directory counts",
         &[Simulation(1..=1, &["--late-member-misses-bootstrap"], "a directory that is not recorded")]),
     ("leader without the bootstrap is followed",

@@ -27,8 +27,12 @@ pub fn current_names_a_manifest_that_is_not_durable() {
     let disk = run.disk.clone();
     run.store.close().unwrap();
     let act = |_: &Run, steps: &Steps| {
-        for _ in 0..4 {
+        for round in 0..8 {
             let mut manifest = open_manifest(shared(&disk));
+            // A rewrite that drops the history ends with another sync of the directory, which would hide a missing one.
+            if round % 4 != 0 {
+                manifest.keep_history();
+            }
             manifest.rewrite().unwrap();
             let epoch = manifest.state().epoch;
             manifest.append("scenario", vec![Edit::Epoch(epoch + 1)]).unwrap();
