@@ -82,8 +82,11 @@ fn check(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
     } else {
         compare(dir)?
     };
-    let (file, state) = (&directory.dump.file, directory.state());
-    let (number, tables, segments) = (state.number, state.tables.len(), state.segments.len());
+    let file = &directory.dump.file;
+    let state = directory.state();
+    let number = state.number;
+    let tables = state.tables.len();
+    let segments = state.segments.len();
     let problem = |problem: &kv_manifest::Problem| json!({ "file": problem.file, "why": problem.why });
     let json = json!({
         "file": file,
@@ -158,7 +161,8 @@ fn rewrite(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
         kv_manifest::Manifest::open(vfs, Arc::new(SystemClock::default()), dir).map_err(failure)?;
     let before = manifest.file_name();
     manifest.rewrite().map_err(failure)?;
-    let (after, number) = (manifest.file_name(), manifest.state().number);
+    let after = manifest.file_name();
+    let number = manifest.state().number;
     context.out.result(
         &json!({ "before": before, "file": after, "number": number }),
         &format!("{after} has replaced {before}, at change-set {number}"),

@@ -33,7 +33,8 @@ const FOREIGN_MAX: usize = 100;
 /// # Errors
 /// A node uses the directory; its manifest tells no state; the file exists, or cannot be written.
 pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> {
-    let (vfs, dir): (Arc<dyn Vfs>, _) = (Arc::new(RealVfs), given_or_default(&args.at)?);
+    let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
+    let dir = given_or_default(&args.at)?;
     let of_file = |error: std::io::Error| Failure::from(error).of(args.out.display());
     if args.out.as_os_str() == "-" {
         return Err(Failure::new(Exit::Usage, "--out needs the name of a file"));
@@ -92,7 +93,8 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     });
     file.write(page_with(&data.to_string()).as_bytes(), 0).map_err(of_file)?;
     file.sync().and_then(|()| file.commit()).map_err(of_file)?;
-    let (states, problems) = (history.len() as u64, problems.len() as u64);
+    let states = history.len() as u64;
+    let problems = problems.len() as u64;
     let mut text =
         format!("wrote {}: {}, {}", args.out.display(), count(states, "state"), count(problems, "problem"));
     for name in &foreign {
