@@ -14,6 +14,8 @@ pub mod datadir;
 pub mod http;
 pub mod log;
 pub mod process;
+#[doc(hidden)]
+pub mod runtime;
 pub mod server;
 mod systemd;
 pub mod tls;

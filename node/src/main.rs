@@ -9,15 +9,11 @@ use kv_vfs::write_last_message;
 use kvnode::allocator::{CountingAllocator, return_memory_sooner};
 use kvnode::config::{self, Args, LogLevel, Settings, Task};
 use kvnode::process::{self, Code, ExitError, Shutdown};
-use kvnode::{log, server, tls};
+use kvnode::{log, runtime, server, tls};
 use tracing_subscriber::EnvFilter;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
-
-/// Minimum number of runtime threads. With a single thread, a signal would wait while a request handler
-/// computes.
-const WORKER_THREADS_MIN: usize = 2;
 
 fn main() -> ExitCode {
     return_memory_sooner();
@@ -86,12 +82,7 @@ fn run(mut settings: Settings, warning: Option<String>) -> Result<(), ExitError>
             settings.limits.connections_max
         );
     }
-    let threads = std::thread::available_parallelism().map_or(WORKER_THREADS_MIN, usize::from);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads.max(WORKER_THREADS_MIN))
-        .enable_all()
-        .build()
-        .map_err(|e| ExitError::refused(format!("cannot start threads: {e}")))?;
+    let runtime = runtime::start().map_err(|e| ExitError::refused(format!("cannot start threads: {e}")))?;
     let ended = runtime.block_on(async {
         let shutdown = Shutdown::new();
         shutdown.on_signals().map_err(|e| ExitError::refused(format!("cannot handle signals: {e}")))?;
