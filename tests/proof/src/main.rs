@@ -70,6 +70,9 @@ enum Command {
         /// Measures only versions and buckets.
         #[arg(long)]
         versions: bool,
+        /// Measures only the history of the manifest.
+        #[arg(long, conflicts_with = "versions")]
+        history: bool,
     },
     /// Measures transfers and GC on a simulated hard disk. Needs 5 GB of temporary space.
     SlowDisk,
@@ -103,8 +106,9 @@ fn main() -> anyhow::Result<ExitCode> {
             tally.failures.iter().for_each(|failure| println!("{failure}"));
             tally.failures.is_empty()
         }
-        Command::Scale { files, versions: false } => measure(model::run, files)?,
-        Command::Scale { files, versions: true } => measure(model::run_versions, files)?,
+        Command::Scale { files, versions: true, .. } => measure(model::run_versions, files)?,
+        Command::Scale { files, history: true, .. } => measure(model::run_history, files)?,
+        Command::Scale { files, .. } => measure(model::run, files)?,
         Command::SlowDisk => measure(slow_disk::run, slow_disk::VALUES)?,
     };
     Ok(if done { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -114,6 +114,16 @@ pub fn run_versions(
     model.measure_versions()
 }
 
+/// Measures only the part of [`run`] that concerns the history of the manifest.
+///
+/// # Errors
+/// Those of the store.
+pub fn run_history(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Result<(), StoreError> {
+    let mut model = ScaleModel::new(vfs, dir, files, report);
+    model.load()?;
+    model.measure_history()
+}
+
 impl<'a> ScaleModel<'a> {
     fn new(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'a>) -> Self {
         let (disk, value) = (MeteredDisk::new(vfs.clone()), Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE));
