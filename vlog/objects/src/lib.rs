@@ -1,7 +1,8 @@
 //! Object storage for backups and cold files: a directory, S3, Google Cloud Storage or Azure.
 //!
 //! [`StorageUrl`] is the location that a user gives. [`ObjectStorage`] makes the requests, with the settings in the
-//! environment. [`BlockingObjects`] offers them to the engine as [`kv_vfs::Objects`].
+//! environment. [`BlockingObjects`] offers them to the engine as [`kv_vfs::Objects`]. A [`KeyRing`]
+//! encrypts objects, and [`EncryptedObjects`] does so for the engine.
 //!
 //! Invariants
 //! 1. A request fails after 60 s without progress, or after the [`kv_vfs::Patience`] of a read. A slow transfer is no
@@ -11,6 +12,7 @@
 //!    404 without the code of a missing object is "unreachable".
 
 mod blocking;
+mod encryption;
 mod error;
 mod location;
 mod s3;
@@ -20,6 +22,7 @@ mod tests;
 mod upload;
 
 pub use blocking::BlockingObjects;
+pub use encryption::{EncryptedObjects, EncryptionKey, KeyRing, StreamWriter, plain_length};
 pub use location::{InvalidStorage, StorageUrl};
 pub use object_store::PutPayload;
 pub use storage::{ObjectStorage, StoredObject};

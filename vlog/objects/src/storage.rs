@@ -361,8 +361,8 @@ async fn on_disk<T: Send + 'static>(
 
 /// Receives the bytes of an answer.
 async fn body(answer: GetResult, patience: Patience) -> Result<Vec<u8>, Failed> {
-    /// Limit for memory that is allocated before the bytes arrive.
-    const RESERVED_BYTES_MAX: u64 = 16 << 20;
+    /// Limit for memory that is allocated before the bytes arrive. An encrypted part of a backup fits.
+    const RESERVED_BYTES_MAX: u64 = 17 << 20;
     /// Maximum length of an answer that is received without a yield. On a busy machine, each yield stops half of all
     /// requests for a time slice.
     const UNBROKEN_BYTES_MAX: u64 = 256 << 10;
