@@ -6,37 +6,46 @@ use std::sync::Arc;
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::offline::Problem;
 use kv_manifest::{DirectoryIdentity, names};
-use kv_objects::{BlockingObjects, StorageUrl};
+use kv_objects::{BlockingObjects, EncryptedObjects};
 use kv_vfs::{IoMode, Objects, RealVfs, Vfs as _};
 
+use crate::args::ColdUrl;
 use crate::exit::Failure;
+use crate::key_file;
 use crate::offline::{OfflineDirectory, require_existing, require_outside};
 use crate::progress::message;
 
 /// Opens the object storage, if there is a URL.
 ///
 /// # Errors
-/// The settings in the environment are invalid, or the directory is missing, or is in a data directory.
-pub fn open(url: Option<&StorageUrl>) -> Result<Option<Arc<dyn Objects>>, Failure> {
-    let Some(url) = url else { return Ok(None) };
+/// The settings in the environment or the key file are invalid, or the directory is missing, or is in a data directory.
+pub fn open(cold: &ColdUrl) -> Result<Option<Arc<dyn Objects>>, Failure> {
+    let Some(url) = &cold.url else { return Ok(None) };
     if let Some(directory) = url.directory() {
         require_existing(directory)?;
         require_outside(directory).map_err(|failure| failure.of("--cold"))?;
     }
-    Ok(Some(Arc::new(BlockingObjects::open(url)?)))
+    let keys = key_file::keys_in(cold.key_file.as_deref())?;
+    Ok(Some(Arc::new(EncryptedObjects::new(Arc::new(BlockingObjects::open(url)?), keys))))
 }
 
 /// Returns the settings for a new data directory, which gets a new folder in the object storage.
 ///
 /// # Errors
 /// See [`open`].
-pub fn for_new_directory(url: Option<&StorageUrl>) -> Result<ColdOptions, Failure> {
+pub fn for_new_directory(cold: &ColdUrl) -> Result<ColdOptions, Failure> {
     Ok(ColdOptions {
-        objects: open(url)?,
+        objects: open(cold)?,
         home: rand::random(),
         seed: rand::random(),
         ..ColdOptions::default()
     })
+}
+
+/// Returns the variables with which a node uses this storage, each with a space after it.
+pub fn node_settings(cold: &ColdUrl) -> String {
+    let url = cold.url.iter().map(|url| format!("KVNODE_COLD_URL={url} "));
+    url.chain(cold.key_file.iter().map(|file| format!("KVNODE_COLD_KEY_FILE={} ", file.display()))).collect()
 }
 
 /// Gives a new directory with cold files the number of their folder. Otherwise, its first start would copy all objects.

@@ -16,6 +16,7 @@ mod file_set;
 mod groups;
 mod interruption;
 mod key_failures;
+mod key_file;
 mod keys;
 mod local;
 mod offline;

@@ -380,6 +380,25 @@ pub struct Keep {
 pub struct Target {
     /// A directory, or a URL such as s3://bucket/path, gs://bucket/path or az://container/path.
     pub url: String,
+    /// File from `kvadmin key new` whose keys encrypt and decrypt the backups. `list` and `prune` do not read it.
+    #[arg(
+        long,
+        env = "KVADMIN_KEY_FILE",
+        value_name = "FILE",
+        // Unlike the default parser, this one accepts an empty variable, which means that there is no file.
+        value_parser = clap::builder::TypedValueParser::map(clap::builder::OsStringValueParser::new(), PathBuf::from)
+    )]
+    key_file: Option<PathBuf>,
+}
+
+impl Target {
+    /// Returns the keys of the backups, if they have some.
+    ///
+    /// # Errors
+    /// The key file cannot be used.
+    pub fn keys(&self) -> Result<Option<kv_objects::KeyRing>, crate::exit::Failure> {
+        crate::key_file::keys_in(self.key_file.as_deref().filter(|path| !path.as_os_str().is_empty()))
+    }
 }
 
 /// Options of `restore`.
@@ -421,6 +440,9 @@ pub struct Restore {
     /// Move files that do not fit on the disk to this object storage. Start the node with it as `cold.url`.
     #[arg(long, value_name = "URL")]
     pub cold: Option<StorageUrl>,
+    /// With --cold: encrypt these files with the first key in this file. Start the node with it as `cold.key_file`.
+    #[arg(long, value_name = "FILE", requires = "cold", conflicts_with = "keys")]
+    pub cold_key_file: Option<PathBuf>,
     /// The backup to restore, as `backup list` shows it. Required if there are backups of several clusters.
     /// [default: the newest]
     #[arg(long, value_name = "BACKUP")]

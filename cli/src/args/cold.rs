@@ -1,5 +1,6 @@
 //! Arguments of commands on cold files.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -35,14 +36,14 @@ pub enum Cold {
         nodes: Nodes,
     },
     /// List the holds: each keeps the objects of a checkpoint from being deleted.
-    Holds(ColdUrl),
+    Holds(ColdLocation),
     /// Remove a hold after you have deleted its checkpoint, or the claim of a clone that will never run again.
     Release {
         /// The hold, as `cold holds` shows it, or the claim, as `cluster health` shows it.
         hold: String,
         /// Object storage.
         #[command(flatten)]
-        cold: ColdUrl,
+        cold: ColdLocation,
     },
     /// List the objects of data directories that are no longer members, and delete them with --yes.
     Prune {
@@ -66,6 +67,17 @@ fn time_with_unit(text: &str) -> Result<Duration, String> {
 /// Object storage of a data directory.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ColdUrl {
+    /// Object storage with the cold files: the setting `cold.url` of the node.
+    #[arg(long = "cold", value_name = "URL")]
+    pub url: Option<StorageUrl>,
+    /// With --cold: the keys of encrypted cold files, the setting `cold.key_file` of the node.
+    #[arg(long = "cold-key-file", value_name = "FILE", requires = "url")]
+    pub key_file: Option<PathBuf>,
+}
+
+/// Object storage of a data directory, for commands that read no cold file, and so need no key.
+#[derive(Debug, Args)]
+pub struct ColdLocation {
     /// Object storage with the cold files: the setting `cold.url` of the node.
     #[arg(long = "cold", value_name = "URL")]
     pub url: Option<StorageUrl>,

@@ -153,6 +153,9 @@ pub enum Vlog {
         /// Also read all cold files from object storage. With a data directory, give the setting `cold.url` of the node.
         #[arg(long, value_name = "URL")]
         cold: Option<Option<StorageUrl>>,
+        /// With --cold URL: the keys of encrypted cold files, the setting `cold.key_file` of the node.
+        #[arg(long, value_name = "FILE", requires = "cold")]
+        cold_key_file: Option<PathBuf>,
     },
     /// Show header, groups and records of a segment. Works while the node runs.
     ///

@@ -17,7 +17,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),
     ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold"]),
-    ("S3 and access", &["user", "bucket", "certs"]),
+    ("S3 and access", &["user", "bucket", "certs", "key"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),
     ("Shell", &["completions"]),
 ];

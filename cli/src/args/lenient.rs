@@ -137,7 +137,7 @@ fn with_slip_named(line: &[OsString], error: clap::Error) -> clap::Error {
 }
 
 /// Commands that never contact a node.
-const OFFLINE: [&str; 14] = [
+const OFFLINE: [&str; 15] = [
     "backup list",
     "backup prune",
     "backup verify",
@@ -145,6 +145,7 @@ const OFFLINE: [&str; 14] = [
     "check",
     "completions",
     "find",
+    "key",
     "manifest",
     "recover",
     "repair",

@@ -3,6 +3,7 @@
 mod buckets;
 mod cluster;
 mod cold;
+mod encryption;
 mod files;
 mod help;
 mod keys;
@@ -24,7 +25,8 @@ pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
     ManPages, Nodes, Restore, Stats, SupportBundle, Top, User, Verify,
 };
-pub use cold::{Cold, ColdUrl};
+pub use cold::{Cold, ColdLocation, ColdUrl};
+pub use encryption::KeyFileAction;
 pub use files::{
     Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair,
     Report, Sst, VersionSelection, Vlog,
@@ -274,6 +276,9 @@ pub enum Command {
     /// Create certificates for TLS.
     #[command(subcommand)]
     Certs(Certs),
+    /// Create the keys that encrypt backups and cold files.
+    #[command(subcommand)]
+    Key(KeyFileAction),
     /// Write a file with status, statistics and problems of all nodes, to attach to a bug report. The file
     /// contains no keys and no values.
     SupportBundle(SupportBundle),

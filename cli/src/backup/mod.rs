@@ -15,6 +15,7 @@
 //! 3. A prune deletes no part that a catalogue names, or that a running backup may use: see [`lease`].
 
 pub mod contents;
+mod encryption;
 pub mod lease;
 pub mod losses;
 pub mod on_demand;
@@ -40,6 +41,8 @@ const FORMAT: u32 = 1;
 const FORMAT_WITH_GROUPS: u32 = 2;
 /// Start of the `cluster_id` of such a catalogue. So no backup of the first group alone displaces one of the store.
 const STORE: &str = "store:";
+/// Version of the catalogue of an encrypted backup, with or without groups.
+const FORMAT_ENCRYPTED: u32 = 3;
 
 /// Contents of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +69,9 @@ pub struct Catalogue {
     /// Backups of all groups, if the store has several. Then `files` is empty, and the other fields describe the first group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupBackup>,
+    /// Id of the key, if the backup is encrypted. All other fields but [`GroupBackup::keys`] stay readable without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
 }
 
 /// One group in the backup of a store.
@@ -119,6 +125,7 @@ impl Catalogue {
             log_time: *log_time,
             files,
             groups: Vec::new(),
+            key_id: None,
         }
     }
 
@@ -166,22 +173,20 @@ impl Catalogue {
     /// # Errors
     /// None in practice.
     pub fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        let mut bytes = serde_json::to_vec(self)?;
-        let checksum = checksum(&bytes);
-        bytes.extend_from_slice(format!("\n{checksum}\n").as_bytes());
-        Ok(bytes)
+        serde_json::to_vec(self).map(with_checksum)
     }
 
-    /// Decodes the bytes of [`encode`](Self::encode).
+    /// Decodes the bytes of [`encode`](Self::encode). Of an encrypted catalogue, returns the readable fields, which
+    /// anyone may have written.
     ///
     /// # Errors
     /// [`Exit::Corruption`] if the catalogue is damaged, and [`Exit::Error`] if it has a newer format.
     pub fn decode(bytes: &[u8]) -> Result<Self, Failure> {
         let damage = |why| Failure::new(Exit::Corruption, why);
         let (format, document) = Self::checked_document(bytes).map_err(damage)?;
-        if format > FORMAT_WITH_GROUPS {
+        if format > FORMAT_ENCRYPTED {
             return Err(Failure::error(format!(
-                "the catalogue is intact, but has format {format}, and this program reads up to {FORMAT_WITH_GROUPS}: upgrade kvadmin"
+                "the catalogue is intact, but has format {format}, and this program reads up to {FORMAT_ENCRYPTED}: upgrade kvadmin"
             )));
         }
         Self::parse(format, document).map_err(damage)
@@ -208,13 +213,30 @@ impl Catalogue {
         if let Some(file) = catalogue.all_files().find(|file| !file.is_valid()) {
             return Err(format!("the catalogue has an invalid file {:?}", file.name));
         }
-        match without_one_owner(catalogue.groups.iter().map(|group| &group.keys)) {
-            Some(span) if format == FORMAT_WITH_GROUPS => {
-                Err(format!("the catalogue has no group, or two, for {span}"))
-            }
-            _ => Ok(catalogue),
+        let is_id = |id: &String| id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !catalogue.key_id.as_ref().map_or(format != FORMAT_ENCRYPTED, is_id) {
+            return Err("the catalogue has no valid key id".into());
+        }
+        if format == FORMAT_WITH_GROUPS {
+            catalogue.check_owners()?;
+        }
+        Ok(catalogue)
+    }
+
+    /// Checks that each key has exactly one group.
+    fn check_owners(&self) -> Result<(), String> {
+        match without_one_owner(self.groups.iter().map(|group| &group.keys)) {
+            Some(span) => Err(format!("the catalogue has no group, or two, for {span}")),
+            None => Ok(()),
         }
     }
+}
+
+/// Appends the line with its checksum to the JSON of a catalogue.
+fn with_checksum(mut document: Vec<u8>) -> Vec<u8> {
+    let checksum = checksum(&document);
+    document.extend_from_slice(format!("\n{checksum}\n").as_bytes());
+    document
 }
 
 /// The only field of a catalogue that is the same in all versions of the format.

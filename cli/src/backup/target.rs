@@ -1,16 +1,21 @@
 //! Object storage with backups, and their catalogues.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::LocalBoxFuture;
-use kv_objects::{ObjectStorage, PutPayload, StorageUrl, StoredObject};
+use kv_api::admin::BackupFile;
+use kv_objects::{KeyRing, ObjectStorage, PutPayload, StorageUrl, StoredObject, plain_length};
 use kv_vfs::{ObjectError, ObjectErrorKind, RealVfs, Vfs as _};
 
-use super::{BACKUPS, Catalogue};
+use super::encryption::{self, BackupCipher};
+use super::{BACKUPS, Catalogue, FILES, MissingPart, StoredParts, object_name};
 use crate::exit::{Exit, Failure};
+use crate::local::blocking;
 use crate::offline::{require_existing, require_outside};
+use crate::progress::message;
 use crate::views::count;
 
 /// Number of catalogues that [`Target::newest`] reads at the same time.
@@ -23,6 +28,8 @@ const NAMED_MAX: usize = 10;
 pub struct Target {
     storage: ObjectStorage,
     location: String,
+    /// `None`: the backups are plain.
+    cipher: Option<Arc<BackupCipher>>,
 }
 
 impl Target {
@@ -33,7 +40,13 @@ impl Target {
     pub fn open(location: &str) -> Result<Self, Failure> {
         let url: StorageUrl = location.parse()?;
         url.directory().map(require_existing).transpose()?;
-        Ok(Self { storage: ObjectStorage::open(&url)?, location: url.to_string() })
+        Ok(Self { storage: ObjectStorage::open(&url)?, location: url.to_string(), cipher: None })
+    }
+
+    /// Returns the target for encrypted backups, if there are keys. It then refuses plain ones.
+    #[must_use]
+    pub fn with_keys(self, keys: Option<KeyRing>) -> Self {
+        Self { cipher: keys.map(|keys| Arc::new(BackupCipher::new(keys))), ..self }
     }
 
     /// Opens storage for a new backup. Creates a missing directory, unless its disk seems not to be mounted.
@@ -102,12 +115,97 @@ impl Target {
         part: &'a super::CataloguePart,
     ) -> LocalBoxFuture<'a, Result<Result<Bytes, &'static str>, Failure>> {
         Box::pin(async move {
-            Ok(match self.get(&part.object).await? {
-                Some(bytes) if super::checksum(&bytes) == part.checksum => Ok(bytes),
-                Some(_) => Err("the checksum does not match"),
-                None => Err("the object is missing"),
-            })
+            let Some(bytes) = self.get(&part.object).await? else { return Ok(Err("the object is missing")) };
+            let Some(cipher) = self.cipher.clone() else {
+                let is_intact = super::checksum(&bytes) == part.checksum;
+                return Ok(if is_intact { Ok(bytes) } else { Err("the checksum does not match") });
+            };
+            // The catalogue has proved that the key is there. The tags replace the checksum.
+            let name = part.object.clone();
+            let plain = blocking(move || Ok(cipher.decrypt_part(&name, bytes))).await?;
+            Ok(plain.ok_or("the object was changed: it cannot be decrypted"))
         })
+    }
+
+    /// Gives the files of a node the identities that they have in this target.
+    pub fn adapt_identities<'a>(&self, files: impl Iterator<Item = &'a mut BackupFile>) {
+        if let Some(cipher) = &self.cipher {
+            files.for_each(|file| cipher.hide_identity(file));
+        }
+    }
+
+    /// Returns the parts that the target has.
+    ///
+    /// # Errors
+    /// The target cannot be listed.
+    pub async fn stored_parts(&self) -> Result<StoredParts, Failure> {
+        let mut stored = StoredParts::default();
+        for StoredObject { name, bytes, .. } in self.list(FILES).await? {
+            stored.add(&name, if self.cipher.is_some() { plain_length(bytes) } else { bytes });
+        }
+        Ok(stored)
+    }
+
+    /// Writes a part. `checksum` is that of its `pieces`.
+    ///
+    /// # Errors
+    /// The object cannot be written.
+    pub async fn put_part(
+        &self,
+        part: &MissingPart,
+        checksum: String,
+        pieces: Vec<Bytes>,
+    ) -> Result<(), Failure> {
+        let Some(cipher) = self.cipher.clone() else {
+            let name = object_name(&part.folder, part.number, &checksum);
+            return self.put(&name, pieces.into_iter().collect()).await;
+        };
+        let part = part.clone();
+        let (name, stream) = blocking(move || cipher.encrypt_part(&part, &checksum, pieces)).await?;
+        self.put(&name, stream.into()).await
+    }
+
+    /// Writes a catalogue, which completes its backup.
+    ///
+    /// # Errors
+    /// The object cannot be written.
+    pub async fn put_catalogue(&self, catalogue: &Catalogue) -> Result<(), Failure> {
+        let name = format!("{BACKUPS}/{}", catalogue.backup);
+        let bytes = match &self.cipher {
+            Some(cipher) => cipher.encode(&name, catalogue)?,
+            None => catalogue.encode().map_err(|error| Failure::error(error.to_string()))?,
+        };
+        self.put(&name, bytes.into()).await
+    }
+
+    /// Checks that a new backup is encrypted if, and only if, the newest readable one of `backups` is.
+    ///
+    /// # Errors
+    /// The target would have both kinds, or cannot be read.
+    pub async fn require_same_kind(&self, backups: &[String]) -> Result<(), Failure> {
+        for backup in backups.iter().rev() {
+            let newest = match self.try_listed(backup).await {
+                Ok(Ok(newest)) => newest,
+                Err(failure) if failure.exit != Exit::NotFound => return Err(failure),
+                // A catalogue that is damaged, or was just pruned, must not prevent a new backup.
+                _ => continue,
+            };
+            let why = match (&newest.key_id, &self.cipher) {
+                (None, Some(_)) => {
+                    format!("backup {backup} is not encrypted: choose a new target for encrypted ones")
+                }
+                (Some(id), None) => format!("backup {backup} is encrypted with the key {id}: add --key-file"),
+                (Some(id), Some(cipher)) if !cipher.has_key(id) => {
+                    message(&format!(
+                        "the key file lacks the key {id} of backup {backup}: is it the right file?"
+                    ));
+                    break;
+                }
+                _ => break,
+            };
+            return Err(Failure::error(why).of(&self.location));
+        }
+        Ok(())
     }
 
     /// Returns the bytes of a part of the file `name`.
@@ -217,19 +315,32 @@ impl Target {
     /// Reads the catalogue of a backup.
     ///
     /// # Errors
-    /// There is no such backup, or its catalogue is damaged or too new.
+    /// There is no such backup, or its catalogue is damaged, is too new, or needs another key.
     pub async fn catalogue(&self, backup: &str) -> Result<Catalogue, Failure> {
         self.try_catalogue(backup).await?
     }
 
-    /// Returns the catalogue of a backup, or the error of [`Catalogue::decode`], which concerns no other backup.
+    /// Returns the catalogue of a backup whose parts can be read, or else an error that concerns no other backup.
     ///
     /// # Errors
     /// There is no such backup, or the target cannot be read.
+    pub async fn try_catalogue(&self, backup: &str) -> Result<Result<Catalogue, Failure>, Failure> {
+        self.decoded(backup, &|name, bytes| encryption::decode(self.cipher.as_deref(), name, bytes)).await
+    }
+
+    /// Like [`Self::try_catalogue`], for commands that read no part, and so need no key: see [`Catalogue::decode`].
+    ///
+    /// # Errors
+    /// There is no such backup, or the target cannot be read.
+    pub async fn try_listed(&self, backup: &str) -> Result<Result<Catalogue, Failure>, Failure> {
+        self.decoded(backup, &|_, bytes| Catalogue::decode(bytes)).await
+    }
+
     #[inline(never)]
-    pub fn try_catalogue<'a>(
+    fn decoded<'a>(
         &'a self,
         backup: &'a str,
+        decode: &'a CatalogueDecoder<'a>,
     ) -> LocalBoxFuture<'a, Result<Result<Catalogue, Failure>, Failure>> {
         Box::pin(async move {
             let name = format!("{BACKUPS}/{backup}");
@@ -237,10 +348,13 @@ impl Target {
                 let why = format!("there is no backup {backup}; `kvadmin backup list` shows all");
                 return Err(Failure::new(Exit::NotFound, why).of(&self.location));
             };
-            Ok(Catalogue::decode(&bytes).map_err(|failure| failure.of(format!("{}/{name}", self.location))))
+            Ok(decode(&name, &bytes).map_err(|failure| failure.of(format!("{}/{name}", self.location))))
         })
     }
 }
+
+/// Function that gets the name and the bytes of a catalogue.
+type CatalogueDecoder<'a> = dyn Fn(&str, &[u8]) -> Result<Catalogue, Failure> + 'a;
 
 /// Returns why the disk of a directory seems not to be mounted; `None` if it seems to be. Without its disk, a mount point
 /// is missing, or is an empty directory.

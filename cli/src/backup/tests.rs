@@ -22,7 +22,7 @@ fn a_changed_catalogue_is_refused() {
     for name in ["../00000012.seg", "/etc/passwd", "LOCK", "12.seg"] {
         assert!(Catalogue::decode(&encode(name)).unwrap_err().to_string().contains("invalid file"));
     }
-    let newer = Catalogue { format: FORMAT_WITH_GROUPS + 1, ..read }.encode().unwrap();
+    let newer = Catalogue { format: FORMAT_ENCRYPTED + 1, ..read }.encode().unwrap();
     assert!(Catalogue::decode(&newer).unwrap_err().to_string().contains("upgrade"));
 }
 

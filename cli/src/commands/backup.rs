@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::admin::{BackupFile, READ_BYTES_MAX};
 use kv_api::overview::short_size;
-use kv_objects::PutPayload;
+use kv_objects::KeyRing;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
@@ -20,9 +20,7 @@ use crate::backup::lease::Lease;
 use crate::backup::retention::{self, BackupRetention, clock_warnings, is_ahead, new_name, start_time};
 use crate::backup::sources::BackupSource;
 use crate::backup::target::Target;
-use crate::backup::{
-    self, BACKUPS, Catalogue, CataloguePart, GroupBackup, MissingPart, StoredFile, StoredParts,
-};
+use crate::backup::{self, BACKUPS, Catalogue, CataloguePart, GroupBackup, MissingPart, StoredFile};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, TextTable};
@@ -40,9 +38,13 @@ const DELETED_AT_ONCE: usize = 1_000;
 /// The node or the target cannot be read or written, or a catalogue is damaged.
 pub async fn run(command: Backup, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Backup::Create { target, rate, init } => create(&target.url, rate, init, context).await,
+        Backup::Create { target, rate, init } => {
+            create(&target.url, target.keys()?, rate, init, context).await
+        }
         Backup::List(target) => list(&Target::open(&target.url)?, context).await,
-        Backup::Verify { target, at } => verify(&Target::open(&target.url)?, at, context).await,
+        Backup::Verify { target, at } => {
+            verify(&Target::open(&target.url)?.with_keys(target.keys()?), at, context).await
+        }
         Backup::Prune { target, keep, dry_run } => {
             prune(&Target::open(&target.url)?, retention(&keep), dry_run, context).await
         }
@@ -63,7 +65,7 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
     let mut table = TextTable::new(&columns);
     let (mut exit, mut listed) = (Exit::Ok, Vec::new());
     for backup in target.backups().await? {
-        let found = match target.try_catalogue(&backup).await? {
+        let found = match target.try_listed(&backup).await? {
             Ok(found) => found,
             Err(failure) => {
                 if exit != Exit::Corruption {
@@ -86,6 +88,7 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
                 "files": found.all_files().count(),
                 "bytes": found.bytes(),
                 "damage": null,
+                "key_id": found.key_id,
             });
             documents.push(with_groups(json, &found));
         } else {
@@ -156,6 +159,7 @@ fn unread_json(backup: &str, failure: &Failure) -> Value {
         "files": null,
         "bytes": null,
         "damage": (failure.exit == Exit::Corruption).then(|| failure.to_string()),
+        "key_id": null,
     })
 }
 
@@ -219,7 +223,7 @@ async fn plan(
 ) -> Result<Pruned, Failure> {
     let mut catalogues = Vec::new();
     for backup in target.backups().await? {
-        let found = target.catalogue(&backup).await;
+        let found = target.try_listed(&backup).await.flatten();
         catalogues.push(found.map_err(|failure| match failure.exit {
             Exit::NotFound => failure.and("; another prune has just deleted it: run this one again"),
             Exit::Corruption => {
@@ -288,10 +292,16 @@ struct Job<'a> {
 }
 
 /// Copies the files of a running node of each group. `init`: this is the first backup there.
-async fn create(url: &str, rate: Option<u64>, init: bool, context: &mut Context) -> Result<Exit, Failure> {
+async fn create(
+    url: &str,
+    keys: Option<KeyRing>,
+    rate: Option<u64>,
+    init: bool,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
     let sources = BackupSource::begin_all(context).await?;
     // `Target::create` may create a missing directory. So call it only after the node has allowed the backup.
-    let created = match Target::create(url, init) {
+    let created = match Target::create(url, init).map(|target| target.with_keys(keys)) {
         Ok(target) => {
             Job { sources: &sources, target, rate_limit: RateLimit::new(rate), init }.run(context).await
         }
@@ -326,7 +336,8 @@ async fn create(url: &str, rate: Option<u64>, init: bool, context: &mut Context)
 impl Job<'_> {
     /// Creates the backup. Returns its catalogue, and the number of bytes that were copied.
     async fn run(&self, context: &Context) -> Result<(Catalogue, u64), Failure> {
-        let files = futures::future::try_join_all(self.sources.iter().map(BackupSource::files)).await?;
+        let mut files = futures::future::try_join_all(self.sources.iter().map(BackupSource::files)).await?;
+        self.target.adapt_identities(files.iter_mut().flatten());
         let folders: Vec<String> = files.iter().flatten().map(backup::folder).collect();
         let backups = self.target.backups().await?;
         match (self.init, backups.is_empty()) {
@@ -341,6 +352,7 @@ impl Job<'_> {
             )),
             _ => {}
         }
+        self.target.require_same_kind(&backups).await?;
         let now = now()?;
         // A catalogue that cannot be read must not prevent a new backup.
         if let Some(newest) =
@@ -383,9 +395,7 @@ impl Job<'_> {
             let mut copied = 0;
             for _ in 0..ROUNDS {
                 // A copied part counts only when the target lists it.
-                let mut stored = StoredParts::default();
-                let objects = self.target.list(backup::FILES).await?;
-                objects.iter().for_each(|object| stored.add(&object.name, object.bytes));
+                let stored = self.target.stored_parts().await?;
                 if let Some(files) = files.iter().map(|files| backup::stored_files(files, &stored)).collect()
                 {
                     return Ok((files, copied));
@@ -448,16 +458,13 @@ impl Job<'_> {
                 offset += length;
                 progress.advance(length);
             }
-            let object =
-                backup::object_name(&part.folder, part.number, &format!("{:032x}", hash.digest128()));
-            self.target.put(&object, pieces.into_iter().collect::<PutPayload>()).await
+            self.target.put_part(part, format!("{:032x}", hash.digest128()), pieces).await
         })
     }
 
     async fn write_catalogue(&self, backup: &str, files: Vec<Vec<StoredFile>>) -> Result<Catalogue, Failure> {
         let catalogue = BackupSource::catalogue(self.sources, files, backup, now()?);
-        let bytes = catalogue.encode().map_err(|error| Failure::error(error.to_string()))?;
-        self.target.put(&format!("{BACKUPS}/{}", catalogue.backup), bytes.into()).await?;
+        self.target.put_catalogue(&catalogue).await?;
         Ok(catalogue)
     }
 }

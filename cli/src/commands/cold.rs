@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::node::on_nodes;
-use crate::args::{Cold, ColdUrl};
+use crate::args::{Cold, ColdLocation};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
@@ -167,7 +167,7 @@ async fn url_of_node(context: &mut Context) -> Result<StorageUrl, Failure> {
 }
 
 /// Opens the given object storage, or else that of a node.
-async fn storage(given: ColdUrl, context: &mut Context) -> Result<BlockingObjects, Failure> {
+async fn storage(given: ColdLocation, context: &mut Context) -> Result<BlockingObjects, Failure> {
     let url = match given.url {
         Some(url) => url,
         None => {

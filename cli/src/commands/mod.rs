@@ -16,6 +16,7 @@ mod histogram;
 mod import;
 mod inspect;
 mod inventory;
+mod key;
 mod key_versions;
 mod manifest;
 mod node;
@@ -159,6 +160,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::SupportBundle(args) => boxed(node::support_bundle(&args, context)).await,
         Command::Completions(args) => completions(&args, context),
         Command::Certs(command) => certs::run(&command, context),
+        Command::Key(action) => key::run(&action, context),
         Command::ManPages(args) => man_pages(&args),
         Command::Flush(nodes) => boxed(node::on_nodes(nodes, context, node::flush)).await,
         Command::Compact(args) => boxed(node::compact(args, context)).await,

@@ -36,7 +36,7 @@ pub fn create_repaired(
 ) -> Result<Exit, Failure> {
     new_directory(&args.into)?;
     let _lock = lock_to_read(&RealVfs, args.at.path(), "kvadmin repair")?;
-    let cold = cold_storage::for_new_directory(args.cold.url.as_ref())?;
+    let cold = cold_storage::for_new_directory(&args.cold)?;
     let home = cold.home;
     let options = RepairOptions {
         node_id: args.node_id,

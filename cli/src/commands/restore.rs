@@ -14,7 +14,7 @@ use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
 
 use super::repair::{report_json, report_lines};
-use crate::args::Restore;
+use crate::args::{ColdUrl, Restore};
 use crate::backup::retention::CLOCK_ERROR_SECONDS;
 use crate::backup::target::Target;
 use crate::backup::{Catalogue, GroupBackup, StoredFile};
@@ -37,7 +37,7 @@ const IN_MOUNT_POINT: &str = "restore.tmp";
 /// The data directory has files, is a link, or is inside another one; there is no backup, or `--at` is required
 /// to choose one; an object of the backup is damaged; or a file cannot be read or written.
 pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> {
-    let target = Target::open(&args.target.url)?;
+    let target = Target::open(&args.target.url)?.with_keys(args.target.keys()?);
     let dir = new_directory(&args.data_dir.unwrap_or_default())?;
     let work = working_directory(&dir)?;
     let whole = chosen(&target, args.at.as_deref()).await?;
@@ -47,7 +47,11 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
             Failure::error("is the place of the backups: cold values need one of their own").of("--cold")
         );
     }
-    let cold = cold_storage::for_new_directory(args.cold.as_ref())?;
+    let cold_url = ColdUrl { url: args.cold.clone(), key_file: args.cold_key_file.clone() };
+    let cold = cold_storage::for_new_directory(&cold_url)?;
+    if whole.key_id.is_some() && cold_url.url.is_some() && cold_url.key_file.is_none() {
+        message("the backup is encrypted, but cold files are not: --cold-key-file encrypts them, too");
+    }
     let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !file.is_segment());
     let advice = match args.cold {
         None => "with --cold URL, values that do not fit go to object storage",
@@ -68,7 +72,8 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let unfinished = UnfinishedDirectory::new(work.clone());
     let node = args.node_id.unwrap_or(catalogue.node_id);
     // A repair reads the objects of the copy, so its result gets another folder.
-    let store = Options { cold: cold_storage::for_new_directory(args.cold.as_ref())?, ..Options::default() };
+    let cold_of_repaired = ColdOptions { home: rand::random(), seed: rand::random(), ..cold.clone() };
+    let store = Options { cold: cold_of_repaired, ..Options::default() };
     let home_of_copy = cold.home;
     let home_of_repaired = store.cold.home;
     let options = RestoreOptions { node_id: node, store, ..RestoreOptions::default() };
@@ -89,8 +94,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     RealVfs.sync_dir(dir.parent().unwrap_or(&dir))?;
     let tokens = OfflineDirectory::open(&dir)?.token_setting();
     let dir = dir.display();
-    let url = args.cold.as_ref().filter(|_| cold_files > 0);
-    let setting = url.map(|url| format!("KVNODE_COLD_URL={url} ")).unwrap_or_default();
+    let setting = if cold_files > 0 { cold_storage::node_settings(&cold_url) } else { String::new() };
     let next = format!(
         "{tokens}{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT"
     );

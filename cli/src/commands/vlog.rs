@@ -17,7 +17,7 @@ use serde_json::json;
 use super::verify::{self, exit_after_verification, note_skipped};
 use super::vlog_gc::GcFindings;
 use super::{cold, inspect, vlog_gc};
-use crate::args::Vlog;
+use crate::args::{ColdUrl, Vlog};
 use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -119,16 +119,16 @@ impl SegmentRow {
 pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure> {
     match command {
         Vlog::List { at } => list_at(at.path(), context).await,
-        Vlog::Verify { at, cold } => match (at.path(), cold) {
+        Vlog::Verify { at, cold, cold_key_file } => match (at.path(), cold) {
             (Some(_), Some(None)) => Err(Failure::new(Exit::Usage, "with --data-dir, --cold needs a URL")),
-            (None, Some(Some(_))) => {
+            (None, Some(url)) if url.is_some() || cold_key_file.is_some() => {
                 Err(Failure::new(Exit::Usage, "a node uses its own cold.url: write --cold alone"))
             }
             (Some(dir), _) => {
-                let cold = cold.as_ref().and_then(Option::as_ref);
-                let files = FileSet::open(dir, cold_storage::open(cold)?)?;
+                let cold = ColdUrl { url: cold.clone().flatten(), key_file: cold_key_file.clone() };
+                let files = FileSet::open(dir, cold_storage::open(&cold)?)?;
                 files.note_unknown("whether files or their ends are missing");
-                let exit = verified(&verify_files(&files, cold, context.progress())?, context)?;
+                let exit = verified(&verify_files(&files, cold.url.as_ref(), context.progress())?, context)?;
                 Ok(files.exit(exit != Exit::Ok))
             }
             (None, _) => verified(&verify::segments(cold.is_some(), context).await?, context),

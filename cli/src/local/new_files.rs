@@ -54,10 +54,12 @@ impl AtomicFile {
             }
             _ => None,
         };
+        // Other users must not get the chance to open the successor of a secret file.
+        let mode = replaced.as_ref().map_or(0o666, |replaced| replaced.mode() & 0o777);
         loop {
             let number = NUMBER.fetch_add(1, Ordering::Relaxed);
             let temporary = target.with_file_name(format!(".kvadmin-{}-{number}.tmp", std::process::id()));
-            match OpenOptions::new().write(true).create_new(true).open(&temporary) {
+            match OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary) {
                 Ok(file) => {
                     unfinished().insert(temporary.clone());
                     let sink = Self { file, temporary, target, committed: AtomicBool::new(false) };

@@ -46,7 +46,7 @@ impl StoppedNode {
     pub fn open(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
         require_existing(dir)?;
         let environment = environment();
-        let objects = cold_storage::open(cold.url.as_ref())?;
+        let objects = cold_storage::open(cold)?;
         // Unlike the other locks, this one writes no name into the file.
         let lock = environment.vfs.lock_shared(&dir.join(kv_manifest::names::LOCK), "kvadmin").map_err(
             |error| match error {

@@ -38,7 +38,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             _ => failure,
         },
     )?;
-    let directory = directory.with_cold_files(cold_storage::open(args.cold.url.as_ref())?)?;
+    let directory = directory.with_cold_files(cold_storage::open(&args.cold)?)?;
     let (replayed, exit_of_log) = directory.replay_up_to_damage()?;
     let exit = if exit == Exit::Ok { exit_of_log } else { exit };
     match find(&directory, &replayed, args, context).map_err(|failure| directory.unless_outdated(failure)) {

@@ -43,7 +43,7 @@ pub fn run(
     cold: &ColdUrl,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let objects = cold_storage::open(cold.url.as_ref())?;
+    let objects = cold_storage::open(cold)?;
     let out = &mut context.out;
     let dir = match named {
         Some(Inspected::Segment(named)) => {

@@ -49,7 +49,7 @@ const ADVICE: &str = "name another directory with --temp-dir";
 /// There is no backup, or it is damaged; there is no space for a copy of it; no node answers; or the user lacks a right.
 pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> {
     let wanted = wanted_keys(&args)?;
-    let target = Target::open(&args.target.url)?;
+    let target = Target::open(&args.target.url)?.with_keys(args.target.keys()?);
     let catalogue = chosen(&target, args.at.as_deref()).await?;
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     context.client()?.limits().await?;
