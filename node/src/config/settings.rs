@@ -249,8 +249,8 @@ section! {
     domains: Option<WebHosts> = None, SettingKind::Hosts;
     /// Let users with the role `write` for a whole bucket make it public. If false, existing policies have no effect either.
     public_buckets: bool = true, SettingKind::Switch;
-    /// Your statement that all data directories, cold files and backups are encrypted, for example by dm-crypt. The node then
-    /// accepts and repeats `x-amz-server-side-encryption: AES256`. It encrypts nothing itself.
+    /// Your statement that all data directories, cold files and backups are encrypted, by dm-crypt and key files. The node then
+    /// accepts and repeats `x-amz-server-side-encryption: AES256`. This setting encrypts nothing.
     disks_are_encrypted: bool = false, SettingKind::Switch;
     /// Length of a day in lifecycle rules, in whole seconds. Only for tests: a shorter day deletes objects sooner.
     lifecycle_day_ms: u64 = 86_400_000, SettingKind::millis(1_000, 86_400_000);
@@ -372,6 +372,9 @@ section! {
     /// Object storage for files whose values are rarely read: `s3://bucket/path`, `gs://`, `az://`, or the absolute path
     /// of a directory. Credentials come from the environment: see `docs/cold.md`. Not set: no file moves.
     url: Option<StorageUrl> = None, SettingKind::Storage;
+    /// File from `kvadmin key new` whose keys encrypt the objects; read at the start. If you lose it, you lose all cold values.
+    /// A `cold.url` is either encrypted or plain. Not set: objects are plain, also the secret keys of S3 users in them.
+    key_file: Option<PathBuf> = None, SettingKind::File;
     /// Files move while more than this percentage of the disk is used, or it is nearly full. 0: always.
     disk_percent: u64 = 70, SettingKind::count(0, 100);
     /// Minimum age of a file that moves. At most one hour while the disk is nearly full.

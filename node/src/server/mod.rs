@@ -1,6 +1,7 @@
 //! Starts and stops a node: data directory, engine, Raft and listeners.
 
 mod admin_token;
+mod cold_storage;
 mod first_start;
 mod node;
 mod options;
@@ -18,7 +19,6 @@ use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
 use kv_gateway::BrowserRules;
 use kv_manifest::names::LOCK;
-use kv_objects::BlockingObjects;
 use kv_replica::check_certificates;
 #[doc(hidden)]
 pub use kv_replica::service::add_node_metrics;
@@ -61,11 +61,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     if let Some(tls) = &tls {
         world.dialer = Arc::new(TlsDialer::new(world.dialer, tls.clone()));
     }
-    if let (None, Some(url)) = (&world.objects, &settings.cold.url) {
-        let objects =
-            BlockingObjects::open(url).map_err(|error| ExitError::config(format!("cold.url: {error}")))?;
-        world.objects = Some(Arc::new(objects));
-    }
+    world.objects = cold_storage::open(world.objects.take(), &settings)?;
     let clock = world.environment.clock.clone();
     let started_ms = clock.unix_ms();
     let bound = async {

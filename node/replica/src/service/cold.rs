@@ -134,7 +134,7 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
         let details = "`kvadmin cold status --all-nodes` shows administrators the last error";
         if failure.error.kind == ObjectErrorKind::Denied {
             let what =
-                format!("has no access to its object storage, {effect}; check cold.url and the credentials");
+                format!("has no access to its object storage, {effect}; check cold.url, cold.key_file and the credentials");
             return Some(problem("cold-denied", format!("{what}; {details}")));
         }
         let what = format!("has not reached its object storage for {} s, {effect}; {details}", ms / 1000);

@@ -1,0 +1,40 @@
+//! Opens the object storage for cold files, with its keys.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kv_objects::{BlockingObjects, EncryptedObjects, KeyRing};
+use kv_vfs::{Objects, RealVfs, Vfs as _};
+
+use crate::config::Settings;
+use crate::process::ExitError;
+
+/// Returns the storage that the engine uses: `given`, or else that of `cold.url`. Sends no request.
+pub(super) fn open(
+    given: Option<Arc<dyn Objects>>,
+    settings: &Settings,
+) -> Result<Option<Arc<dyn Objects>>, ExitError> {
+    let stored: Arc<dyn Objects> = match (given, &settings.cold.url) {
+        (Some(given), _) => given,
+        (None, Some(url)) => Arc::new(
+            BlockingObjects::open(url).map_err(|error| ExitError::config(format!("cold.url: {error}")))?,
+        ),
+        (None, None) => return Ok(None),
+    };
+    let keys = settings.cold.key_file.as_deref().map(read_keys).transpose();
+    let keys = keys.map_err(|why| ExitError::config(format!("cold.key_file: {why}")))?;
+    match &keys {
+        Some(keys) => tracing::info!("new cold files are encrypted with the key {}", keys.first().id()),
+        None if settings.s3.disks_are_encrypted => tracing::warn!(
+            "s3.disks_are_encrypted is set, but cold files are not encrypted, unless their storage does it: see \
+             cold.key_file in docs/cold.md"
+        ),
+        None => {}
+    }
+    Ok(Some(Arc::new(EncryptedObjects::new(stored, keys))))
+}
+
+fn read_keys(file: &Path) -> Result<KeyRing, String> {
+    let contents = RealVfs.read_all(file, KeyRing::FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    KeyRing::parse(&contents).map_err(|why| format!("{}: {why}", file.display()))
+}
