@@ -8,8 +8,8 @@ use std::time::Duration;
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Options};
 use kv_vfs::{
-    Clock, Executor as _, ManualClock, MemObjects, MemVfs, SteppedExecutor, Vfs, Worker, WorkerHandle,
-    planted_bug,
+    Clock, Executor as _, ManualClock, MemObjects, MemVfs, Objects, SteppedExecutor, Vfs, Worker,
+    WorkerHandle, planted_bug,
 };
 use parking_lot::{Mutex, MutexGuard};
 
@@ -60,6 +60,9 @@ pub fn options() -> Options {
     }
 }
 
+/// Function that puts a layer between the engine and its object store.
+pub type ObjectsWrapper = fn(MemObjects) -> Arc<dyn Objects>;
+
 /// Simulated process, and the test's model of its data. For the meaning of a field, see the method of the
 /// same name.
 #[derive(Debug)]
@@ -71,6 +74,7 @@ pub struct TestProcess<K> {
     refused: Mutex<Option<bool>>,
     stage: Mutex<&'static str>,
     objects: OnceLock<MemObjects>,
+    wrapper: OnceLock<ObjectsWrapper>,
     is_successor: AtomicBool,
 }
 
@@ -81,7 +85,17 @@ impl<K> TestProcess<K> {
         let executor = SteppedExecutor::new(clock.clone());
         let (known, stage) = (Mutex::new(known), Mutex::new("open"));
         let (fatal, refused, objects, is_successor) = Default::default();
-        Arc::new(Self { clock, executor, known, fatal, refused, stage, objects, is_successor })
+        Arc::new(Self {
+            clock,
+            executor,
+            known,
+            fatal,
+            refused,
+            stage,
+            objects,
+            wrapper: OnceLock::new(),
+            is_successor,
+        })
     }
 
     /// Returns the process that starts if this one crashes now. With an object store, it gets a copy of that, and the
@@ -92,6 +106,9 @@ impl<K> TestProcess<K> {
     {
         let next = Self::new(self.known().clone());
         next.is_successor.store(true, Ordering::SeqCst);
+        if let Some(wrapper) = self.wrapper.get() {
+            next.wrap_objects(*wrapper);
+        }
         if let Some(objects) = self.objects.get() {
             next.objects.get_or_init(|| objects.fork());
             next.clock.advance(self.clock.monotonic());
@@ -107,6 +124,11 @@ impl<K> TestProcess<K> {
     /// Returns the object store. From the first call on, [`TestProcess::options`] move all complete files there.
     pub fn objects(&self) -> MemObjects {
         self.objects.get_or_init(MemObjects::new).clone()
+    }
+
+    /// Makes each store that this process or a successor opens reach its objects through a new wrapper.
+    pub fn wrap_objects(&self, wrapper: ObjectsWrapper) {
+        self.wrapper.get_or_init(|| wrapper);
     }
 
     /// Calls `observer` before each request to the object store. Panics if a worker sends one that must never wait for it.
@@ -143,7 +165,10 @@ impl<K> TestProcess<K> {
             (options.gc.garbage_ratio_min, options.gc.age_min) = (0.99, Duration::ZERO);
             options.value_cache_bytes = 0;
             options.cold = ColdOptions {
-                objects: Some(Arc::new(objects.clone())),
+                objects: Some(match self.wrapper.get() {
+                    Some(wrap) => wrap(objects.clone()),
+                    None => Arc::new(objects.clone()),
+                }),
                 disk_percent: 0,
                 age_min: Duration::ZERO,
                 value_bytes_min: 0,

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use kv_objects::{EncryptedObjects, KeyRing};
 use kv_tests::variable_of;
 use kv_vfs::{MemObjects, Objects};
 use kvnode::config::{Args, Settings, load};
@@ -32,9 +33,16 @@ pub static OF_SCENARIO: OnceLock<&[(&str, &str)]> = OnceLock::new();
 /// Object store of all nodes, if the scenario has one.
 pub static OBJECTS: OnceLock<MemObjects> = OnceLock::new();
 
-/// Returns the object store of the scenario.
+/// Keys of all nodes, if the scenario encrypts cold files. The salts come from the seeded `getrandom`.
+pub static COLD_KEYS: OnceLock<Option<KeyRing>> = OnceLock::new();
+
+/// Returns the object store of the scenario, for one start of a node.
 pub fn objects() -> Option<Arc<dyn Objects>> {
-    OBJECTS.get().map(|objects| Arc::new(objects.clone()) as _)
+    let stored = Arc::new(OBJECTS.get()?.clone());
+    Some(match COLD_KEYS.get() {
+        Some(keys) => Arc::new(EncryptedObjects::new(stored, keys.clone())),
+        None => stored,
+    })
 }
 
 /// Seed of the settings in which nodes differ, if they do.

@@ -19,6 +19,7 @@ mod connections;
 mod crash_loop;
 mod data_browser;
 mod downloads;
+mod encryption;
 mod expiry;
 mod features;
 mod few_files;

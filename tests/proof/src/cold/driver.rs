@@ -362,7 +362,8 @@ impl ColdNode {
         let claim = Some(state.cold.claim().current).filter(|claim| *claim != 0);
         let claim = claim.map(|claim| format!("{}/claims/{claim:016x}", home_name(home)));
         let needed: BTreeSet<String> = self.used_objects().into_iter().chain(claim).collect();
-        assert_eq!(BTreeSet::from_iter(objects.names()), needed, "{:?}", self.store.cold_status());
+        let stored = objects.names().into_iter().filter(|name| !name.starts_with("keys/"));
+        assert_eq!(BTreeSet::from_iter(stored), needed, "{:?}", self.store.cold_status());
         assert_eq!(state.cold.objects().count(), self.cold_files().len(), "the manifest has unused objects");
         self.store.stop();
         let mut orphans = cross_check(&*self.vfs, dir(), &self.store.state()).unwrap().orphans;

@@ -13,7 +13,7 @@ use crate::coverage::Coverage;
 use crate::crash::survivals;
 use crate::dice::Dice;
 use crate::share::{PanicContext, for_each};
-use crate::world::{TestProcess, shared};
+use crate::world::{ObjectsWrapper, TestProcess, shared};
 
 /// Number of steps of a seed.
 const STEPS: u64 = 40;
@@ -39,10 +39,16 @@ pub const REQUIRED: &[&str] = &[
 /// If a value is lost or wrong, or an object is left. Also prints the seed.
 #[must_use]
 pub fn run(seeds: &[u64]) -> Coverage {
+    run_over(seeds, |objects| Arc::new(objects))
+}
+
+/// Like [`run`], with a layer between the engine and its object store.
+#[must_use]
+pub fn run_over(seeds: &[u64], wrapper: ObjectsWrapper) -> Coverage {
     let coverage = Coverage::default();
     for_each(seeds, |seed| {
         let _doing = PanicContext(format!("seed {seed} of the faults of the object store"));
-        FaultRun::new(*seed, &coverage).run();
+        FaultRun::new(*seed, wrapper, &coverage).run();
     });
     coverage
 }
@@ -68,7 +74,7 @@ fn open(disk: &MemVfs, process: &Arc<TestProcess<ColdModel>>, cache_bytes: u64) 
 }
 
 impl<'a> FaultRun<'a> {
-    fn new(seed: u64, coverage: &'a Coverage) -> Self {
+    fn new(seed: u64, wrapper: ObjectsWrapper, coverage: &'a Coverage) -> Self {
         let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let mut rate = |max| if dice.once_in(3) { 0 } else { dice.below(max) as u32 };
         let faults = ObjectFaults {
@@ -80,7 +86,9 @@ impl<'a> FaultRun<'a> {
             lost_uploads: rate(200),
         };
         let (disk, cache_bytes) = (MemVfs::new(), [1, 200 << 10, 0][dice.below(3) as usize]);
-        let node = open(&disk, &TestProcess::new(ColdModel::default()), cache_bytes);
+        let process = TestProcess::new(ColdModel::default());
+        process.wrap_objects(wrapper);
+        let node = open(&disk, &process, cache_bytes);
         Self { loses_objects: dice.once_in(3), dice, disk, node, faults, cache_bytes, coverage }
     }
 

@@ -8,6 +8,7 @@
 
 mod bulk;
 mod copies;
+mod encrypted;
 mod held;
 mod moves;
 mod reads;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kv_client::{Client, Error};
 use kv_lsm::{Store, cold};
+use kv_objects::KeyRing;
 use kv_vfs::{MemObjects, ObjectFaults, ObjectService};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::{Cluster, MACHINES, NODES};
 use crate::net::{Host, Net};
 use crate::rng::Rng;
-use crate::settings::{OBJECTS, OF_SCENARIO, addresses};
+use crate::settings::{COLD_KEYS, OBJECTS, OF_SCENARIO, addresses};
 use crate::trace::note;
 use crate::values::{self, ValueId};
 use crate::workload::{ALL_EXPIRED_AFTER, CLIENT_HOSTS, SharedHistory, User};
@@ -71,6 +72,7 @@ impl Archive {
 #[expect(clippy::expect_used, reason = "the client has endpoints")]
 pub async fn use_object_store(seed: u64) {
     OF_SCENARIO.get_or_init(|| &SETTINGS);
+    COLD_KEYS.get_or_init(|| KeyRing::parse(&[b'1'; 64]).ok().filter(|_| seed % 2 == 1));
     let (objects, net) = (OBJECTS.get_or_init(MemObjects::new), Net::new(Rng::new(seed, "net")));
     let (mut cluster, rng) = (Cluster::new(seed, net.clone()), Rng::new(seed, "cold"));
     cluster.start_all().await;
@@ -206,8 +208,11 @@ async fn clean_up(cluster: &mut Cluster, objects: &MemObjects) -> (usize, u64) {
         cluster.nodes().into_iter().for_each(|id| cluster.clock(id).set_ahead(LATER));
         stores.iter().for_each(|store| store.tidy_cold().expect("a round of deletions"));
         let used: BTreeSet<String> = stores.iter().flat_map(|store| used_objects(store)).collect();
-        let (claims, stored): (BTreeSet<_>, _) =
-            objects.names().into_iter().partition(|name| name.contains("/claims/"));
+        let (claims, stored): (BTreeSet<_>, _) = objects
+            .names()
+            .into_iter()
+            .filter(|name| !name.starts_with("keys/"))
+            .partition(|name| name.contains("/claims/"));
         assert!(used.is_subset(&stored), "objects are missing: {:?}", used.difference(&stored));
         if used == stored && claims.len() <= stores.len() {
             return (

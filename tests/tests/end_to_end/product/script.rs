@@ -27,11 +27,11 @@ struct Story(&'static [Shape], &'static [&'static str], &'static str);
 #[rustfmt::skip]
 const STORIES: &[Story] = &[
     // Restores of some keys.
-    Story(ALL, &BUCKETS, "put put|delete backup put|delete|delete-folder purge|prune|- restore-dry-run|- \
+    Story(ALL, &BUCKETS, "put put|delete backup|backup-encrypted put|delete|delete-folder purge|prune|- restore-dry-run|- \
         restore|restore-overwrite|restore-current-only|restore-killed"),
     Story(ALL, &[SHOP], "put delete-folder backup purge|purge|prune restore-stalled|restore-stalled|restore-killed"),
     Story(ALL, &[PLAIN, SHOP], "suspend|- put backup put enable delete|put suspend restore|restore-overwrite"),
-    Story(ALL, &BUCKETS, "put backup restore-elsewhere put|delete backup restore-elsewhere prune-backups|-"),
+    Story(ALL, &BUCKETS, "put backup|backup-encrypted restore-elsewhere put|delete backup|backup-encrypted restore-elsewhere prune-backups|-"),
     Story(ALL, VERSIONED, "put put backup remove-version|remove-latest|remove-latest restore-and-undo"),
     Story(ALL, &[VAULT], "put-locked lock backup lock lock purge restore"),
     // Old versions.
@@ -42,15 +42,15 @@ const STORIES: &[Story] = &[
     Story(ONE_GROUP, VERSIONED, "put-long relabel touch delete|- join|rebuild|repair|recover"),
     Story(&[Sharded], VERSIONED, "put-long relabel touch backup|- move repair|move|restore-overwrite"),
     // Damage.
-    Story(ALL, &BUCKETS, "put-separated backup delete-folder|- put-separated|- mend"),
+    Story(ALL, &BUCKETS, "put-separated backup|backup-encrypted delete-folder|- put-separated|- mend"),
     Story(ALL, VERSIONED, "put-locked put-separated accept-loss join|move|-"),
     Story(ALL, &BUCKETS, "put put-separated backup repair-value restore|undo|prune"),
     Story(ONE_GROUP, &[VAULT], "put-locked put-locked delete|- backup repair-table|repair-settings restore"),
     Story(&[Replicated], &BUCKETS, "put-separated heal kill|rebuild recover join"),
     // Lost machines.
-    Story(ALL, &BUCKETS, "put-long|put compact|- backup put kill|restore-whole|restore-whole put-if"),
-    Story(&[Sharded], &BUCKETS, "put move backup move|put restore-group|restore-group|restore-whole"),
-    Story(&[Sharded], VERSIONED, "put move put backup remove-latest|purge kill|move restore put-if"),
+    Story(ALL, &BUCKETS, "put-long|put compact|- backup|backup-encrypted put kill|restore-whole|restore-whole put-if"),
+    Story(&[Sharded], &BUCKETS, "put move backup|backup-encrypted move|put restore-group|restore-group|restore-whole"),
+    Story(&[Sharded], VERSIONED, "put move put backup|backup-encrypted remove-latest|purge kill|move restore put-if"),
 ];
 
 pub struct Step {

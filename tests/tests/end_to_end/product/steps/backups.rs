@@ -13,6 +13,8 @@ use crate::product::world::World;
 
 pub struct Backup {
     name: String,
+    /// Target and any `--key-file`.
+    target: String,
     /// Target and `--at`, as `restore` takes them.
     pub source: String,
     pub model: Model,
@@ -20,27 +22,38 @@ pub struct Backup {
     is_used: bool,
 }
 
-fn target(site: &Site) -> String {
-    format!("{}/backups", site.machines.dir().display())
+pub fn backup(world: &mut World, _: &mut Step) -> Option<()> {
+    create(world, format!("{}/backups", world.site.machines.dir().display()))
 }
 
-pub fn backup(world: &mut World, _: &mut Step) -> Option<()> {
+/// Makes a backup in a target of its own, sometimes with a new key.
+pub fn backup_encrypted(world: &mut World, step: &mut Step) -> Option<()> {
+    let dir = world.site.machines.dir();
+    let key_file = dir.join("backup.key");
+    if !key_file.exists() || step.dice.once_in(2) {
+        world.site.must(&format!("key new {}", key_file.display()));
+    }
+    create(world, format!("{}/encrypted --key-file {}", dir.display(), key_file.display()))
+}
+
+fn create(world: &mut World, target: String) -> Option<()> {
     let site = &world.site;
-    let init = if world.backups.is_empty() { "--init" } else { "" };
-    let name = text(&site.must(&format!("backup create {} {init}", target(site)))["backup"]);
-    let source = format!("{} --at {name}", target(site));
-    world.backups.push(Backup { name, source, model: site.model.clone(), is_used: false });
+    let init = if world.backups.iter().any(|backup| backup.target == target) { "" } else { "--init" };
+    let name = text(&site.must(&format!("backup create {target} {init}"))["backup"]);
+    let source = format!("{target} --at {name}");
+    world.backups.push(Backup { name, target, source, model: site.model.clone(), is_used: false });
     Some(())
 }
 
 pub fn prune_backups(world: &mut World, _: &mut Step) -> Option<()> {
-    let newest = world.backups.last()?.name.clone();
+    let newest = world.backups.last()?;
+    let target = newest.target.clone();
     let site = &world.site;
-    let pruned = site.must(&format!("backup prune {} --keep 1", target(site)));
+    let pruned = site.must(&format!("backup prune {target} --keep 1"));
     let deleted = Vec::from_iter(pruned["deleted_backups"].as_array()?.iter().map(text));
-    ensure!(Rule::Kept, !deleted.contains(&newest), "the newest backup was deleted: {pruned}");
-    world.backups.retain(|backup| !deleted.contains(&backup.name));
-    site.must(&format!("backup verify {}", target(site)));
+    ensure!(Rule::Kept, !deleted.contains(&newest.name), "the newest backup was deleted: {pruned}");
+    world.backups.retain(|backup| backup.target != target || !deleted.contains(&backup.name));
+    site.must(&format!("backup verify {target}"));
     Some(())
 }
 

@@ -59,6 +59,7 @@ pub static KINDS: &[StepKind] = &[
     kind("moment", undo::moment),
     kind("undo", undo::undo),
     kind("backup", backups::backup),
+    kind("backup-encrypted", backups::backup_encrypted),
     kind("prune-backups", backups::prune_backups),
     kind("restore-whole", backups::restore_whole),
     kind("restore-group", backups::restore_group),
