@@ -393,10 +393,16 @@ pub mod texts {
     /// Returns the error for a put that exceeds the quota of its bucket.
     #[must_use]
     pub fn quota_reached(bucket: &str, used_bytes: u64, quota_bytes: u64) -> KvError {
+        lacks_quota(bucket, &format!("{used_bytes} of {quota_bytes} bytes are used"))
+    }
+
+    /// [`quota_reached`] with another reason.
+    #[must_use]
+    pub fn lacks_quota(bucket: &str, why: &str) -> KvError {
         KvError::Failed(format!(
-            "{QUOTA_REACHED}{bucket} has no space for this write: {used_bytes} of {quota_bytes} bytes are \
-             used; delete objects (with versions: `kvadmin bucket prune {bucket}`), end unfinished uploads (`kvadmin uploads`), \
-             or raise it with `kvadmin bucket set {bucket} --quota SIZE`"
+            "{QUOTA_REACHED}{bucket} has no space for this write: {why}; delete objects (with versions: `kvadmin bucket \
+             prune {bucket}`), end unfinished uploads (`kvadmin uploads`), or raise it with `kvadmin bucket set {bucket} \
+             --quota SIZE`"
         ))
     }
 

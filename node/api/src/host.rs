@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use tarpc::ServerError;
 use tarpc::context::Context;
 
+use crate::audit::AuditLog;
 use crate::buckets::{BucketSettings, PublicPolicy, Versioning};
 use crate::kv::{KvRequest, KvResponse};
 use crate::members::Member;
@@ -44,6 +45,12 @@ pub trait GatewayHost: Send + Sync {
 
     /// Returns the user with this access key.
     fn s3_user<'a>(&'a self, access_key: &'a str) -> BoxFuture<'a, Result<Option<Arc<S3User>>, KvError>>;
+
+    /// Returns the user of a token, as far as this node knows. Only for the audit log.
+    fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<User>>>;
+
+    /// Returns the audit log. The calls of [`GatewayHost::enter`] log no refusal and no edit of a version: the gateway does.
+    fn audit_log(&self) -> Arc<AuditLog>;
 
     /// Returns settings that may be a second old. Never waits, so they must decide no right.
     fn recent_buckets(&self) -> Arc<dyn BucketLookup>;

@@ -4,6 +4,8 @@
 pub mod admin;
 pub mod attributes;
 #[doc(hidden)]
+pub mod audit;
+#[doc(hidden)]
 pub mod blocking;
 #[doc(hidden)]
 pub mod buckets;

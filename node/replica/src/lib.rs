@@ -19,6 +19,7 @@ pub mod raft;
 mod ranges;
 pub mod service;
 mod tasks;
+mod tenants;
 mod upload_record;
 mod users;
 

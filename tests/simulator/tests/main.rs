@@ -8,6 +8,7 @@
 
 mod absences;
 mod attributes;
+mod audit;
 mod behind;
 mod buckets;
 mod combined;

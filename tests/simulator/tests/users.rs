@@ -206,3 +206,34 @@ fn watch_ends_with_the_right_of_its_user() {
         assert!(matches!(watching.await.unwrap(), Some(Err(Error::Denied(_)))));
     });
 }
+
+/// Catches: a gateway that verifies a signature before its read barrier, and then shows settings that it reads itself.
+#[test]
+fn lagging_follower_shows_a_replaced_secret_key_no_later_setting() {
+    simulate(async |world| {
+        let (cluster, _) = node_with_bucket(world.nodes(3)).await;
+        let leader = cluster.leader().await;
+        let follower = next_node(leader);
+        let admin = cluster.client_of(leader).admin();
+        let added = user("ann", UserRole::Read, "shop");
+        let old = cluster.s3(follower).as_user("ann", &admin.add_s3_user(&added).await.unwrap().reveal());
+        let s3 = cluster.s3(leader);
+        s3.send("PUT /shop?acl", &[("x-amz-acl", "public-read")], "").await.ok();
+        old.ask("GET /shop?policy").await.ok();
+
+        world.net().limit(leader, follower, PassedBytes::Nothing);
+        assert!(admin.remove_user("ann").await.unwrap());
+        admin.add_s3_user(&added).await.unwrap();
+        s3.send("PUT /shop?acl", &[("x-amz-acl", "private")], "").await.ok();
+        let requests =
+            ["GET /shop?policy", "GET /shop?acl", "GET /shop?versioning", "GET /shop?policyStatus"];
+        let catch_up = async {
+            sleep(Duration::from_millis(200)).await;
+            world.net().heal();
+        };
+        let (answers, ()) = tokio::join!(join_all(requests.map(|request| old.ask(request))), catch_up);
+        for answer in answers {
+            answer.fails(403, "SignatureDoesNotMatch");
+        }
+    });
+}

@@ -155,7 +155,7 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     // requested the list of users each time.
     assert_eq!(lines(r#"admin request user="root""#), 8, "{}", log.stderr);
     assert_eq!(lines(r#"request="Flush" result="done""#), 1, "{}", log.stderr);
-    assert!(lines("access denied address=") > 0, "{}", log.stderr);
+    assert!(lines(r#"access denied user="-" address="127.0.0.1:"#) > 0, "{}", log.stderr);
     for token in [&root, &reader, &app_token, &unknown] {
         // Without the prefix `kvnode_`, which is no secret.
         let part_of_token = &token[7..20];

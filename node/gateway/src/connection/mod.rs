@@ -11,23 +11,26 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header::{CONNECTION, DATE};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request};
+use axum::http::{HeaderValue, Method, Request, StatusCode};
 use axum::response::Response;
+use bytes::Bytes;
 use futures::StreamExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use kv_api::audit::Auditor;
 use kv_api::transport::budget::Account;
 use kv_api::transport::{Connection, ConnectionSlot};
+use kv_api::users::Token;
 
 use self::departure::{AttendedIo, BodyArrival, ObservedBody};
 use self::pacing::PacedIo;
 use crate::body::RequestBody;
 use crate::native::{self, NativeApi};
-use crate::reply::{HttpError, http_date, set};
+use crate::reply::{HttpError, http_date, set, shortened};
 use crate::s3::{self, Credential, S3Connection};
-use crate::{Gateway, web_rules};
+use crate::{Gateway, request, web_rules};
 
 const LOG: &str = "kvnode::gateway";
 
@@ -41,6 +44,8 @@ const DRAIN_TIME_MAX: Duration = Duration::from_millis(4_500);
 /// One connection.
 struct Caller {
     gateway: Arc<Gateway>,
+    /// Address of the client.
+    address: Arc<str>,
     replies: Account,
     slot: Arc<ConnectionSlot>,
     s3: S3Connection,
@@ -51,9 +56,11 @@ pub(crate) async fn answer(gateway: Arc<Gateway>, Connection { io, stop, slot, p
     let replies = gateway.resources.replies.account();
     let attended = AttendedIo::new(io);
     let io = TokioIo::new(PacedIo::new(Box::new(attended.clone()), replies.clone(), slot.clone()));
+    let address = Arc::<str>::from(peer.as_str());
     let caller = Caller {
-        s3: S3Connection::new(gateway.s3.clone(), peer.clone(), replies.clone()),
+        s3: S3Connection::new(gateway.s3.clone(), address.clone(), replies.clone()),
         gateway,
+        address,
         replies,
         slot,
     };
@@ -129,6 +136,7 @@ impl Caller {
             return Box::pin(self.s3.respond(head, credential, body)).await;
         }
         let host = &self.gateway.resources.host;
+        let key = admitted.as_ref().ok().and_then(Option::as_ref).map(|(resource, _)| resource.key.clone());
         let answer = match admitted {
             Ok(None) => Ok(web_rules::preflight()),
             // This node may lack the setting that allows the request. Browsers and caches would keep another refusal.
@@ -141,7 +149,24 @@ impl Caller {
             Ok(Some((resource, token))) => native.route(&head, resource, token, body).await,
             Err(refusal) => Err(refusal),
         };
+        if let Err(error) = &answer
+            && matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+        {
+            Box::pin(self.log_refusal(&head, key, error)).await;
+        }
         native_response(answer)
+    }
+
+    async fn log_refusal(&self, head: &Parts, key: Option<Bytes>, error: &HttpError) {
+        let host = &self.gateway.resources.host;
+        let token = request::token(&head.headers).ok().flatten().and_then(|text| text.parse::<Token>().ok());
+        let user = match &token {
+            Some(token) => host.user_of(token).await,
+            None => None,
+        };
+        let request = format!("HTTP.{}", shortened(head.method.as_str()));
+        let auditor = Auditor::new(host.audit_log(), self.address.clone(), user);
+        auditor.refusal(&request, key.as_deref().filter(|key| !key.is_empty()), &error.message());
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::error::{S3Code, S3Error};
 use super::request::{ObjectPath, S3Request, url_encoded};
-use super::signature::{ChunkSigner, RememberedKey, Signature};
+use super::signature::{ChunkSigner, RememberedKey, Signature, SignatureError};
 use super::spelling::HeaderSpelling;
 use crate::GatewayOptions;
 use crate::request::{check_host, header};
@@ -145,23 +145,34 @@ impl S3Api {
         Ok(check_host(head.version, &head.headers)?)
     }
 
-    /// Verifies a signature. `is_invited`: the request may come from another web site, if a user has signed it.
-    pub(super) async fn authenticate(
+    /// Verifies a signature. `user`: that of its access key. `is_invited`: the request may come from another web site, if a
+    /// user has signed it.
+    pub(super) fn authenticate(
         &self,
         head: &Parts,
         signature: &Signature,
+        user: Option<&S3User>,
         last_key: &RememberedKey,
         is_invited: bool,
     ) -> Result<S3Identity, S3Error> {
-        let user = self.find_user(signature.access_key()).await?;
         let signer = signature.verify(
             head,
-            secret_key_of(user.as_deref()),
+            secret_key_of(user),
             self.now(),
             self.host_bucket(head).as_deref(),
             last_key,
         )?;
-        Ok(S3Identity { signer, ..self.identity(head, user.as_deref(), is_invited)? })
+        Ok(S3Identity { signer, ..self.identity(head, user, is_invited)? })
+    }
+
+    /// Fails unless a user still has this secret key and these rights. A node that lags learns of a change only at the read
+    /// barrier of a request, and the settings that it reads after the barrier may be newer than that change.
+    pub(super) async fn confirm(&self, signer: &S3User) -> Result<(), S3Error> {
+        match self.find_user(&signer.user.name).await? {
+            Some(now) if now.secret_key != signer.secret_key => Err(SignatureError::Mismatch.into()),
+            Some(now) if now.user == signer.user => Ok(()),
+            _ => Err(S3Code::SlowDown.because("the rights of the user have changed: send the request again")),
+        }
     }
 
     /// Returns the identity of a sender whose signature is verified.

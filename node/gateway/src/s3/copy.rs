@@ -15,6 +15,7 @@ use kv_api::versions::ObjectLock;
 use kv_client::{Attributes, Download, Revision, Ttl};
 use tokio::time::timeout;
 
+use super::audit::S3Audit;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
 use super::encryption::ENCRYPTION;
@@ -67,11 +68,12 @@ fn with_source_id(mut response: Response, id: Option<String>) -> Response {
 }
 
 /// Waits for a copy. If it takes long, sends status 200 at once, and later the result or the error as the body.
-/// It then takes the timer of the request, because the status does not tell the outcome.
+/// It then takes the timer of the request, because the status does not tell the outcome. `on_late_error` gets such an error.
 async fn answer_in_time(
     copying: impl Future<Output = Result<CopiedObject, S3Error>> + Send + 'static,
     request_id: String,
     timer: &mut Option<RequestTimer>,
+    on_late_error: impl FnOnce(&S3Error) + Send + 'static,
 ) -> Result<Response, S3Error> {
     let mut copying = Box::pin(copying);
     if let Ok(copied) = timeout(SILENCE_MAX, &mut copying).await {
@@ -84,6 +86,7 @@ async fn answer_in_time(
             timer(outcome(&copied));
         }
         copied.map(|copied| copied.document).unwrap_or_else(|error| {
+            on_late_error(&error);
             tracing::warn!(target: LOG, %error, "a copy over S3 has failed after its answer had begun");
             error.document(&request_id)
         })
@@ -151,7 +154,11 @@ async fn body_from(call: &S3Call, download: Download, range: Range<u64>) -> Resu
     Ok(body)
 }
 
-pub(super) async fn copy_object(call: S3Call, timer: &mut Option<RequestTimer>) -> Result<Response, S3Error> {
+pub(super) async fn copy_object(
+    call: S3Call,
+    timer: &mut Option<RequestTimer>,
+    audit: S3Audit,
+) -> Result<Response, S3Error> {
     let replaced = match call.request.header("x-amz-metadata-directive") {
         None | Some("COPY") => None,
         Some("REPLACE") => Some(attributes_of(&call.request.headers)?),
@@ -182,7 +189,8 @@ pub(super) async fn copy_object(call: S3Call, timer: &mut Option<RequestTimer>) 
     check_attributes(&attributes)?;
     let source_id = source.id.clone();
     let copying = async move { copy(&call, source, attributes, lock).await.map_err(of_source) };
-    Ok(with_source_id(answer_in_time(copying, request_id, timer).await?, source_id))
+    let answer = answer_in_time(copying, request_id, timer, move |error| audit.note(error)).await?;
+    Ok(with_source_id(answer, source_id))
 }
 
 async fn copy(
@@ -249,6 +257,7 @@ async fn replace_attributes(
 pub(super) async fn upload_part_copy(
     call: S3Call,
     timer: &mut Option<RequestTimer>,
+    audit: S3Audit,
 ) -> Result<Response, S3Error> {
     let (upload, part) = (named_upload(&call)?, required_part_number(&call)?);
     let CopySource { id: source_id, object, download, .. } = open_source(&call).await?;
@@ -272,7 +281,8 @@ pub(super) async fn upload_part_copy(
         write_part_checksum(&mut xml, digests.checksum.as_ref());
         Ok(CopiedObject { document: xml, id: None })
     };
-    Ok(with_source_id(answer_in_time(copying, request_id, timer).await?, source_id))
+    let answer = answer_in_time(copying, request_id, timer, move |error| audit.note(error)).await?;
+    Ok(with_source_id(answer, source_id))
 }
 
 #[cfg(test)]
@@ -284,7 +294,8 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             copied.map(|document| CopiedObject { document, id: None })
         };
-        let response = answer_in_time(copying, "7".into(), &mut None).await.map_err(|error| error.code())?;
+        let response =
+            answer_in_time(copying, "7".into(), &mut None, |_| ()).await.map_err(|error| error.code())?;
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
         Ok(String::from_utf8(body.into()).unwrap().strip_prefix(DECLARATION).unwrap().into())
     }
@@ -309,7 +320,7 @@ mod tests {
             Err(S3Code::SlowDown.because("why"))
         };
         let mut timer: Option<RequestTimer> = Some(Box::new(move |outcome| record.send(outcome).unwrap()));
-        let response = answer_in_time(copying, "7".into(), &mut timer).await.unwrap();
+        let response = answer_in_time(copying, "7".into(), &mut timer, |_| ()).await.unwrap();
         axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
         assert_eq!(recorded.try_recv(), Ok("SlowDown"));
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, format_id};
 use kv_client::{Batch, Revision, VersionCalls};
 
+use super::audit::S3Audit;
 use super::buckets::require_bucket;
 use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
@@ -25,13 +26,13 @@ pub(super) struct DeletedObject {
     pub marker: Option<u64>,
 }
 
-pub(super) async fn delete_object(call: &S3Call) -> Result<Response, S3Error> {
+pub(super) async fn delete_object(call: &S3Call, audit: &S3Audit) -> Result<Response, S3Error> {
     let request = &call.request;
     let key = request.key();
     let conditions = WriteConditions::of(request)?;
     call.check_may_write(&key)?;
     require_bucket(call, &request.bucket).await?;
-    let DeletedObject { revision, marker } = delete_if(call, key, request.version, conditions).await?;
+    let DeletedObject { revision, marker } = delete_if(call, key, request.version, conditions, audit).await?;
     let mut response =
         with_id(empty_response(StatusCode::NO_CONTENT), marker.or(request.version).map(format_id));
     if let Some(revision) = revision {
@@ -48,12 +49,13 @@ pub(super) async fn delete_if(
     key: Bytes,
     version: Option<u64>,
     conditions: WriteConditions,
+    audit: &S3Audit,
 ) -> Result<DeletedObject, S3Error> {
     let conditions = WriteConditions { accepts_missing: true, ..conditions };
     if let Some(id) = version
         && versioning::is_set(call, &key).await?
     {
-        return Box::pin(remove_version(call, key, id, &conditions)).await;
+        return Box::pin(remove_version(call, key, id, &conditions, audit)).await;
     }
     check_is_null(version)?;
     if !conditions.is_empty() && versioning::recent(call, &key).await?.is_some() {
@@ -77,6 +79,7 @@ async fn remove_version(
     key: Bytes,
     id: u64,
     conditions: &WriteConditions,
+    audit: &S3Audit,
 ) -> Result<DeletedObject, S3Error> {
     let versions = VersionCalls::new(&call.client);
     let Some((facts, stored)) = versions.info(key.clone(), VersionChoice::Id(id)).await? else {
@@ -85,6 +88,6 @@ async fn remove_version(
     conditions.check(Some(&ObjectInfo::new(&stored)))?;
     // Unlike `null`, the number names one content for ever. So the conditions still hold at the removal.
     let removal = VersionEdit::Remove { bypasses_governance: asks_for_bypass(&call.request) };
-    let revision = versions.edit(key, facts.id, removal).await?;
+    let revision = audit.edit(call, key, facts.id, removal).await?;
     Ok(DeletedObject { revision: Some(revision), marker: facts.is_marker.then_some(id) })
 }

@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream};
 use kv_api::erased::join_all;
 use kv_api::versions::format_id;
 
+use super::audit::S3Audit;
 use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::conditions::WriteConditions;
@@ -57,6 +58,13 @@ impl ObjectToDelete {
             + escaped_bytes_max(&self.name)
             + error_bytes
     }
+
+    /// Logs a refusal. This must not wait for the other objects, because the client may leave meanwhile.
+    fn audit(&self, call: &S3Call, audit: &S3Audit) {
+        if let Err(error) = &self.conditions {
+            audit.note_for(Some(&call.request.key_of(&self.name)), error);
+        }
+    }
 }
 
 /// Content of a request.
@@ -68,21 +76,18 @@ struct DeleteDocument {
     bytes: usize,
 }
 
-/// If a key is denied, the answer has this error as an extension, for the audit log.
-pub(super) async fn delete_objects(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
+pub(super) async fn delete_objects(
+    call: &mut S3Call,
+    body: &mut RequestBody,
+    audit: &S3Audit,
+) -> Result<Response, S3Error> {
     require_bucket(call, &call.request.bucket).await?;
     let text = call.read_document(body, BodyRole::Document).await?;
     let DeleteDocument { objects, is_quiet, bytes } = parse_deletes(call, &text)?;
     drop(text);
-    let mut objects = delete_in_groups(call, objects, bytes).await?;
-    let mut refusals = objects.iter().filter_map(|object| object.conditions.as_ref().err());
-    let denial = refusals.find(|error| error.is(S3Code::AccessDenied)).cloned();
+    let mut objects = delete_in_groups(call, objects, bytes, audit).await?;
     objects.retain(|object| !is_quiet || object.conditions.is_err());
-    let mut response = report_deletes(call, objects).await?;
-    if let Some(denial) = denial {
-        response.extensions_mut().insert(denial);
-    }
-    Ok(response)
+    report_deletes(call, objects).await
 }
 
 fn parse_deletes(call: &S3Call, text: &[u8]) -> Result<DeleteDocument, S3Error> {
@@ -139,9 +144,13 @@ async fn delete_in_groups(
     call: &S3Call,
     objects: Vec<ObjectToDelete>,
     body_bytes: usize,
+    audit: &S3Audit,
 ) -> Result<Vec<ObjectToDelete>, S3Error> {
     let (allowed, mut ended): (Vec<_>, Vec<_>) =
         objects.into_iter().partition(|object| object.conditions.is_ok());
+    for object in &ended {
+        object.audit(call, audit);
+    }
     let mut shares = BTreeMap::<_, Vec<_>>::new();
     for object in allowed {
         let group = call.api.host().group_of(&call.request.key_of(&object.name));
@@ -149,7 +158,7 @@ async fn delete_in_groups(
     }
     let is_divided = shares.len() > 1;
     call.api.resources.groups.before_deletes(&call.client).await;
-    let deleting = shares.into_values().map(|share| delete_share(call, share, body_bytes, is_divided));
+    let deleting = shares.into_values().map(|share| delete_share(call, share, body_bytes, is_divided, audit));
     for share in join_all(deleting).await {
         ended.extend(share?);
     }
@@ -165,6 +174,7 @@ async fn delete_share(
     share: Vec<ObjectToDelete>,
     body_bytes: usize,
     is_divided: bool,
+    audit: &S3Audit,
 ) -> Result<Vec<ObjectToDelete>, S3Error> {
     let any_key = share.first().map(|object| call.request.key_of(&object.name)).unwrap_or_default();
     let has_versioning = if share.iter().any(|object| object.version.is_some()) {
@@ -201,12 +211,13 @@ async fn delete_share(
         }
         for object in &mut plain {
             object.conditions = Err(error.clone());
+            object.audit(call, audit);
         }
         if error.status().is_server_error() {
             outage.get_or_init(|| error);
         }
     }
-    let deletes = stream::iter(conditional).map(|object| delete_conditional(call, object, outage));
+    let deletes = stream::iter(conditional).map(|object| delete_conditional(call, object, outage, audit));
     let at_once = if has_versioning { VERSIONS_AT_ONCE } else { DELETES_AT_ONCE };
     plain.extend(deletes.buffered(at_once).collect::<Vec<_>>().await);
     Ok(plain)
@@ -216,10 +227,11 @@ async fn delete_conditional(
     call: &S3Call,
     object: ObjectToDelete,
     outage: &OnceLock<S3Error>,
+    audit: &S3Audit,
 ) -> ObjectToDelete {
     let deleted = match (object.conditions, outage.get()) {
         (Ok(conditions), None) => {
-            delete_if(call, call.request.key_of(&object.name), object.version, conditions).await
+            delete_if(call, call.request.key_of(&object.name), object.version, conditions, audit).await
         }
         (Ok(_), Some(error)) => Err(error.clone()),
         (Err(error), _) => Err(error),
@@ -230,7 +242,9 @@ async fn delete_conditional(
         outage.get_or_init(|| error.clone());
     }
     let marker = deleted.as_ref().ok().and_then(|deleted| deleted.marker);
-    ObjectToDelete { marker, conditions: deleted.map(|_| WriteConditions::default()), ..object }
+    let ended = ObjectToDelete { marker, conditions: deleted.map(|_| WriteConditions::default()), ..object };
+    ended.audit(call, audit);
+    ended
 }
 
 async fn report_deletes(call: &S3Call, objects: Vec<ObjectToDelete>) -> Result<Response, S3Error> {

@@ -13,6 +13,7 @@ use kv_client::ContentHeader;
 use ring::hmac;
 
 use super::api::{S3Api, S3Identity, secret_key_of};
+use super::audit::S3Audit;
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::form_data::FormFields;
@@ -52,6 +53,7 @@ pub(super) async fn receive(
     head: &Parts,
     mut request: S3Request,
     body: &mut RequestBody,
+    audit: &mut S3Audit,
 ) -> Result<(S3Identity, S3Request, ReceivedForm), S3Error> {
     if request.operation != S3Operation::PostObject || head.headers.contains_key(CONTENT_ENCODING) {
         return Err(S3Error::not_implemented("a form with this parameter, or with a Content-Encoding"));
@@ -66,13 +68,16 @@ pub(super) async fn receive(
     let key = fields.get_mut("key").ok_or_else(|| missing("key"))?;
     *key = replace_file_name(key, &file_name)?;
     request.object.clone_from(key);
+    audit.set_key(request.key());
     if *fields.entry("bucket".into()).or_insert_with(|| request.bucket.clone()) != request.bucket {
         return Err(S3Code::AccessDenied.because("the form is for another bucket than its URL"));
     }
     let (access_key, signature) = FormSignature::parse(&fields)?;
     let policy = required(&fields, "policy")?;
     let user = api.find_user(access_key).await?;
+    audit.claim(user.as_ref());
     signature.verify(policy, secret_key_of(user.as_deref()))?;
+    audit.verify();
     // A browser sends a form to another site without asking, so it needs no CORS rule.
     let is_invited = true;
     let identity = api.identity(head, user.as_deref(), is_invited)?;

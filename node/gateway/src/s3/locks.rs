@@ -9,8 +9,9 @@ use kv_api::buckets::Versioning;
 use kv_api::versions::{
     LockMode, ObjectLock, ObjectRetention, RETAINED_UNTIL_MAX, VersionEdit, VersionFacts, VersionTerms,
 };
-use kv_client::{Batch, VersionCalls};
+use kv_client::Batch;
 
+use super::audit::S3Audit;
 use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
@@ -143,9 +144,9 @@ async fn lockable_version(call: &S3Call) -> Result<VersionFacts, S3Error> {
     describe_version(call).await?.facts.ok_or_else(without_locks)
 }
 
-async fn edit_lock(call: &S3Call, edit: VersionEdit) -> Result<Response, S3Error> {
+async fn edit_lock(call: &S3Call, edit: VersionEdit, audit: &S3Audit) -> Result<Response, S3Error> {
     let version = lockable_version(call).await?;
-    VersionCalls::new(&call.client).edit(call.request.key(), version.id, edit).await?;
+    audit.edit(call, call.request.key(), version.id, edit).await?;
     Ok(with_id(Response::default(), Some(version.shown_id())))
 }
 
@@ -162,12 +163,13 @@ pub(super) async fn get_object_retention(call: &S3Call) -> Result<Response, S3Er
 pub(super) async fn put_object_retention(
     call: &mut S3Call,
     body: &mut RequestBody,
+    audit: &S3Audit,
 ) -> Result<Response, S3Error> {
     let [mode, until] = read_fields(call, body, "Retention", ["Mode", "RetainUntilDate"]).await?;
     let retention = parse_retention(mode.as_deref(), until.as_deref()).map_err(malformed)?;
     check_is_ahead(call, retention)?;
-    edit_lock(call, VersionEdit::Retain { retention, bypasses_governance: asks_for_bypass(&call.request) })
-        .await
+    let edit = VersionEdit::Retain { retention, bypasses_governance: asks_for_bypass(&call.request) };
+    edit_lock(call, edit, audit).await
 }
 
 pub(super) async fn get_object_legal_hold(call: &S3Call) -> Result<Response, S3Error> {
@@ -180,9 +182,11 @@ pub(super) async fn get_object_legal_hold(call: &S3Call) -> Result<Response, S3E
 pub(super) async fn put_object_legal_hold(
     call: &mut S3Call,
     body: &mut RequestBody,
+    audit: &S3Audit,
 ) -> Result<Response, S3Error> {
     let [status] = read_fields(call, body, "LegalHold", ["Status"]).await?;
-    edit_lock(call, VersionEdit::Hold(parse_hold(&status.unwrap_or_default()).map_err(malformed)?)).await
+    edit_lock(call, VersionEdit::Hold(parse_hold(&status.unwrap_or_default()).map_err(malformed)?), audit)
+        .await
 }
 
 /// Returns the texts of these elements in the body of a write, and refuses all others.

@@ -11,6 +11,7 @@
 //! Object `K` of bucket `B` is the key `B/K`.
 
 mod api;
+mod audit;
 mod bucket_list;
 mod buckets;
 mod call;
@@ -50,51 +51,44 @@ mod xml_reader;
 mod xml_writer;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use axum::http::HeaderName;
 use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
-use axum::http::{HeaderName, StatusCode};
 use axum::response::Response;
 use futures::future::BoxFuture;
+use kv_api::audit::Auditor;
 use kv_api::host::RequestTimer;
 use kv_api::transport::budget::Account;
 
 pub(super) use self::api::S3Api;
 use self::api::S3Identity;
+use self::audit::S3Audit;
 use self::call::S3Call;
 use self::cors::CorsGrant;
 pub(super) use self::cors::preflight;
 pub(super) use self::credential::Credential;
-use self::error::{S3Code, S3Error, outcome};
+use self::error::{S3Error, outcome};
 use self::form::ReceivedForm;
 use self::request::{BucketView, S3Operation, S3Request};
 use self::signature::RememberedKey;
 use crate::body::RequestBody;
 use crate::connection::answer_memory::AnswerMemory;
-use crate::reply::{set, shortened};
+use crate::reply::set;
 use crate::web_rules::{RESOURCE_POLICY, keep_private};
 
 /// State of the S3 API for one connection.
 pub(super) struct S3Connection {
     api: Arc<S3Api>,
     /// Address of the client.
-    peer: String,
+    peer: Arc<str>,
     replies: Account,
     last_key: RememberedKey,
-    /// True if a refusal was logged. Further ones are not, so that a client cannot fill the log.
-    has_logged_refusal: AtomicBool,
 }
 
 impl S3Connection {
-    pub(super) fn new(api: Arc<S3Api>, peer: String, replies: Account) -> Self {
-        Self {
-            api,
-            peer,
-            replies,
-            last_key: RememberedKey::default(),
-            has_logged_refusal: AtomicBool::new(false),
-        }
+    pub(super) fn new(api: Arc<S3Api>, peer: Arc<str>, replies: Account) -> Self {
+        Self { api, peer, replies, last_key: RememberedKey::default() }
     }
 
     pub(super) async fn respond(
@@ -111,19 +105,26 @@ impl S3Connection {
         let has_origin = head.headers.contains_key(ORIGIN);
         let cors = if has_origin { Box::pin(CorsGrant::of_request(api, &head)).await } else { None };
         let may_be_embedded = credential.may_be_embedded(&head);
+        let auditor = Auditor::new(api.host().audit_log(), self.peer.clone(), None);
+        let mut audit = S3Audit::new(auditor, name, request.as_ref().ok());
         let answer = async {
+            let mut sender = None;
             api.check_head(&head)?;
             api.check_caught_up().await?;
             let (identity, request, form) = match &credential {
                 Credential::Signature(signature) => {
                     let signature = signature.as_ref().map_err(S3Error::clone)?;
                     let is_invited = may_be_embedded || cors.is_some();
-                    let identity = api.authenticate(&head, signature, &self.last_key, is_invited).await?;
+                    sender = api.find_user(signature.access_key()).await?;
+                    audit.claim(sender.as_ref());
+                    let identity =
+                        api.authenticate(&head, signature, sender.as_deref(), &self.last_key, is_invited)?;
+                    audit.verify();
                     (identity, request?.with_headers(head.headers)?, None)
                 }
                 Credential::Form => {
                     let (identity, request, form) =
-                        Box::pin(form::receive(api, &head, request?, body)).await?;
+                        Box::pin(form::receive(api, &head, request?, body, &mut audit)).await?;
                     (identity, request, Some(Box::new(form)))
                 }
                 Credential::Public(buckets) => {
@@ -140,7 +141,14 @@ impl S3Connection {
                 Box::pin(past::enter(&mut call)).await?;
             }
             let is_encrypted = encryption::check(&call)?;
-            let mut response = self.run(call, form, body, &mut timer).await?;
+            // A get shows only what the service has read with the token of its sender.
+            let reader =
+                sender.filter(|_| call.request.is_read() && call.request.operation != S3Operation::GetObject);
+            let answer = Self::run(call, form, body, &mut timer, &audit).await;
+            if let Some(reader) = reader {
+                Box::pin(api.confirm(&reader)).await?;
+            }
+            let mut response = answer?;
             if is_encrypted {
                 encryption::set_header(&mut response);
             }
@@ -153,15 +161,8 @@ impl S3Connection {
         if let Some(timer) = timer {
             timer(outcome(&answer));
         }
-        if let Some(error) = answer.as_ref().map_or_else(Some, |response| response.extensions().get())
-            && error.status() == StatusCode::FORBIDDEN
-            && !self.has_logged_refusal.swap(true, Ordering::Relaxed)
-        {
-            // An unknown access key may be a secret key in the wrong place.
-            let is_named = !error.is(S3Code::InvalidAccessKeyId);
-            let user = credential.access_key().filter(|_| is_named).unwrap_or("-");
-            let (address, request, reason) = (&self.peer, format!("S3.{name}"), error.to_string());
-            tracing::warn!(target: "kvnode::audit", user, address, request, reason, "access denied");
+        if let Err(error) = &answer {
+            audit.note(error);
         }
         let mut response = answer.unwrap_or_else(|error| error.into_response(&id));
         set(&mut response, const { HeaderName::from_static("x-amz-request-id") }, id);
@@ -177,34 +178,33 @@ impl S3Connection {
     }
 
     async fn run(
-        &self,
         mut call: S3Call,
         form: Option<Box<ReceivedForm>>,
         body: &mut RequestBody,
         timer: &mut Option<RequestTimer>,
+        audit: &S3Audit,
     ) -> Result<Response, S3Error> {
         use S3Operation::*;
-        let audit = |call: &S3Call| BucketAudit::new(call, &self.peer);
         let handler: BoxFuture<'_, _> = match call.request.operation {
             GetObject => Box::pin(read::get_object(&call)),
             GetObjectAttributes => Box::pin(call.answer.build(|| read::get_object_attributes(&call))),
             PutObject => Box::pin(write::put_object(&mut call, body)),
-            CopyObject => Box::pin(copy::copy_object(call, timer)),
-            DeleteObject => Box::pin(delete::delete_object(&call)),
-            DeleteObjects => Box::pin(delete_objects::delete_objects(&mut call, body)),
+            CopyObject => Box::pin(copy::copy_object(call, timer, audit.clone())),
+            DeleteObject => Box::pin(delete::delete_object(&call, audit)),
+            DeleteObjects => Box::pin(delete_objects::delete_objects(&mut call, body, audit)),
             ListObjects(ref form) => Box::pin(call.answer.build(|| lists::list_objects(&call, *form))),
             ListObjectVersions => Box::pin(call.answer.build(|| version_list::list_object_versions(&call))),
             GetObjectRetention => Box::pin(locks::get_object_retention(&call)),
-            PutObjectRetention => Box::pin(locks::put_object_retention(&mut call, body)),
+            PutObjectRetention => Box::pin(locks::put_object_retention(&mut call, body, audit)),
             GetObjectLegalHold => Box::pin(locks::get_object_legal_hold(&call)),
-            PutObjectLegalHold => Box::pin(locks::put_object_legal_hold(&mut call, body)),
+            PutObjectLegalHold => Box::pin(locks::put_object_legal_hold(&mut call, body, audit)),
             ListBuckets => Box::pin(call.answer.build(|| bucket_list::list_buckets(&call))),
-            CreateBucket => Box::pin(audit(&call).of(buckets::create_bucket(&mut call, body))),
-            DeleteBucket => Box::pin(audit(&call).of(buckets::delete_bucket(&call))),
+            CreateBucket => Box::pin(audit.of_bucket(buckets::create_bucket(&mut call, body))),
+            DeleteBucket => Box::pin(audit.of_bucket(buckets::delete_bucket(&call))),
             HeadBucket => Box::pin(buckets::head_bucket(&call)),
             GetSetting(ref setting) => Box::pin(call.answer.build(|| settings::get(&call, *setting))),
-            PutSetting(setting) => Box::pin(audit(&call).of(settings::put(&mut call, body, setting))),
-            DeleteSetting(setting) => Box::pin(audit(&call).of(settings::delete(&call, setting))),
+            PutSetting(setting) => Box::pin(audit.of_bucket(settings::put(&mut call, body, setting))),
+            DeleteSetting(setting) => Box::pin(audit.of_bucket(settings::delete(&call, setting))),
             GetObjectAcl => Box::pin(public::get_object_acl(&call)),
             PutObjectAcl => Box::pin(public::put_object_acl(&mut call, body)),
             GetObjectTagging => Box::pin(tags::get_object_tagging(&call)),
@@ -213,47 +213,12 @@ impl S3Connection {
             PostObject => Box::pin(form::post_object(&call, form, body)),
             CreateMultipartUpload => Box::pin(multipart::create_multipart_upload(&call)),
             UploadPart => Box::pin(multipart::upload_part(&mut call, body)),
-            UploadPartCopy => Box::pin(copy::upload_part_copy(call, timer)),
+            UploadPartCopy => Box::pin(copy::upload_part_copy(call, timer, audit.clone())),
             CompleteMultipartUpload => Box::pin(multipart::complete_multipart_upload(&mut call, body)),
             AbortMultipartUpload => Box::pin(multipart::abort_multipart_upload(&call)),
             ListParts => Box::pin(call.answer.build(|| multipart::list_parts(&call))),
             ListMultipartUploads => Box::pin(call.answer.build(|| lists::list_multipart_uploads(&call))),
         };
         handler.await
-    }
-}
-
-/// Line in the log for a request that creates, changes or deletes a bucket. Written when it is dropped, also if the client leaves.
-struct BucketAudit {
-    user: String,
-    address: String,
-    request: String,
-    result: String,
-}
-
-impl BucketAudit {
-    fn new(call: &S3Call, address: &str) -> Self {
-        Self {
-            user: call.user.as_ref().map_or("-", |user| &user.name).into(),
-            address: address.into(),
-            request: format!("S3.{} {:?}", call.request.name, shortened(&call.request.bucket)),
-            result: "not known: the caller did not wait".into(),
-        }
-    }
-
-    async fn of(
-        mut self,
-        handler: impl Future<Output = Result<Response, S3Error>>,
-    ) -> Result<Response, S3Error> {
-        let answer = handler.await;
-        self.result = answer.as_ref().map_or_else(ToString::to_string, |_| "done".into());
-        answer
-    }
-}
-
-impl Drop for BucketAudit {
-    fn drop(&mut self) {
-        let Self { user, address, request, result } = &*self;
-        tracing::info!(target: "kvnode::audit", user, address, request, result, "bucket request");
     }
 }

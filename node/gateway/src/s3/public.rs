@@ -142,18 +142,30 @@ fn policy_of_acl(bucket: &str) -> Option<String> {
     PublicPolicy::text_of(bucket, &[PublicGrant::Read(all()), PublicGrant::List(all()), PublicGrant::Locate])
 }
 
-/// Sets the policy for the ACL `public-read`. A private ACL removes only that policy, because tools set both one after the other.
+/// Sets the policy for the ACL `public-read`. A private ACL removes a policy with the same grants, in any spelling. It leaves a
+/// policy that the ACL does not show, because tools set both one after the other.
 pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
-    let public = policy_of_acl(&call.request.bucket);
+    let bucket = &call.request.bucket;
     if asks_for_public(&call.request)? {
-        return settings::change(call, BucketChange::Policy(public)).await;
+        return settings::change(call, BucketChange::Policy(policy_of_acl(bucket))).await;
     }
     let buckets = call.api.newest_settings().await?;
-    let policy = buckets.get(&call.request.bucket).and_then(|settings| settings.policy.as_ref());
-    if policy.map(PublicPolicy::text) == public.as_deref() {
-        settings::change(call, BucketChange::Policy(None)).await?;
+    let stored = buckets.get(bucket).and_then(|settings| settings.policy.as_ref());
+    let all = || NamePattern::starting_with("");
+    let has_grant = |grant| stored.is_some_and(|policy| policy.grants().contains(&grant));
+    if has_grant(PublicGrant::Read(all())) && has_grant(PublicGrant::List(all())) {
+        return settings::change(call, BucketChange::Policy(None)).await;
+    }
+    if shows_everyone(&*buckets, bucket) {
+        let advice = "the policy of the bucket lets everyone list it: change or delete that policy";
+        return Err(S3Error::unsupported("a private ACL beside this policy", advice));
     }
     Ok(())
+}
+
+/// Returns true if the ACL of a bucket has a grant for everyone. For a bucket, `READ` means its list.
+pub(super) fn shows_everyone(buckets: &dyn BucketLookup, bucket: &str) -> bool {
+    buckets.policy(bucket).is_some_and(|policy| policy.allows_list(b""))
 }
 
 pub(super) fn acl_document(is_public: bool) -> XmlWriter {

@@ -67,11 +67,10 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
         Website => return Err(absent(S3Code::NoSuchWebsiteConfiguration)),
         Acl | PolicyStatus => {
             let buckets = call.api.newest_settings().await?;
-            let policy = buckets.policy(&call.request.bucket);
             if setting == Acl {
-                public::acl_document(policy.is_some_and(|policy| policy.allows_list(b"")))
+                public::acl_document(public::shows_everyone(&*buckets, &call.request.bucket))
             } else {
-                with_field("PolicyStatus", "IsPublic", policy.is_some())
+                with_field("PolicyStatus", "IsPublic", buckets.policy(&call.request.bucket).is_some())
             }
         }
         Policy => {

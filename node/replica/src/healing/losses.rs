@@ -15,6 +15,7 @@ use kv_vfs::{Patience, is_bad_sector};
 
 use super::{ANSWER_DEADLINE, Repairer};
 use crate::raft::peer::peer_call;
+use crate::tenants::{MEND_VERSION, REPLACE_KEY};
 
 /// Returns true if a store has the version `id` of an object, and can read these bytes of it. Damage of a table is an
 /// error: the value may still be there.
@@ -100,10 +101,10 @@ fn advice_for(store: &Store, item: &ScanItem) -> String {
     let object = object_of(&item.key).unwrap_or_else(|| item.key.clone());
     let key = object.escape_ascii();
     let Some(id) = kept_id(&KeepRules::of(store), item).map(format_id) else {
-        return format!("write or delete the key \"{key}\"");
+        return format!("{REPLACE_KEY} \"{key}\"");
     };
     format!(
-        "mend version {id} of the key \"{key}\" with `kvadmin restore URL --prefix KEY --mend`, or remove it with \
+        "{MEND_VERSION} {id} of the key \"{key}\" with `kvadmin restore URL --prefix KEY --mend`, or remove it with \
          `kvadmin delete KEY --version {id} --accept-loss`"
     )
 }

@@ -23,6 +23,7 @@ use super::state::{kept_span, scan_range};
 use super::uploads::upload_items;
 use super::wire::{GroupPeerClient, MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 use crate::healing::losses::with_advice;
+use crate::tenants::UNREADABLE_VALUE;
 
 const LOG: &str = "kvnode::ranges::copier";
 
@@ -408,8 +409,7 @@ impl<'a> RangeCopier<'a> {
             Err(error) => error,
         };
         let stored = last_key.lock().clone();
-        let why =
-            format!("cannot read the value of {}: {error}", quoted(&object_of(&stored).unwrap_or(stored)));
+        let why = format!("{UNREADABLE_VALUE} {}: {error}", quoted(&object_of(&stored).unwrap_or(stored)));
         Err(KvError::Failed(with_advice(self.group.store(), why).await))
     }
 

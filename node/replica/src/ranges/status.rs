@@ -16,6 +16,7 @@ use super::departures::Departures;
 use super::links::{GroupLinks, is_unknown};
 use super::planner::{MovePlan, is_settled, plan};
 use super::wire::{GroupPeerClient, GroupReport, GroupTerms, ReportDetail};
+use crate::tenants::CANNOT_MOVE;
 
 /// Time in which a group must answer.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(2);
@@ -98,7 +99,7 @@ impl StoreReports {
         if self.answers().any(|(_, report)| report.status.free_bytes <= report.usable_bytes() / SCARCE_SHARE)
         {
             problems.extend(
-                obstacles.into_iter().map(|why| problem("cannot-move", why, Some("kvadmin range plan"))),
+                obstacles.into_iter().map(|why| problem(CANNOT_MOVE, why, Some("kvadmin range plan"))),
             );
         }
         for (id, report) in self.answers() {

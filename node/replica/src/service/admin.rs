@@ -24,6 +24,7 @@ use super::maintenance::{self, WithoutLinks, run_job};
 use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
 use super::{access, backups, cold, damaged_keys, inventory, scrub};
+use crate::tenants::{withhold_from_problems, withhold_from_status};
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -133,7 +134,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn cluster_health(self, _: Context) -> Result<ClusterHealth, KvError> {
-        Ok(self.0.into().raft.cluster_health().await)
+        let call = self.0.into();
+        let mut health = call.raft.cluster_health().await;
+        if !call.covers(b"") {
+            withhold_from_problems(&mut health.problems);
+        }
+        Ok(health)
     }
 
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
@@ -264,7 +270,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
-        Ok(self.0.into().ranges.status().await)
+        let call = self.0.into();
+        let mut status = call.ranges.status().await;
+        if let Some(status) = status.as_mut().filter(|_| !call.covers(b"")) {
+            withhold_from_status(status);
+        }
+        Ok(status)
     }
 
     async fn users(self, _: Context) -> Result<Vec<User>, KvError> {

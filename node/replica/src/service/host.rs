@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use kv_api::audit::AuditLog;
 use kv_api::buckets::Versioning;
 use kv_api::host::{BucketLookup, GatewayHost, KvHandler, RequestTimer, S3User, UploadSpace};
 use kv_api::members::Member;
 use kv_api::once::AtomicWrite;
 use kv_api::ranges::{GroupId, KeySpan};
 use kv_api::transport::{Service, Welcome};
-use kv_api::users::Token;
+use kv_api::users::{Token, User};
 use kv_api::{KvError, Limits};
 use tokio_util::sync::CancellationToken;
 
@@ -71,6 +72,14 @@ impl GatewayHost for Host {
 
     fn s3_user<'a>(&'a self, access_key: &'a str) -> BoxFuture<'a, Result<Option<Arc<S3User>>, KvError>> {
         Box::pin(access::s3_user(&self.shared, access_key))
+    }
+
+    fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<User>>> {
+        Box::pin(access::known_user(&self.shared, token))
+    }
+
+    fn audit_log(&self) -> Arc<AuditLog> {
+        self.shared.access.audit_log().clone()
     }
 
     fn recent_buckets(&self) -> Arc<dyn BucketLookup> {

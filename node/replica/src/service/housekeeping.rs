@@ -23,6 +23,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const START_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of rounds between two updates of the statistics.
 const STATS_ROUNDS: u64 = 20;
+/// Number of rounds between two reports of the lines that the audit log has left out.
+const AUDIT_ROUNDS: u64 = 40;
 
 /// Results of the rounds.
 #[derive(Debug)]
@@ -51,6 +53,9 @@ impl Housekeeping {
         };
         for round in 0u64.. {
             interval.tick().await;
+            if round.is_multiple_of(AUDIT_ROUNDS) {
+                shared.access.audit_log().report();
+            }
             // On its own thread, because a disk that hangs must not block the async runtime. Not in the pool
             // for blocking work: reads from a slow disk can fill the pool. The round would then be late, as
             // if the disk hung.

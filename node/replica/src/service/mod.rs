@@ -108,6 +108,8 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     metrics.counter("kvnode_requests_without_token_total", help, shared.requests_without_token());
     let help = "1 if this node refuses clients without a token, else 0.";
     metrics.gauge("kvnode_tokens_required", help, shared.requires_tokens().into());
+    let help = "Lines that the audit log has left out since start, because their sender had too many.";
+    metrics.counter("kvnode_audit_lines_left_out_total", help, shared.access.audit_log().lines_left_out());
     metrics.scrubs(&shared.scrub_counts());
     shared.watch_metrics(metrics);
     downloads::download_metrics(shared, metrics);

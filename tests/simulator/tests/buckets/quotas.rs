@@ -1,13 +1,15 @@
 //! Quotas.
 
+use futures::future::join_all;
 use kv_api::buckets::BucketChange;
-use kv_client::Cause;
+use kv_client::{Batch, BucketCalls, Cause, UserRole};
 use kv_simulator::simulate;
 use kv_tests::s3::begin;
 use kv_tests::{next_node, noise};
 
-use super::change;
+use super::{change, read_policy};
 use crate::s3::node_with_bucket;
+use crate::users::user;
 
 /// Catches: a way to write around the quota; a quota that counts overwrites, or blocks deletes; a new leader that forgets it.
 #[test]
@@ -84,5 +86,68 @@ fn version_with_the_parts_of_another_needs_space() {
         let headers = [("x-amz-copy-source", "shop/a"), ("x-amz-metadata-directive", "REPLACE")];
         s3.send("PUT /shop/a", &headers, "").await.ok();
         s3.send("PUT /shop/a", &headers, "").await.fails(507, "InsufficientStorage");
+    });
+}
+
+/// Catches: keys, attributes or delete markers that fill the disk beside a quota; an allowance that blocks the delete or the
+/// overwrite of an object, or changes the figure of the values.
+#[test]
+fn keys_and_attributes_have_an_allowance_of_their_own() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let client = node.client();
+        let key = |number: usize| format!("shop/{number:02}{}", "k".repeat(29_993));
+        change(&client, BucketChange::Quota(Some(7_000))).await;
+        for number in 0..35 {
+            client.put(key(number), "").await.unwrap();
+        }
+        let refused = client.put(key(35), "").await.unwrap_err();
+        assert_eq!(refused.cause(), Some(Cause::QuotaReached), "{refused}");
+        assert!(refused.to_string().contains("keys and attributes have 1050005 of 1055576"), "{refused}");
+        let described = format!("text/{}", "m".repeat(6_000));
+        s3.send("PUT /shop/a", &[("content-type", &described)], "").await.fails(507, "InsufficientStorage");
+        client.put(key(0), noise(1, 7_000)).await.unwrap();
+        assert_eq!(BucketCalls::new(&client).list(Some("shop")).await.unwrap()[0].used_bytes, Some(7_000));
+
+        change(&client, BucketChange::Versioning(true)).await;
+        assert_eq!(client.delete(key(35)).await.unwrap_err().cause(), Some(Cause::QuotaReached));
+        client.delete(key(1)).await.unwrap();
+        assert_eq!(client.delete(key(1)).await.unwrap_err().cause(), Some(Cause::QuotaReached));
+    });
+}
+
+/// Catches: puts that are admitted against the same figure; writes that all spend the space of the same replaced value.
+#[test]
+fn concurrent_writes_stay_within_the_quota() {
+    simulate(async |world| {
+        let (node, _) = node_with_bucket(world.nodes(3)).await;
+        let clients = [(); 20].map(|()| node.client());
+        change(&clients[0], BucketChange::Quota(Some(10_000))).await;
+        clients[0].put("shop/old", noise(1, 5_000)).await.unwrap();
+        let writes = clients.iter().enumerate().map(|(number, client)| {
+            client.commit(Batch::new().put("shop/old", "").put(format!("shop/{number}"), noise(2, 2_500)))
+        });
+        let stored = join_all(writes).await.iter().filter(|result| result.is_ok()).count();
+        assert!((2..=4).contains(&stored), "{stored}");
+    });
+}
+
+/// Catches: a tenant who learns the names or the use of other buckets from notices, or from a refusal.
+#[test]
+fn tenant_sees_only_the_figures_and_notices_of_its_own_buckets() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        s3.send("PUT /shop?policy", &[], read_policy("img/")).await.ok();
+        s3.send("PUT /shop/a", &[], noise(1, 4_321)).await.ok();
+        change(&node.client(), BucketChange::Quota(Some(4_321))).await;
+        for (name, prefix, sees) in [("owner", "shop/", true), ("part", "shop/img/", false)] {
+            let token = node.client().admin().add_user(&user(name, UserRole::Write, prefix)).await.unwrap();
+            let client = world.client().endpoints(node.addresses()).token(token.reveal()).build().unwrap();
+            let refused = client.put("shop/img/b", "1").await.unwrap_err();
+            assert_eq!(refused.cause(), Some(Cause::QuotaReached), "{refused}");
+            assert_eq!(refused.to_string().contains("4321"), sees, "{refused}");
+            let notices = format!("{:?}", client.admin().notices().await.unwrap());
+            assert_eq!(notices.contains("shop"), sees, "{notices}");
+        }
     });
 }

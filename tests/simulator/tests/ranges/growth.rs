@@ -13,6 +13,7 @@ use kv_vfs::IoMode;
 use tokio::time::{Instant, sleep};
 
 use super::Groups;
+use crate::users::user;
 
 const MIB: u64 = 1 << 20;
 
@@ -252,6 +253,10 @@ fn damaged_value_that_stops_a_move_is_named() {
         store.change(RangeCommand::Move(KeySpan::prefix(b"p/"), 2)).await;
         let why = store.wait_until(is_idle).await.groups[&1].clone().unwrap().last_abort.unwrap();
         assert!(why.contains("write or delete the key \"p/1\""), "{why}");
+        let token = store.admin().add_user(&user("tenant", UserRole::Read, "q/")).await.unwrap().reveal();
+        let tenant = world.client().endpoints(store.group(1).addresses()).token(token).build().unwrap();
+        let shown = format!("{:?}", tenant.admin().store_status().await.unwrap());
+        assert!(shown.contains("withheld") && !shown.contains("p/1"), "{shown}");
         store.delete("p/1").await.unwrap();
         store.move_to(KeySpan::prefix(b"p/"), 2).await;
     });

@@ -1,14 +1,15 @@
-//! Checks the right of each request of a connection, and logs those that need the role admin.
+//! Checks the right of each request of a connection, and logs refusals and the requests that need the role admin.
 //!
 //! This node may lag, and may learn of a removed user only at the read barrier of a request. So the right of a read is
 //! checked before its handler, and again after it if a system key has changed meanwhile. A write is checked by the leader,
 //! once that has applied the entries of earlier leaders.
 
-use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::audit::{AuditLine, AuditTopic};
 use kv_api::cause::texts;
 use kv_api::transport::{Connection, ConnectionSlot, ReplyMemory};
 use kv_api::users::{Token, TokenHash, User, UserRole};
@@ -23,9 +24,6 @@ use crate::service::call::ClientCall;
 use crate::service::downloads::DownloadName;
 use crate::service::shared::Shared;
 
-/// Maximum length of a request in a line of the audit log, in bytes.
-const LOGGED_BYTES_MAX: usize = 500;
-
 /// Requests that copy a backup. Each backup needs many of them, and its `Admin.begin_backup` is logged.
 const NOT_LOGGED: [&str; 3] = ["Admin.backup_files", "Admin.read_backup", "Admin.release_backup"];
 
@@ -37,15 +35,13 @@ type Answer<R> = Result<<R as Method>::Response, ServerError>;
 /// Guard of one connection.
 pub(crate) struct Guard {
     shared: Arc<Shared>,
-    /// Address of the client.
-    address: String,
+    /// Address of the client; `None`: it is the gateway of this node.
+    address: Option<Arc<str>>,
     token: Option<TokenHash>,
     /// User for requests without a token, if the certificate of the client names a node. Nodes have no
     /// tokens, but send such requests to join the cluster and to read its members.
     node: Option<Arc<User>>,
     last_found: Mutex<Option<FoundUser>>,
-    /// True if a refusal was logged. Further ones are not, so that a client cannot fill the log.
-    has_logged_refusal: AtomicBool,
     repetitions: Repetitions,
     /// True once the client has asked for the map of ranges.
     has_map: AtomicBool,
@@ -65,18 +61,22 @@ impl Guard {
         });
         let Connection { token, peer, stop, slot, .. } = connection;
         let inside = Self::inside(shared, token.as_ref(), stop.clone());
-        Arc::new(Self { address: peer.clone(), node: node.map(Arc::new), slot: Some(slot.clone()), ..inside })
+        Arc::new(Self {
+            address: Some(peer.as_str().into()),
+            node: node.map(Arc::new),
+            slot: Some(slot.clone()),
+            ..inside
+        })
     }
 
     /// Returns the guard of the gateway's client. It has only the rights of its token.
     pub(crate) fn inside(shared: Arc<Shared>, token: Option<&Token>, stop: CancellationToken) -> Self {
         Self {
             shared,
-            address: "http".into(),
+            address: None,
             token: token.map(Token::hash),
             node: None,
             last_found: Mutex::default(),
-            has_logged_refusal: AtomicBool::new(false),
             repetitions: Repetitions::default(),
             has_map: AtomicBool::new(false),
             stop,
@@ -121,55 +121,75 @@ impl Guard {
         let download = request.download();
         let only_reads = request.only_reads();
         let is_write = request.role() == UserRole::Write && !only_reads;
-        let authorized = match self.user_of(is_write).await {
-            Ok(Some(user)) if is_public(&user) => {
-                Box::pin(public::check(&self.shared, &request)).await.map(|()| Some(user))
-            }
-            Ok(Some(user)) => check(&user, request.role(), &request.keys()).map(|()| Some(user)),
-            no_user_or_error => no_user_or_error,
-        };
-        let user = match authorized {
+        let user = match self.user_of(is_write).await {
             Ok(user) => user,
             Err(error) => {
-                self.log_refusal(request.name(), &error);
-                self.close_if_denied(download, &error);
+                self.note_error(None, request.method(), request.keys().named(&[]), download, &error);
                 return Ok(refusal(error));
             }
         };
-        let is_logged = request.role() == UserRole::Admin && !NOT_LOGGED.contains(&request.name());
-        let mut line = is_logged.then(|| AuditLine {
-            user: user.as_ref().map_or_else(|| "-".into(), |user| user.name.clone()),
-            address: self.address.clone(),
-            request: shortened(&request),
-            result: "not known: the caller did not wait".into(),
-            is_repetition: false,
+        let authorized = match &user {
+            Some(user) if is_public(user) => Box::pin(public::check(&self.shared, &request)).await,
+            Some(user) => check(user, request.role(), &request.keys()),
+            None => Ok(()),
+        };
+        if let Err(error) = authorized {
+            let key = request.keys().named(user.as_ref().map_or(&[][..], |user| &user.prefixes));
+            self.note_error(user, request.method(), key, download, &error);
+            return Ok(refusal(error));
+        }
+        let line = (request.role() == UserRole::Admin && !NOT_LOGGED.contains(&request.name())).then(|| {
+            let auditor = self.shared.access.auditor(self.address.clone(), user.clone());
+            Box::new(auditor.begin(AuditTopic::Admin, &format_args!("{request:?}")))
         });
-        let call =
-            ClientCall::from(self.shared.clone()).by(user.clone(), self.has_map.load(Ordering::Relaxed));
+        // The handler takes the request. It refuses no read for its key, so reads need not pay for this.
+        let name = request.method();
+        let key = if is_write && self.address.is_some() { request.keys().named(&[]) } else { None };
+        let call = ClientCall::from(self.shared.clone())
+            .by(user.clone(), self.has_map.load(Ordering::Relaxed))
+            .at(self.address.clone());
         let mut response = handle(call, request).await;
         if only_reads
             && (self.shared.raft.system_changes() != changes || !is_settled(changes))
-            && let Err(error) = Box::pin(self.confirm(user)).await
+            && let Err(error) = Box::pin(self.confirm(user.clone())).await
         {
             ReplyMemory::current().withdraw_streamed();
-            self.log_refusal("a read in progress", &error);
-            self.close_if_denied(download, &error);
             response = Ok(refusal(error));
         }
-        if let Some(line) = &mut line {
-            let error = response.as_ref().ok().and_then(R::error);
-            line.is_repetition = self.repetitions.record(&line.request, error);
-            line.result = match &response {
-                Ok(response) => error.map_or_else(|| response.success().into(), ToString::to_string),
-                Err(error) => error.detail.clone(),
-            };
+        if let Some(error) = response.as_ref().ok().and_then(R::error) {
+            self.note_error(user, name, key, download, error);
+        }
+        if let Some(line) = line {
+            self.end_line::<R>(*line, &response);
         }
         response
     }
 
-    /// Ends the download of a user who has lost the right to close it. Only its client knows the number of a download.
-    fn close_if_denied(&self, download: Option<DownloadName>, error: &KvError) {
-        if let Some(name) = download.filter(|_| error.denied_reason().is_some()) {
+    fn end_line<R: Method>(&self, line: AuditLine, response: &Answer<R>) {
+        let error = response.as_ref().ok().and_then(R::error);
+        match (response, error) {
+            _ if self.repetitions.record(line.request(), error) => line.cancel(),
+            (Ok(_), Some(error)) => line.end(error),
+            (Ok(response), None) => line.end(&response.success()),
+            (Err(error), _) => line.end(&error.detail),
+        }
+    }
+
+    /// Logs an error if it is a refusal, unless the gateway does. Also ends the download of a user who has lost the right
+    /// to close it. Only its client knows the number of a download.
+    fn note_error(
+        &self,
+        user: Option<Arc<User>>,
+        method: &str,
+        key: Option<Bytes>,
+        download: Option<DownloadName>,
+        error: &KvError,
+    ) {
+        let Some(reason) = error.denied_reason() else { return };
+        if self.address.is_some() {
+            self.shared.access.auditor(self.address.clone(), user).refusal(method, key.as_deref(), &reason);
+        }
+        if let Some(name) = download {
             self.shared.downloads.close(&name);
         }
     }
@@ -236,14 +256,6 @@ impl Guard {
         };
         if found.is_some() { Ok(found) } else { Box::pin(public::with_token(&self.shared, token)).await }
     }
-
-    fn log_refusal(&self, request: &str, error: &KvError) {
-        if let Some(reason) = error.denied_reason()
-            && !self.has_logged_refusal.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!(target: "kvnode::audit", address = self.address, request, reason, "access denied");
-        }
-    }
 }
 
 /// Last request of a connection, if it had no effect. Clients repeat such a request many times per second,
@@ -262,44 +274,6 @@ impl Repetitions {
         *last = request;
         repeats
     }
-}
-
-/// Line in the log for a request of an administrator. Written when it is dropped: the handler of a request is
-/// dropped if the caller disconnects.
-struct AuditLine {
-    user: String,
-    address: String,
-    request: String,
-    result: String,
-    /// True if the line is left out.
-    is_repetition: bool,
-}
-
-impl Drop for AuditLine {
-    fn drop(&mut self) {
-        let Self { user, address, request, result, is_repetition } = &*self;
-        if !is_repetition {
-            tracing::info!(target: "kvnode::audit", user, address, request, result, "admin request");
-        }
-    }
-}
-
-/// Returns the start of a request as text.
-fn shortened(request: &impl fmt::Debug) -> String {
-    struct Short(String);
-    impl fmt::Write for Short {
-        fn write_str(&mut self, text: &str) -> fmt::Result {
-            text.chars().try_for_each(|letter| {
-                let has_room = self.0.len() < LOGGED_BYTES_MAX;
-                self.0.push(if has_room { letter } else { '…' });
-                if has_room { Ok(()) } else { Err(fmt::Error) }
-            })
-        }
-    }
-    let mut short = Short(String::new());
-    // Fails when the text is long enough.
-    let _ = write!(short, "{request:?}");
-    short.0
 }
 
 #[cfg(test)]
@@ -323,13 +297,5 @@ mod tests {
         ] {
             assert_eq!(repetitions.record(request, error), is_repetition, "{request} {error:?}");
         }
-    }
-
-    #[test]
-    fn long_requests_are_shortened_in_the_log() {
-        assert_eq!(shortened(&"abc"), "\"abc\"");
-        let long = shortened(&vec!["é"; 1_000_000]);
-        // The last letter and the ellipsis can exceed the limit.
-        assert!(long.ends_with('…') && long.len() <= LOGGED_BYTES_MAX + "é…".len(), "{}", long.len());
     }
 }

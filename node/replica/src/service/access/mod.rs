@@ -15,8 +15,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv_api::KvError;
+use kv_api::audit::{AuditLog, Auditor};
 use kv_api::host::S3User;
-use kv_api::users::{TokenHash, User};
+use kv_api::users::{Token, TokenHash, User};
 use kv_lsm::{Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -98,6 +99,7 @@ pub(super) struct Access {
     users: Mutex<Option<Arc<Users>>>,
     /// Held while the users are read.
     reading: tokio::sync::Mutex<()>,
+    audit_log: Arc<AuditLog>,
 }
 
 impl Access {
@@ -107,6 +109,15 @@ impl Access {
 
     pub(super) fn rules(&self) -> &AccessRules {
         &self.rules
+    }
+
+    pub(super) fn audit_log(&self) -> &Arc<AuditLog> {
+        &self.audit_log
+    }
+
+    /// Returns the auditor of a client. Without an address, it is the gateway of this node.
+    pub(super) fn auditor(&self, address: Option<Arc<str>>, user: Option<Arc<User>>) -> Auditor {
+        Auditor::new(self.audit_log.clone(), address.unwrap_or_else(|| "http".into()), user)
     }
 
     pub(super) fn requests_without_token(&self) -> u64 {
@@ -192,6 +203,11 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
     })?
 }
 
+/// Returns the user with this token, as far as this node knows.
+pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Arc<User>> {
+    current_users(shared).await.ok()?.with_token(&token.hash())
+}
+
 /// Returns the user of a call.
 pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::OwnUser>, KvError> {
     let Some(user) = call.user().cloned() else { return Ok(None) };
@@ -229,7 +245,7 @@ mod tests {
 
     #[test]
     fn token_leads_to_its_user_only() {
-        let token = |number| kv_api::users::Token::new([number; 32]).hash();
+        let token = |number| Token::new([number; 32]).hash();
         let ann = Arc::new(user("ann", UserRole::Read, vec![]));
         let ben = Arc::new(user("ben", UserRole::Admin, vec!["a/".into()]));
         let users = Users {

@@ -42,6 +42,9 @@ pub(crate) trait Method: RequestName + std::fmt::Debug + Sync + Continues + Effe
     #[cfg(test)]
     const TABLE: &'static [(&'static str, UserRole, &'static str)];
 
+    /// Returns service and variant, such as `Kv.WriteOnce`. Unlike [`RequestName::name`], this outlives the request.
+    fn method(&self) -> &'static str;
+
     fn role(&self) -> UserRole;
 
     fn keys(&self) -> Keys<'_>;
@@ -103,7 +106,7 @@ impl Effect for AdminRequest {
 /// Implements `Method` for the requests of a service. Each row has the name of a method, the fields from
 /// which its keys come, the role, the keys, and their description in the documentation.
 macro_rules! methods {
-    ($request:ident => $response:ident {
+    ($service:literal, $request:ident => $response:ident {
         $($method:ident { $($field:ident),* } needs $role:ident, $keys:expr, $shown:literal;)+
     }) => {
         impl Method for $request {
@@ -112,6 +115,12 @@ macro_rules! methods {
             #[cfg(test)]
             const TABLE: &'static [(&'static str, UserRole, &'static str)] =
                 &[$((stringify!($method), UserRole::$role, $shown)),+];
+
+            fn method(&self) -> &'static str {
+                match self {
+                    $(Self::$method { .. } => concat!($service, ".", stringify!($method)),)+
+                }
+            }
 
             fn role(&self) -> UserRole {
                 match self {
@@ -141,7 +150,7 @@ macro_rules! methods {
 }
 
 methods! {
-    KvRequest => KvResponse {
+    "Kv", KvRequest => KvResponse {
         Get { request } needs Read, Keys::One(&request.key), "the key";
         Write { request } needs Write, Keys::Batch(request), "all keys of the batch, conditions included";
         Scan { request } needs Read, range(request, ScanOrder::Ascending), "the range";
@@ -184,7 +193,7 @@ methods! {
 }
 
 methods! {
-    AdminRequest => AdminResponse {
+    "Admin", AdminRequest => AdminResponse {
         ClusterStatus { } needs Read, Keys::None, "";
         Segments { } needs Read, Keys::None, "";
         Verify { } needs Admin, Keys::None, "";
@@ -249,6 +258,33 @@ fn between(from: &Bytes, to: &Option<Bytes>) -> Keys<'static> {
 }
 
 impl Keys<'_> {
+    /// Returns the key that the audit log names if the request is refused: the first one outside of the prefixes, or else
+    /// the first one whose versions it changes, or else its first one. A range is named by its start.
+    pub(super) fn named(&self, prefixes: &[Bytes]) -> Option<Bytes> {
+        fn foreign<'a>(prefixes: &[Bytes], mut keys: impl Iterator<Item = &'a Bytes>) -> Option<&'a Bytes> {
+            keys.find(|key| !prefixes.is_empty() && !prefixes.iter().any(|prefix| key.starts_with(prefix)))
+        }
+        let key = match self {
+            Keys::None | Keys::All => None,
+            Keys::One(key) => Some(*key),
+            Keys::Range(range) => Some(&range.from).filter(|from| !from.is_empty()),
+            Keys::Several(gets) => {
+                foreign(prefixes, gets.iter().map(|get| &get.key)).or(gets.first().map(|get| &get.key))
+            }
+            Keys::Prefixes(wanted) => foreign(prefixes, wanted.iter()).or(wanted.first()),
+            Keys::Batch(WriteRequest { checks, ops }) => {
+                let keys = ops.iter().map(WriteOp::key).chain(checks.iter().map(|check| &check.key));
+                foreign(prefixes, keys).or(ops.first().map(WriteOp::key))
+            }
+            Keys::Atomic(AtomicWrite { conditions, changes }) => {
+                let keys = changes.iter().map(KeyChange::key).chain(conditions.iter().map(Condition::key));
+                let edit = changes.iter().find(|change| change.concerns_versions());
+                foreign(prefixes, keys).or(edit.or(changes.first()).map(KeyChange::key))
+            }
+        };
+        key.cloned()
+    }
+
     /// Returns true if each of the keys begins with one of the prefixes.
     fn are_within(&self, prefixes: &[Bytes]) -> bool {
         let has_prefix = |key: &Bytes| prefixes.iter().any(|prefix| key.starts_with(prefix));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::audit::AuditTopic;
 use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket, PublicPolicy, check_name};
 use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
@@ -18,8 +19,6 @@ use crate::service::call::ClientCall;
 /// Maximum number of buckets with settings, and maximum length of all settings. One message has them all.
 const BUCKETS_MAX: usize = 1_000;
 const ALL_BYTES_MAX: usize = 4 << 20;
-/// Maximum length of a change in the audit log, in characters.
-const LOGGED_LETTERS_MAX: usize = 2_000;
 
 /// Returns the newest settings, if this node leads the first group.
 async fn leading(call: &ClientCall) -> Result<Arc<BucketTable>, KvError> {
@@ -75,12 +74,12 @@ pub(in crate::service) async fn change(call: ClientCall, name: String, edit: &[u
     let edit = BucketEdit::decode(edit)?;
     // A change that has begun must reach the audit log, also if its caller leaves.
     run_to_end(async move {
-        let request: String = edit.to_string().chars().take(LOGGED_LETTERS_MAX).collect();
+        let line = call.auditor().begin(AuditTopic::Setting, &edit).of_bucket(&name);
         let stored = store(&call, &name, edit).await;
         if matches!(stored, Ok(()) | Err(KvError::Unknown(_))) {
-            let user = Some(call.user_name()).filter(|name| !name.is_empty()).unwrap_or("-");
-            let result = stored.as_ref().map_or_else(ToString::to_string, |()| "done".into());
-            tracing::info!(target: "kvnode::audit", user, bucket = name, request, result, "bucket setting");
+            line.end_with(stored.as_ref().err());
+        } else {
+            line.cancel();
         }
         stored?;
         call.ranges.buckets().share().await.map_err(|why| {

@@ -26,6 +26,7 @@ use super::schedule::{PassSchedule, ReadPace, TurnResult};
 use super::{BucketTable, ROUND_INTERVAL};
 use crate::metrics::Metrics;
 use crate::service::call::ClientCall;
+use crate::tenants::SKIPPED_BUCKET;
 
 const LOG: &str = "kvnode::service::buckets::lifecycle";
 
@@ -183,7 +184,7 @@ fn report(call: &ClientCall, schedule: &PassSchedule, now: LifecycleTime) {
     let mut problems = Vec::new();
     if let Some((bucket, error)) = schedule.first_skipped() {
         let message = format!(
-            "the lifecycle on node {node} has skipped keys of the bucket {bucket}, which it tries again in its next pass: {error}"
+            "the lifecycle on node {node} {SKIPPED_BUCKET} {bucket}, which it tries again in its next pass: {error}"
         );
         problems.push(Problem { node: Some(node), kind: "lifecycle".into(), message, command: None });
     }

@@ -6,11 +6,12 @@
 //! table       each node has all settings in memory, and reads them again after a system key has changed
 //! lifecycle   the leader of each group deletes what is due
 //! usage       each node keeps the sizes of its share of the buckets current
-//! quota       the leader of each group refuses the puts that do not fit
+//! quota       the leader of each group refuses the puts whose `growth` does not fit
 //! ```
 
 pub(super) mod changes;
 mod closing;
+mod growth;
 mod lifecycle;
 mod old_objects;
 mod old_versions;
@@ -28,7 +29,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::Problem;
-use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning};
+use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning, prefix_of};
 use kv_api::host::BucketLookup as _;
 use kv_lsm::keeping::KeepRules;
 use parking_lot::Mutex;
@@ -194,10 +195,11 @@ impl Buckets {
     }
 
     /// Returns what an operator should know: lost settings, public buckets, paused or idle rules, and quotas that are used up.
-    pub(super) async fn notices(&self, shared: &Arc<Shared>) -> Vec<Problem> {
-        let table = self.current(shared).await.unwrap_or_else(|_| self.recent());
+    /// Names only the buckets whose settings the caller may read.
+    pub(super) async fn notices(&self, call: &ClientCall) -> Vec<Problem> {
+        let table = self.current(call).await.unwrap_or_else(|_| self.recent());
         let mut notices = Vec::new();
-        for (name, settings) in table.iter() {
+        for (name, settings) in table.iter().filter(|(name, _)| call.covers(&prefix_of(name))) {
             let mut add = |kind: &str, message: String| {
                 notices.push(Problem { node: None, kind: kind.into(), message, command: None });
             };
@@ -232,13 +234,8 @@ impl Buckets {
                     ),
                 );
             }
-            if self
-                .quotas
-                .used_bytes(name)
-                .zip(settings.quota_bytes)
-                .is_some_and(|(used, quota)| used >= quota)
-            {
-                add("quota", format!("the bucket {name} has reached its quota, so puts are refused"));
+            if let Some(what) = settings.quota_bytes.and_then(|quota| self.quotas.used_up(name, quota)) {
+                add("quota", format!("the bucket {name} has reached {what}, so puts are refused"));
             }
         }
         notices

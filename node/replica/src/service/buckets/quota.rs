@@ -2,20 +2,23 @@
 //!
 //! An admitted put counts in full until the sum shows its effect. So that use is too high after overwrites and deletes, and
 //! a put that does not fit first has the sum catch up. If it still does not fit, it counts only by what it adds.
+//!
+//! Keys and attributes have an allowance of their own, so that the quota keeps meaning the length of the values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::buckets::prefix_of;
 use kv_api::cause::texts;
-use kv_api::once::{AtomicWrite, KeyChange};
-use kv_lsm::Store;
+use kv_api::once::AtomicWrite;
 use tokio::time::timeout;
 
 use super::BucketTable;
-use super::usage::AdmittedBytes;
+use super::growth::BucketWrite;
+use super::usage::{AdmittedBytes, QuotaBytes};
 use crate::metrics::Metrics;
 use crate::ranges::BucketBytes;
 use crate::service::call::ClientCall;
@@ -23,81 +26,67 @@ use crate::service::shared::Shared;
 
 /// Maximum time for which a put waits until the latest changes of its bucket are in the sum.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(800);
+/// Rest of the allowance for keys below which it counts as used up, because a put with a long key or attributes fails.
+const KEY_BYTES_LEFT_MIN: u64 = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(in crate::service) struct Quotas {
     /// Bytes of each counted bucket in all groups, as of the last round. Empty unless this node leads.
-    used: parking_lot::Mutex<BucketBytes>,
+    used: parking_lot::Mutex<BTreeMap<String, QuotaBytes>>,
     refused_writes: AtomicU64,
 }
 
-/// The changes of one write in one bucket with a quota.
-#[derive(Default)]
-struct BucketWrite {
-    quota_bytes: u64,
-    has_versions: bool,
-    /// Length of the new values and parts.
-    bytes: u64,
-    /// Keys that get a further version with their present value.
-    repeated: Vec<Bytes>,
-    /// Keys that lose their present value.
-    replaced: BTreeSet<Bytes>,
+/// Returns the name under which groups exchange the length of a bucket's keys. No bucket has it, and older nodes add up the
+/// figures of any name.
+fn name_of_keys(bucket: &str) -> String {
+    format!("{bucket}/")
 }
 
-impl BucketWrite {
-    fn add(&mut self, change: &KeyChange) {
-        self.bytes += match change {
-            KeyChange::Put { value, .. } | KeyChange::PutPart { value, .. } => value.len() as u64,
-            // The shortest counter.
-            KeyChange::Add { .. } => 1,
-            _ => 0,
-        };
-        match change {
-            KeyChange::Touch { key, .. } if self.has_versions => self.repeated.push(key.clone()),
-            KeyChange::Put { key, .. } | KeyChange::Add { key, .. } if !self.has_versions => {
-                self.replaced.insert(key.clone());
-            }
-            _ => {}
+/// Returns the bytes that a bucket has in the other groups.
+fn other_bytes(shared: &Shared, name: &str) -> QuotaBytes {
+    let sharing = shared.ranges.buckets();
+    QuotaBytes { values: sharing.other_bytes(name), keys: sharing.other_bytes(&name_of_keys(name)) }
+}
+
+/// Returns the error for a write that does not fit. Its figures would tell a user of a part of the bucket what others store.
+fn refusal(call: &ClientCall, name: &str, used: QuotaBytes, growth: QuotaBytes, max: QuotaBytes) -> KvError {
+    match (used.has_values_for(growth, max), call.covers(&prefix_of(name))) {
+        (false, true) => texts::quota_reached(name, used.values, max.values),
+        (false, false) => texts::lacks_quota(name, "its objects take too much of it"),
+        (true, true) => {
+            let why = format!("its keys and attributes have {} of {} bytes", used.keys, max.keys);
+            texts::lacks_quota(name, &why)
         }
+        (true, false) => texts::lacks_quota(name, "its keys and attributes take too much of it"),
     }
-}
-
-/// Returns the length of the present values of these keys.
-async fn value_bytes(call: &ClientCall, keys: Vec<Bytes>) -> Result<u64, KvError> {
-    if keys.is_empty() {
-        return Ok(0);
-    }
-    let length_in =
-        |store: &Store, key: &Bytes| Ok(store.find(key)?.map_or(0, |item| item.slot.value_bytes()));
-    call.read_store(move |store| keys.iter().map(|key| length_in(store, key)).sum()).await
 }
 
 impl Quotas {
-    /// Refuses a write that exceeds a quota, and counts the others.
+    /// Refuses a write that exceeds a quota, and counts the others. `attributes`: those of the new versions, by the number of
+    /// their change.
     pub(in crate::service) async fn admit(
         &self,
         call: &ClientCall,
         table: &BucketTable,
         write: &AtomicWrite,
+        attributes: &BTreeMap<usize, Bytes>,
     ) -> Result<Vec<AdmittedBytes>, KvError> {
-        let mut by_bucket = BTreeMap::<&str, BucketWrite>::new();
-        for change in &write.changes {
+        let mut by_bucket = BTreeMap::<&str, (u64, BucketWrite)>::new();
+        for (number, change) in write.changes.iter().enumerate() {
             if let Some((name, settings)) = table.of_key(change.key())
                 && let Some(quota_bytes) = settings.quota_bytes
             {
-                let new = || BucketWrite {
-                    quota_bytes,
-                    has_versions: settings.versioning.is_some(),
-                    ..Default::default()
-                };
-                by_bucket.entry(name).or_insert_with(new).add(change);
+                let new = || (quota_bytes, BucketWrite::new(settings.versioning.is_some()));
+                let (_, part) = by_bucket.entry(name).or_insert_with(new);
+                part.add(change, attributes.get(&number).map_or(0, Bytes::len));
             }
         }
         let mut admitted = Vec::new();
-        for (name, part) in
-            by_bucket.into_iter().filter(|(_, part)| part.bytes > 0 || !part.repeated.is_empty())
-        {
-            admitted.push(Box::pin(self.admit_part(call, name, part)).await?);
+        for (name, (quota_bytes, part)) in by_bucket {
+            if !part.is_empty() {
+                let max = QuotaBytes::allowed_by(quota_bytes);
+                admitted.push(Box::pin(self.admit_part(call, name, max, part)).await?);
+            }
         }
         Ok(admitted)
     }
@@ -106,15 +95,15 @@ impl Quotas {
         &self,
         call: &ClientCall,
         name: &str,
-        part: BucketWrite,
+        max: QuotaBytes,
+        mut part: BucketWrite,
     ) -> Result<AdmittedBytes, KvError> {
-        let BucketWrite { quota_bytes, bytes, repeated, replaced, .. } = part;
-        let bytes = bytes + value_bytes(call, repeated).await?;
+        let bytes = part.bytes(call).await?;
         let core = call.raft.core();
         let term = core.leading_term().ok_or_else(|| core.not_leading())?;
         let bucket = call.buckets.uses.of(call, name);
-        let other_bytes = call.ranges.buckets().other_bytes(name);
-        let admit = |bytes| bucket.admit(bytes, quota_bytes.saturating_sub(other_bytes));
+        let other_bytes = other_bytes(call, name);
+        let admit = |bytes| bucket.admit(bytes, max - other_bytes);
         if !bucket.has_caught_up_in(term) {
             // Waits for the entries of earlier leaders, whose puts this node has not admitted.
             call.raft.log_time().await?;
@@ -129,17 +118,30 @@ impl Quotas {
         if let Ok(admitted) = admit(bytes) {
             return Ok(admitted);
         }
-        // Only now, because it costs a lookup for each key.
-        let growth = bytes.saturating_sub(value_bytes(call, Vec::from_iter(replaced)).await?);
+        let growth = bytes - part.replaced_bytes(call).await?;
         admit(growth).map_err(|own_bytes| {
             self.refused_writes.fetch_add(1, Relaxed);
-            texts::quota_reached(name, own_bytes.saturating_add(other_bytes), quota_bytes)
+            refusal(call, name, own_bytes + other_bytes, growth, max)
         })
     }
 
     /// Returns `None` unless this node leads, and has counted the bucket.
-    pub(super) fn used_bytes(&self, name: &str) -> Option<u64> {
+    fn used(&self, name: &str) -> Option<QuotaBytes> {
         self.used.lock().get(name).copied()
+    }
+
+    /// Returns the length of the values in [`Quotas::used`].
+    pub(super) fn used_bytes(&self, name: &str) -> Option<u64> {
+        self.used(name).map(|used| used.values)
+    }
+
+    /// Names the limit that a bucket has reached, if any.
+    pub(super) fn used_up(&self, name: &str, quota_bytes: u64) -> Option<&'static str> {
+        let left = QuotaBytes::allowed_by(quota_bytes) - self.used(name)?;
+        if left.values == 0 {
+            return Some("its quota");
+        }
+        (left.keys < KEY_BYTES_LEFT_MIN).then_some("the allowance of its quota for keys and attributes")
     }
 
     /// Makes [`Quotas::used_bytes`] of these buckets show the writes up to now, as far as that is quick.
@@ -160,11 +162,12 @@ impl Quotas {
         let limited = table.iter().filter(|(_, settings)| is_leader && settings.quota_bytes.is_some());
         let own =
             limited.filter_map(|(name, _)| Some((name.to_owned(), shared.buckets.uses.counted_bytes(name)?)));
-        let mut used: BucketBytes = own.collect();
-        let sharing = shared.ranges.buckets();
-        sharing.publish_bytes(used.clone());
+        let mut used: BTreeMap<String, QuotaBytes> = own.collect();
+        let figures =
+            used.iter().flat_map(|(name, own)| [(name.clone(), own.values), (name_of_keys(name), own.keys)]);
+        shared.ranges.buckets().publish_bytes(BucketBytes::from_iter(figures));
         for (name, bytes) in &mut used {
-            *bytes = bytes.saturating_add(sharing.other_bytes(name));
+            *bytes += other_bytes(shared, name);
         }
         *self.used.lock() = used;
     }
@@ -177,6 +180,9 @@ impl Quotas {
         let used = table.iter().filter_map(|(name, _)| Some((label(name), self.used_bytes(name)?)));
         let help = "Bytes that count for the quota of a bucket, in all groups. Only on leaders.";
         metrics.by_label("kvnode_bucket_used_bytes", help, "gauge", "bucket", &Vec::from_iter(used));
+        let keys = table.iter().filter_map(|(name, _)| Some((label(name), self.used(name)?.keys)));
+        let help = "Bytes of keys and attributes in a bucket with a quota, in all groups. Only on leaders.";
+        metrics.by_label("kvnode_bucket_key_bytes", help, "gauge", "bucket", &Vec::from_iter(keys));
         let help = "Writes that a quota has refused since start.";
         metrics.counter("kvnode_quota_refusals_total", help, self.refused_writes.load(Relaxed));
     }

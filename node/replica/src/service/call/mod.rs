@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use futures::future::BoxFuture;
 use kv_api::KvError;
+use kv_api::audit::Auditor;
 use kv_api::blocking::{run_blocking, run_blocking_as};
 use kv_api::erased::{AnyValue, TypedFuture, erase};
 use kv_api::kv::Consistency;
@@ -40,6 +41,8 @@ pub struct ClientCall {
     shared: Arc<Shared>,
     /// `None`: the client has no token, and needs none.
     user: Option<Arc<User>>,
+    /// Address of the client; `None`: the call comes from within this node.
+    address: Option<Arc<str>>,
     /// True if the client can follow keys to other groups.
     pub(super) has_map: bool,
     pub(super) memory: ReplyMemory,
@@ -99,9 +102,13 @@ impl ClientCall {
         Self { user, has_map, ..self }
     }
 
+    pub(super) fn at(self, address: Option<Arc<str>>) -> Self {
+        Self { address, ..self }
+    }
+
     /// Returns the context of reads that belong to no reply, or whose memory is counted elsewhere.
     pub(super) fn without_request(shared: Arc<Shared>) -> Self {
-        Self { shared, user: None, has_map: true, memory: ReplyMemory::default() }
+        Self { shared, user: None, address: None, has_map: true, memory: ReplyMemory::default() }
     }
 
     pub(super) fn user(&self) -> Option<&User> {
@@ -121,6 +128,22 @@ impl ClientCall {
     /// Returns true if the caller may see what only administrators may.
     pub(super) fn is_admin(&self) -> bool {
         self.user.as_ref().is_none_or(|user| user.role >= UserRole::Admin)
+    }
+
+    /// Returns true if the caller's prefixes cover all keys with this one.
+    pub(super) fn covers(&self, prefix: &[u8]) -> bool {
+        self.user().is_none_or(|user| {
+            user.prefixes.is_empty() || user.prefixes.iter().any(|own| prefix.starts_with(own))
+        })
+    }
+
+    /// Returns false for a call of this node's gateway, or of a job.
+    pub(super) fn has_connection(&self) -> bool {
+        self.address.is_some()
+    }
+
+    pub(super) fn auditor(&self) -> Auditor {
+        self.access.auditor(self.address.clone(), self.user.clone())
     }
 
     /// Returns once this node can answer a read with this consistency.

@@ -24,6 +24,7 @@ use super::shared::Shared;
 use crate::members::facts::{Figures, LoadCounts};
 use crate::raft::RaftNode;
 use crate::ranges::Ranges;
+use crate::tenants::withhold_from_problems;
 
 const LOG: &str = "kvnode::service::overview";
 
@@ -128,6 +129,8 @@ impl Overviews {
             overview.add_store(&store);
             self.ranges.complete(&mut overview.groups).await;
         }
+        // The status page needs no token.
+        withhold_from_problems(&mut overview.problems);
         let separate_values_from_bytes = Some(self.store.options().separate_bytes_min);
         // Texts and finite numbers can always be encoded.
         serde_json::to_string(&OverviewDocument { overview, separate_values_from_bytes }).unwrap_or_default()

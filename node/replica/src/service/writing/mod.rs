@@ -11,6 +11,7 @@
 //! to_ops        compress the values; then Raft replicates and applies the entry
 //! ```
 
+mod audited;
 mod default_retention;
 mod labels;
 mod lost_versions;
@@ -36,6 +37,7 @@ use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 
+use self::audited::AuditedEdits;
 use self::labels::note_log_time;
 pub(super) use self::labels::retag;
 use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
@@ -66,7 +68,7 @@ const EARLY_SUMS_MAX: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteTime {
     Now,
-    /// The time of the previous version, whose value stays. Such a write does not count for a quota.
+    /// The time of the previous version, whose value stays.
     Kept(Option<u32>),
 }
 
@@ -294,9 +296,7 @@ async fn propose(
             context.kept = Box::pin(read_ahead(&call, &mut write)).await?;
         }
         admit(&call, &write).await.map_err(|error| call.ranges.gate().with_advice_to_grow(error))?;
-        if write_time == WriteTime::Now {
-            within_quotas = call.buckets.quotas.admit(&call, &buckets, &write).await?;
-        }
+        within_quotas = call.buckets.quotas.admit(&call, &buckets, &write, &context.attributes).await?;
     }
     if has_parts || write.changes.iter().any(|change| matches!(change.ttl(), Some(PutTtl::Ms(_)))) {
         context.now = call.raft.log_time().await?;
@@ -323,19 +323,25 @@ async fn propose(
         let changes = write.changes.len();
         let versions_written_at = context.written_at.filter(|_| has_versions);
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
+        let edits = AuditedEdits::begin(&call, &write);
         let convert = move || to_ops(write, session, &context, &compression);
-        let ops = match (is_long, has_parts) {
-            (false, _) => convert(),
-            (true, false) => run_blocking(convert).await.map_err(not_started)?,
-            (true, true) => {
-                Box::pin(call.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
+        let appending = async {
+            let ops = match (is_long, has_parts) {
+                (false, _) => convert(),
+                (true, false) => run_blocking(convert).await.map_err(not_started)?,
+                (true, true) => {
+                    Box::pin(call.part_compression.run(|| Ok(convert()))).await.map_err(not_started)?
+                }
+            };
+            let mut ops = ops?;
+            if let Some(written_at) = versions_written_at {
+                default_retention::add_if_lagging(&call, &mut ops, written_at).await?;
             }
+            call.raft.write(ops).await
         };
-        let mut ops = ops?;
-        if let Some(written_at) = versions_written_at {
-            default_retention::add_if_lagging(&call, &mut ops, written_at).await?;
-        }
-        call.raft.write(ops).await.inspect(|_| call.requests.count_writes(changes))
+        let result = appending.await;
+        edits.end(&result);
+        result.inspect(|_| call.requests.count_writes(changes))
     })
     .await
 }

@@ -10,6 +10,7 @@ use kv_vlog::LogTime;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::figures::QuotaBytes;
 use super::sum::{BucketSum, SumProgress};
 use crate::service::shared::Shared;
 
@@ -30,7 +31,7 @@ pub(in crate::service::buckets) struct BucketUse {
 struct Stepping {
     sum: BucketSum,
     /// These two are of the time just before the changes were taken.
-    ended_bytes: u64,
+    ended_bytes: QuotaBytes,
     inputs: StepInputs,
 }
 
@@ -39,14 +40,14 @@ struct ShownUse {
     size: BucketSize,
     /// False while keys are counted.
     is_whole: bool,
-    /// Bytes of objects, old versions and uploads when the sum was last whole.
-    whole_bytes: Option<u64>,
+    /// Bytes that counted for a quota when the sum was last whole.
+    whole_bytes: Option<QuotaBytes>,
     /// The same of the keys that a running count has passed.
-    partial_bytes: u64,
+    partial_bytes: QuotaBytes,
     /// Bytes of all admitted writes so far; of those that have ended; of those that `whole_bytes` includes.
-    admitted_bytes: u64,
-    ended_bytes: u64,
-    included_bytes: u64,
+    admitted_bytes: QuotaBytes,
+    ended_bytes: QuotaBytes,
+    included_bytes: QuotaBytes,
     /// Inputs of the last step, if it has left nothing to do.
     settled: Option<StepInputs>,
     next_expiry: Option<LogTime>,
@@ -79,7 +80,7 @@ impl StepInputs {
 
 /// Must be kept until its write is applied, or has failed.
 #[derive(Debug)]
-pub(in crate::service) struct AdmittedBytes(Arc<BucketUse>, u64);
+pub(in crate::service) struct AdmittedBytes(Arc<BucketUse>, QuotaBytes);
 
 impl Drop for AdmittedBytes {
     fn drop(&mut self) {
@@ -89,14 +90,14 @@ impl Drop for AdmittedBytes {
 
 impl ShownUse {
     /// Returns the bytes of the writes whose effect is among the changes.
-    fn begin_take(&mut self) -> u64 {
+    fn begin_take(&mut self) -> QuotaBytes {
         (self.takes, self.settled) = (self.takes + 1, None);
         self.ended_bytes
     }
 
-    fn used_bytes(&self) -> u64 {
+    fn used_bytes(&self) -> QuotaBytes {
         let unseen_bytes = self.admitted_bytes - self.included_bytes;
-        self.whole_bytes.unwrap_or(0).saturating_add(unseen_bytes).max(self.partial_bytes)
+        (self.whole_bytes.unwrap_or_default() + unseen_bytes).larger(self.partial_bytes)
     }
 }
 
@@ -106,7 +107,11 @@ impl BucketUse {
         Self {
             name: name.into(),
             journal: sum.journal().clone(),
-            stepping: Mutex::new(Stepping { sum, ended_bytes: 0, inputs: StepInputs::default() }),
+            stepping: Mutex::new(Stepping {
+                sum,
+                ended_bytes: QuotaBytes::default(),
+                inputs: StepInputs::default(),
+            }),
             turn: tokio::sync::Mutex::default(),
             shown: Mutex::default(),
         }
@@ -128,18 +133,18 @@ impl BucketUse {
     }
 
     /// Returns the bytes that count for a quota, without the writes of the last second; `None` before the first count has ended.
-    pub(in crate::service::buckets) fn counted_bytes(&self) -> Option<u64> {
+    pub(in crate::service::buckets) fn counted_bytes(&self) -> Option<QuotaBytes> {
         self.shown.lock().whole_bytes
     }
 
-    /// Counts a write if it adds nothing, or the bucket then has at most `bytes_max`. Otherwise returns the bytes that it has.
+    /// Counts a write if each figure that it raises stays within `bytes_max`. Otherwise returns the bytes of the bucket.
     pub(in crate::service::buckets) fn admit(
         self: &Arc<Self>,
-        bytes: u64,
-        bytes_max: u64,
-    ) -> Result<AdmittedBytes, u64> {
+        bytes: QuotaBytes,
+        bytes_max: QuotaBytes,
+    ) -> Result<AdmittedBytes, QuotaBytes> {
         let mut shown = self.shown.lock();
-        if bytes > 0 && shown.used_bytes().saturating_add(bytes) > bytes_max {
+        if !shown.used_bytes().has_space_for(bytes, bytes_max) {
             return Err(shown.used_bytes());
         }
         shown.admitted_bytes += bytes;
@@ -170,7 +175,7 @@ impl BucketUse {
         let inputs = StepInputs::of(shared, &self.name);
         let shown = self.shown.lock();
         shown.paused_until.is_none_or(|until| Instant::now() >= until)
-            && (has_changed || shown.settled != Some(inputs) || shown.ended_bytes > shown.included_bytes)
+            && (has_changed || shown.settled != Some(inputs) || shown.ended_bytes != shown.included_bytes)
     }
 
     /// Returns a number for [`BucketUse::has_applied_since`].
@@ -202,14 +207,16 @@ impl BucketUse {
         let progress = stepping.sum.step(&stepping.inputs.share, slots_max);
 
         let size = stepping.sum.size();
-        let bytes =
+        let values =
             size.value_bytes.saturating_add(size.old_bytes).saturating_add(stepping.inputs.upload_bytes);
+        let bytes = QuotaBytes { values, keys: stepping.sum.key_bytes() };
         let shown = &mut *self.shown.lock();
         match progress {
             Ok(SumProgress::Applying) => return progress,
             Ok(SumProgress::Counting) | Err(_) => (shown.is_whole, shown.partial_bytes) = (false, bytes),
             Ok(SumProgress::Whole) => {
-                (shown.is_whole, shown.whole_bytes, shown.partial_bytes) = (true, Some(bytes), 0);
+                (shown.is_whole, shown.whole_bytes) = (true, Some(bytes));
+                shown.partial_bytes = QuotaBytes::default();
                 shown.included_bytes = stepping.ended_bytes;
                 shown.settled = Some(stepping.inputs.clone());
             }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! bucket     the figures of one bucket that puts and questions see
+//! figures    the two figures that a quota limits
 //! sum        the sum of its keys, in steps
 //! expiries   the values that will leave the sum without a write
 //! ```
@@ -9,6 +10,7 @@
 
 mod bucket;
 mod expiries;
+mod figures;
 mod sum;
 
 use std::collections::BTreeMap;
@@ -26,6 +28,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 pub(in crate::service) use self::bucket::AdmittedBytes;
 pub(super) use self::bucket::BucketUse;
+pub(super) use self::figures::QuotaBytes;
 use self::sum::SumProgress;
 use super::BucketTable;
 use crate::metrics::Metrics;
@@ -40,7 +43,7 @@ const ASKED_MAX: usize = 2 * SIZES_MAX;
 const ASKED_TIME: Duration = Duration::from_secs(7 * 86_400);
 /// Maximum time for which a question waits for counts.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of expiry times of all buckets, each of about 70 bytes, and of one bucket.
+/// Maximum number of expiry times of all buckets, each of about 80 bytes, and of one bucket.
 const EXPIRY_SLOTS_MAX: usize = 1 << 19;
 const BUCKET_SLOTS_MAX: usize = 1 << 16;
 /// Pause of a bucket after a failed read, in which a repair can mend the table.
@@ -84,7 +87,7 @@ impl BucketUses {
     }
 
     /// Returns the bytes that count for the quota of a bucket in this group; `None` before its first count has ended.
-    pub(super) fn counted_bytes(&self, name: &str) -> Option<u64> {
+    pub(super) fn counted_bytes(&self, name: &str) -> Option<QuotaBytes> {
         self.by_name.lock().get(name)?.usage.counted_bytes()
     }
 

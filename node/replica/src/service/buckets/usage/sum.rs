@@ -22,22 +22,24 @@ const STEP_LOOKUPS: usize = 1_024;
 /// Maximum number of stored versions that one step counts.
 const STEP_VERSIONS: u64 = 8_192;
 
-/// The fields of a [`BucketSize`], or a difference of two.
+/// The fields of a [`BucketSize`] and the length of keys and attributes, or a difference of two such sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct SignedSize([i64; 4]);
+pub(super) struct SignedSize([i64; 5]);
 
 impl SignedSize {
     pub(super) fn of_object(bytes: i64) -> Self {
-        Self([1, bytes, 0, 0])
+        Self([1, bytes, 0, 0, 0])
     }
 
     fn of(item: &ScanItem) -> Self {
         let bytes = item.slot.value_bytes().cast_signed();
-        match item.key.starts_with(KEPT_PREFIX) {
+        let key_bytes = (item.key.len() + item.attributes().len()) as i64;
+        let figures = match item.key.starts_with(KEPT_PREFIX) {
             false => Self::of_object(bytes),
             true if VersionStamp::of(item).is_marker => Self::default(),
-            true => Self([0, 0, 1, bytes]),
-        }
+            true => Self([0, 0, 1, bytes, 0]),
+        };
+        figures.plus(Self([0, 0, 0, 0, key_bytes]))
     }
 
     pub(super) fn plus(mut self, other: Self) -> Self {
@@ -51,9 +53,12 @@ impl SignedSize {
 
     pub(super) fn size(self) -> BucketSize {
         let mut size = BucketSize::default();
-        [size.keys, size.value_bytes, size.old_versions, size.old_bytes] =
-            self.0.map(|figure| figure.try_into().unwrap_or(0));
+        [size.keys, size.value_bytes, size.old_versions, size.old_bytes, _] = self.figures();
         size
+    }
+
+    fn figures(self) -> [u64; 5] {
+        self.0.map(|figure| figure.try_into().unwrap_or(0))
     }
 }
 
@@ -111,6 +116,12 @@ impl BucketSum {
 
     pub(super) fn size(&self) -> BucketSize {
         self.total.size()
+    }
+
+    /// Returns the length of the keys and attributes of objects, old versions and delete markers.
+    pub(super) fn key_bytes(&self) -> u64 {
+        let [.., key_bytes] = self.total.figures();
+        key_bytes
     }
 
     pub(super) fn next_expiry(&self) -> Option<LogTime> {
