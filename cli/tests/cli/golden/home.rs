@@ -231,6 +231,10 @@ impl Home {
         {
             line = format!("{before}kvnode_TOKEN{after}");
         }
+        let key_file = std::fs::read(self.dir.path().join("backup.key")).unwrap_or_default();
+        if let Ok(keys) = kv_objects::KeyRing::parse(&key_file) {
+            line = keys.all().fold(line, |line, key| line.replace(key.id(), "KEY-ID"));
+        }
         // On a busy machine, the deadline passes before the connection is refused.
         line = line.replace("no connection in time", "Connection refused (os error 111)");
         // The placeholder is as long as the port, so that columns stay aligned.

@@ -16,6 +16,7 @@
 //! | `CLUSTER`, `INCARNATION` | the random identity of a data directory |
 //! | `PID` | the process that has a directory open |
 //! | `kvnode_TOKEN` | the token of a user |
+//! | `KEY-ID` | the id of a key in `backup.key` |
 //! | `BACKUP` | the name of a backup |
 //! | `N` | durations, rates, checksums that cover the identity, the length of a support bundle |
 
@@ -201,6 +202,8 @@ const FILES: &[&str] = &[
     "recover apply --data-dir data --into NEW --node-id 1",
     "manifest rewrite --data-dir data",
     "certs create NEW --node 1=10.0.0.1 --node 2=10.0.0.2,db2",
+    "key new backup.key",
+    "key list backup.key",
 ];
 
 /// Failures of commands for running nodes.
