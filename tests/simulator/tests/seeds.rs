@@ -171,8 +171,8 @@ fn damaged_entry_of_the_leader_stalls_no_follower() {
 #[test]
 #[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn cold_values_survive_a_failing_object_store() {
-    // One seed, which reaches all events below.
-    let seeds = seeds_or(2..3);
+    // Odd seeds encrypt the objects. Each of these reaches all events below.
+    let seeds = seeds_or(1..3);
     let run = |seed: u64| {
         let output = simulate(&[&seed.to_string(), "--cold"]);
         assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
