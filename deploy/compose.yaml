@@ -31,5 +31,26 @@ services:
     stop_grace_period: 90s
     read_only: true
     cap_drop: [ALL]
+  # A daily backup. To switch it on, fill in backup.env from backup.env.example, and add COMPOSE_PROFILES=backup to .env.
+  backup:
+    profiles: [backup]
+    image: kvnode:0.1.0
+    # The command ends when the next backup is due, and Docker starts it again.
+    entrypoint: [kvadmin, backup, run, --wait]
+    restart: unless-stopped
+    env_file: [{path: backup.env, required: false}]
+    environment:
+      KVADMIN_ENDPOINTS: kvnode:7400
+    depends_on:
+      kvnode: {condition: service_healthy}
+    volumes:
+      # For node-admin.token.
+      - data:/var/lib/kvnode:ro
+      # For the files that backup.env names, such as the key. The user 740 must be able to read them.
+      - ./backup:/etc/kvnode/backup:ro
+    # The check of the image would ask for a node in this container.
+    healthcheck: {disable: true}
+    read_only: true
+    cap_drop: [ALL]
 volumes:
   data:

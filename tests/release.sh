@@ -222,6 +222,11 @@ test_package() {
     kvadmin() { chroot root /usr/bin/kvadmin "$@"; }
     first_steps
     check_files root/usr
+    unit=root/lib/systemd/system/kvnode-backup.service
+    [ -s "${unit%.service}.timer" ] || fail "the timer of the backup is missing"
+    chroot root install -d -o kvnode /var/backups/kvnode
+    KVADMIN_BACKUP_TARGET=/var/backups/kvnode chroot --userspec="$(sed -n 's/^User=//p' "$unit")" root \
+        sh -c "$(sed -n 's/^ExecStart=//p' "$unit")" >backup.log 2>&1
 }
 
 test_image() {

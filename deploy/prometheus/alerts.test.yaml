@@ -241,6 +241,26 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{alertname="KvnodeTokensDiffer",instance="a"}', value: 1}]
 
+  # The job of target 5d1c0e7a has stopped, and that of 00c0ffee has no period. Instance b lags for target 9b3f62d4.
+  - name: KvnodeBackupLate fires 5 minutes after one and a half periods
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_backup_age_seconds{job="kvnode",instance="a",target="5d1c0e7a"}', values: '129600+60x10'}
+      - {series: 'kvnode_backup_period_seconds{job="kvnode",instance="a",target="5d1c0e7a"}', values: '86400x10'}
+      - {series: 'kvnode_backup_age_seconds{job="kvnode",instance="a",target="00c0ffee"}', values: '999999+60x10'}
+      - {series: 'kvnode_backup_age_seconds{job="kvnode",instance="a",target="9b3f62d4"}', values: '0+60x10'}
+      - {series: 'kvnode_backup_age_seconds{job="kvnode",instance="b",target="9b3f62d4"}', values: '999999+60x10'}
+      - {series: 'kvnode_backup_period_seconds{job="kvnode",instance="a",target="9b3f62d4"}', values: '86400x10'}
+    alert_rule_test:
+      - {alertname: KvnodeBackupLate, eval_time: 5m}
+      - alertname: KvnodeBackupLate
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvnode, target: 5d1c0e7a}
+            exp_annotations:
+              summary: "kvnode: no backup to target 5d1c0e7a has succeeded for 1d 12h 6m 0s."
+              runbook_url: docs/runbook.md#kvnodebackuplate
+
   - name: KvnodeRestarts fires on the third restart within an hour
     interval: 1m
     input_series:

@@ -227,6 +227,15 @@ groups:
           summary: "The bucket {{ $labels.bucket }} has used 90 % or more of its quota."
           runbook_url: docs/runbook.md#kvnodequota
 
+      # A target without a period is never late. The lowest age counts, because a node that lags lacks the newest record.
+      - alert: KvnodeBackupLate
+        expr: min by (job, target) (kvnode_backup_age_seconds) > 1.5 * max by (job, target) (kvnode_backup_period_seconds)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no backup to target {{ $labels.target }} has succeeded for {{ $value | humanizeDuration }}."
+          runbook_url: docs/runbook.md#kvnodebackuplate
+
       - alert: KvnodeTokensDiffer
         expr: kvnode_tokens_required < on (job) group_left () max by (job) (kvnode_tokens_required)
         for: 15m

@@ -52,6 +52,8 @@ fn start(args: &Args) -> Result<(), ExitError> {
             write_stdout("configuration is valid\n")
         }
         Task::Run => {
+            // For cold files in a directory.
+            kv_objects::keep_new_files_private();
             if args.moved {
                 server::accept_move(&loaded.settings)?;
             }

@@ -330,6 +330,19 @@ pub enum Backup {
         /// above is missing, or is empty and no mount point.
         #[arg(long)]
         init: bool,
+        /// Tell the cluster to expect a backup there this often, such as 1d. After 1.5 times as long without one, it reports
+        /// the backup as late. The period holds until another one is given, or until `backup forget`.
+        #[arg(long, value_name = "TIME", value_parser = super::keys::positive_duration)]
+        every: Option<std::time::Duration>,
+    },
+    /// Do the work of a scheduled job: create a backup, verify its new files, and then prune if a --keep option is set.
+    ///
+    /// On damage, deletes nothing, and exits with 6.
+    Run(super::BackupJob),
+    /// Remove the cluster's record of a target that was given up, and so end its alert. Deletes no backup.
+    Forget {
+        /// The directory or URL, or the id that `cluster health` and the alert show.
+        target: String,
     },
     /// List all backups. Exit 6 if a catalogue is damaged.
     List(Target),

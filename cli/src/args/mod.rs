@@ -1,5 +1,6 @@
 //! Definition of the command line. Each group of commands has its own file.
 
+mod backup_job;
 mod buckets;
 mod cluster;
 mod cold;
@@ -20,6 +21,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand};
 
 use crate::output::Format;
+pub use backup_job::BackupJob;
 pub use buckets::{Bucket, PruneBucket, SetBucket};
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,

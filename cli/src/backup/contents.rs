@@ -146,6 +146,11 @@ impl ContentChecks {
             .map(|name| format!("{name}: the manifest names it, but backup {backup} lacks it")))
     }
 
+    /// Leaves out the files with these folders.
+    pub fn skip(&mut self, folders: &BTreeSet<String>) {
+        self.files.retain(|folder, _| !folders.contains(folder));
+    }
+
     /// Returns the files to verify.
     pub fn into_files(self) -> impl Iterator<Item = BackupFileCheck> {
         self.files.into_values()

@@ -19,6 +19,7 @@ mod encryption;
 pub mod lease;
 pub mod losses;
 pub mod on_demand;
+pub mod records;
 pub mod retention;
 pub mod sources;
 pub mod target;

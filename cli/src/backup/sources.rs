@@ -163,8 +163,7 @@ impl BackupSource {
     /// Lets the node free the files whose names precede `file`.
     pub async fn release_before(&self, file: &str) {
         // If this fails, for example on a node of an earlier version, the node keeps them until the end.
-        let admin = self.client.with_deadline(END_TIMEOUT).admin().on(&self.node);
-        let _ = admin.release_backup(self.pinned.backup, file).await;
+        let _ = self.admin_within(END_TIMEOUT).release_backup(self.pinned.backup, file).await;
     }
 
     /// Keeps the node from releasing the files. Returns only if this fails.
@@ -188,6 +187,16 @@ impl BackupSource {
             groups.push(GroupBackup { group, keys, catalogue });
         }
         Catalogue::of_store(groups)
+    }
+
+    /// Returns the group; `None` in a backup of one cluster.
+    pub fn group(&self) -> Option<GroupId> {
+        self.share.as_ref().map(|(group, _)| *group)
+    }
+
+    /// Returns the calls to the node, with this deadline.
+    pub fn admin_within(&self, deadline: Duration) -> Admin {
+        self.client.with_deadline(deadline).admin().on(&self.node)
     }
 
     fn admin(&self) -> Admin {

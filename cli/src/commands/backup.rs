@@ -8,15 +8,19 @@ use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::admin::{BackupFile, READ_BYTES_MAX};
+use kv_api::backups::BackupOutcome;
 use kv_api::overview::short_size;
-use kv_objects::KeyRing;
+use kv_objects::{KeyRing, StorageUrl};
+use kv_vfs::{RealVfs, Vfs as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
+use super::{backup_damage, backup_job};
 use crate::args::{Backup, Keep};
 use crate::backup::contents::{ContentChecks, PartDownloads};
 use crate::backup::lease::Lease;
+use crate::backup::records::RecordedTarget;
 use crate::backup::retention::{self, BackupRetention, clock_warnings, is_ahead, new_name, start_time};
 use crate::backup::sources::BackupSource;
 use crate::backup::target::Target;
@@ -38,12 +42,21 @@ const DELETED_AT_ONCE: usize = 1_000;
 /// The node or the target cannot be read or written, or a catalogue is damaged.
 pub async fn run(command: Backup, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Backup::Create { target, rate, init } => {
-            create(&target.url, target.keys()?, rate, init, context).await
+        Backup::Create { target, rate, init, every } => {
+            let keys = target.keys()?;
+            let recorded = RecordedTarget::at(&target.url)?;
+            if let Some(period) = every {
+                recorded.expect_every(period, context).await;
+            }
+            let (catalogue, outcome) = create(&target.url, keys, rate, init, context).await?;
+            recorded.record(&catalogue, outcome, context).await;
+            Ok(Exit::Ok)
         }
+        Backup::Run(job) => Box::pin(backup_job::run(&job, context)).await,
+        Backup::Forget { target } => backup_job::forget(&target, context).await,
         Backup::List(target) => list(&Target::open(&target.url)?, context).await,
         Backup::Verify { target, at } => {
-            verify(&Target::open(&target.url)?.with_keys(target.keys()?), at, context).await
+            verify(&Target::open(&target.url)?.with_keys(target.keys()?), at, &BTreeSet::new(), context).await
         }
         Backup::Prune { target, keep, dry_run } => {
             prune(&Target::open(&target.url)?, retention(&keep), dry_run, context).await
@@ -163,7 +176,7 @@ fn unread_json(backup: &str, failure: &Failure) -> Value {
     })
 }
 
-fn retention(keep: &Keep) -> BackupRetention {
+pub(super) fn retention(keep: &Keep) -> BackupRetention {
     let [last, daily, weekly, monthly] = [keep.keep, keep.keep_daily, keep.keep_weekly, keep.keep_monthly]
         .map(|number| number.unwrap_or_default() as usize);
     BackupRetention { last, daily, weekly, monthly }
@@ -177,7 +190,7 @@ struct Pruned {
     unused: Vec<String>,
 }
 
-async fn prune(
+pub(super) async fn prune(
     target: &Target,
     retention: BackupRetention,
     dry_run: bool,
@@ -292,14 +305,15 @@ struct Job<'a> {
 }
 
 /// Copies the files of a running node of each group. `init`: this is the first backup there.
-async fn create(
+pub(super) async fn create(
     url: &str,
     keys: Option<KeyRing>,
     rate: Option<u64>,
     init: bool,
     context: &mut Context,
-) -> Result<Exit, Failure> {
+) -> Result<(Catalogue, BackupOutcome), Failure> {
     let sources = BackupSource::begin_all(context).await?;
+    let damaged_nodes = backup_damage::warn(&sources).await;
     // `Target::create` may create a missing directory. So call it only after the node has allowed the backup.
     let created = match Target::create(url, init).map(|target| target.with_keys(keys)) {
         Ok(target) => {
@@ -314,7 +328,7 @@ async fn create(
     let (files, bytes) = (catalogue.all_files().count() as u64, catalogue.bytes());
     let json = json!({
         "backup": backup, "node_id": node_id, "applied": applied, "revision": revision, "log_time": log_time,
-        "files": files, "bytes": bytes, "copied_bytes": copied,
+        "files": files, "bytes": bytes, "copied_bytes": copied, "damaged_nodes": damaged_nodes,
     });
     let files = count(files, "file");
     let subject = match catalogue.groups.len() {
@@ -330,7 +344,20 @@ async fn create(
         short_size(copied)
     );
     context.out.result(&with_groups(json, &catalogue), &text)?;
-    Ok(Exit::Ok)
+    warn_if_readable(url);
+    Ok((catalogue, if damaged_nodes.is_empty() { BackupOutcome::Copied } else { BackupOutcome::Damaged }))
+}
+
+/// Warns if every local user can enter the folder with the data. New files are private, but older ones may not be.
+fn warn_if_readable(url: &str) {
+    let Ok(url) = url.parse::<StorageUrl>() else { return };
+    let Some(directory) = url.directory() else { return };
+    let files = directory.join(backup::FILES);
+    if [directory, &files].into_iter().all(|dir| RealVfs.permissions(dir).is_ok_and(|mode| mode & 0o001 != 0))
+    {
+        let files = files.display();
+        message(&format!("other users may be able to read the backups in {url}: run chmod o= {files}"));
+    }
 }
 
 impl Job<'_> {
@@ -502,7 +529,13 @@ impl RateLimit {
 }
 
 /// Reads backups, and compares all checksums: those of the objects, and those inside the files. `at`: verify only this backup.
-async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> Result<Exit, Failure> {
+/// `intact`: folders of files that need no verification.
+pub(super) async fn verify(
+    target: &Target,
+    at: Option<String>,
+    intact: &BTreeSet<String>,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
     let backups = match at {
         Some(backup) => vec![backup],
         None => target.backups().await?,
@@ -522,7 +555,7 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     for backup in &backups {
         match target.try_catalogue(backup).await? {
             Ok(found) => {
-                for file in found.all_files() {
+                for file in found.all_files().filter(|file| !intact.contains(&file.folder)) {
                     parts.extend(file.parts().map(|part| (part.object.clone(), (file.name.clone(), part))));
                 }
                 let groups = found.groups.iter().map(|group| &group.catalogue);
@@ -542,6 +575,7 @@ async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> R
     }
     let bytes: u64 = parts.values().map(|(_, part)| part.bytes).sum();
     downloads.expect_bytes(bytes);
+    contents.skip(intact);
     copied_damages.extend(all_damages(contents.into_files().map(|file| file.run(&downloads))).await?);
     damages.extend(all_damages(parts.values().map(|(file, part)| damage(&downloads, file, part))).await?);
     // This ends the progress line.

@@ -1,6 +1,8 @@
 //! The commands, one file each. This file also has `completions` and `man-pages`.
 
 mod backup;
+mod backup_damage;
+mod backup_job;
 mod bench;
 mod browse;
 mod buckets;
@@ -80,7 +82,7 @@ fn is_for_one_group(command: &Command) -> bool {
     match command {
         Command::Compact(args) => !args.unfinished_uploads,
         Command::Du(args) => !args.histogram,
-        Command::Backup(args::Backup::Create { .. })
+        Command::Backup(args::Backup::Create { .. } | args::Backup::Run(_) | args::Backup::Forget { .. })
         | Command::Checkpoint(_)
         | Command::Cluster(_)
         | Command::Cold(_)
@@ -115,6 +117,11 @@ fn open_stopped(command: &Command, global: &args::Global) -> Result<Option<Stopp
 }
 
 async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failure> {
+    // These write all data, with the secret keys of S3 users, to backups or cold files. An export follows the umask.
+    if matches!(command, Command::Backup(_) | Command::Restore(_) | Command::Repair(_) | Command::Recover(_))
+    {
+        kv_objects::keep_new_files_private();
+    }
     context.stopped = open_stopped(&command, &context.global)?;
     if let Some(group) =
         context.global.group.filter(|_| !matches!(command, Command::Restore(_) | Command::Certs(_)))

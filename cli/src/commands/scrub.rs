@@ -86,7 +86,9 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Corruption)
 }
 
-fn key_lines(DamagedKeys { values, intervals, withheld, is_complete }: &DamagedKeys) -> Vec<String> {
+pub(super) fn key_lines(
+    DamagedKeys { values, intervals, withheld, is_complete }: &DamagedKeys,
+) -> Vec<String> {
     let value_line = |DamagedVersion { key, version, is_current }: &DamagedVersion| {
         let current = if *is_current { ", current" } else { "" };
         let version = version.map(|id| format!("version {}{current}", format_id(id)));
@@ -110,7 +112,7 @@ fn key_lines(DamagedKeys { values, intervals, withheld, is_complete }: &DamagedK
     lines
 }
 
-fn keys_json(DamagedKeys { values, intervals, withheld, is_complete }: &DamagedKeys) -> Value {
+pub(super) fn keys_json(DamagedKeys { values, intervals, withheld, is_complete }: &DamagedKeys) -> Value {
     let value = |DamagedVersion { key, version, is_current }: &DamagedVersion| json!({ "key": Base64(key), "version": version.map(format_id), "current": is_current });
     let interval = |DamagedInterval { table, first, last }: &DamagedInterval| {
         json!({

@@ -31,6 +31,8 @@ pub struct Output {
     begun: bool,
     /// Columns into which text must fit; `None`: any number.
     width: Option<usize>,
+    /// Results since [`Output::gather`].
+    gathered: Option<Vec<serde_json::Value>>,
 }
 
 /// Returns the columns and lines of the terminal that is the standard output.
@@ -56,6 +58,7 @@ impl Output {
             out: BufWriter::with_capacity(64 << 10, std::io::stdout()),
             closed: false,
             begun: false,
+            gathered: None,
             width: columns_variable().or(terminal_size().map(|(columns, _)| columns)),
         }
     }
@@ -120,7 +123,26 @@ impl Output {
     /// # Errors
     /// As [`Self::bytes`].
     pub fn result(&mut self, json: &impl Serialize, text: &str) -> Result<(), Failure> {
+        if let Some(gathered) = &mut self.gathered {
+            gathered.push(serde_json::to_value(json).map_err(|error| Failure::error(error.to_string()))?);
+            return Ok(());
+        }
         if self.is_json() { self.json(json) } else { self.text(text) }
+    }
+
+    /// Keeps the following results if the output is JSON, so that a command with several steps writes one document.
+    pub fn gather(&mut self) {
+        self.gathered = self.is_json().then(Vec::new);
+    }
+
+    /// Writes the kept results as the fields with these names. A step that has not run is null.
+    ///
+    /// # Errors
+    /// As [`Self::bytes`].
+    pub fn write_gathered(&mut self, names: &[&str]) -> Result<(), Failure> {
+        let Some(gathered) = self.gathered.take() else { return Ok(()) };
+        let mut results = gathered.into_iter();
+        self.json(&serde_json::Value::from_iter(names.iter().map(|name| (*name, results.next()))))
     }
 
     /// Writes a failure as the JSON document, unless the output is text or already has a part of a result.

@@ -27,6 +27,7 @@ type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
 
 /// All kinds of reserved keys, by their prefixes.
 const KINDS: &[(&[u8], Describe)] = &[
+    (kv_api::backups::RECORD_PREFIX, backup),
     (BUCKET_PREFIX, bucket),
     (b"\0kv/feature/", |name, _| Some(format!("switch of the feature {}", keys::format(name)))),
     (KEEP_RULES_KEY, keep_rules),
@@ -59,6 +60,20 @@ pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
         _ => return None,
     };
     Some(value.iter().enumerate().map(|(at, byte)| if secret.contains(&at) { 0 } else { *byte }).collect())
+}
+
+fn backup(target: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let mut text = format!("record of the backups to {}", keys::format(target));
+    let Some(value) = value else { return Some(text) };
+    let record = kv_api::backups::BackupRecord::decode(value)?;
+    let event = if record.has_succeeded { "last success" } else { "first attempt" };
+    text += &format!(": {event} at {}", crate::views::seconds(record.since));
+    text.extend(record.every_seconds.map(|every| format!(", expected every {every} s")));
+    text.extend(record.newest.map(|newest| {
+        let name = keys::format(newest.name.as_bytes());
+        format!(", newest {name} up to revision {} ({:?})", newest.revision, newest.outcome)
+    }));
+    Some(text)
 }
 
 fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     KvError,
+    backups::{BackupEvent, BackupRecord},
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     ranges::SpanSet,
@@ -423,6 +424,8 @@ pub trait Admin {
     async fn damaged_keys() -> Result<DamagedKeys, KvError>;
     /// Collects the file that has the values of a segment, whatever its garbage is. Fails with the reason if GC cannot take it.
     async fn collect_segment(segment: u64) -> Result<GcRun, KvError>;
+    /// Changes this group's record of the backups to a target, and returns the record before. Only the leader accepts this call.
+    async fn record_backup(target: String, event: BackupEvent) -> Result<Option<BackupRecord>, KvError>;
 }
 
 /// Keys that a node cannot read, as far as the caller may see them.

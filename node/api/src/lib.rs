@@ -6,6 +6,8 @@ pub mod attributes;
 #[doc(hidden)]
 pub mod audit;
 #[doc(hidden)]
+pub mod backups;
+#[doc(hidden)]
 pub mod blocking;
 #[doc(hidden)]
 pub mod buckets;

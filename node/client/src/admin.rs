@@ -13,6 +13,7 @@ use kv_api::{
         CompactReport, ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem,
         RecallReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
+    backups::{BackupEvent, BackupRecord},
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
@@ -602,6 +603,20 @@ impl Admin {
     pub async fn end_backup(&self, backup: u64) -> Result<(), Error> {
         let request = || AdminRequest::EndBackup { backup };
         self.call(&request, reply!(EndBackup)).await
+    }
+
+    /// Changes the record of the backups to a target in this client's group, and returns the record before.
+    ///
+    /// # Errors
+    /// [`Error::Protocol`] from an older node; [`Error::Failed`] if another member is older. Otherwise see [`Error`].
+    #[doc(hidden)]
+    pub async fn record_backup(
+        &self,
+        target: &str,
+        event: &BackupEvent,
+    ) -> Result<Option<BackupRecord>, Error> {
+        let request = || AdminRequest::RecordBackup { target: target.to_owned(), event: event.clone() };
+        self.ask(&Route::Leader, Repeat::WriteAgain, &request, reply!(RecordBackup)).await
     }
 
     fn route(&self) -> Route {

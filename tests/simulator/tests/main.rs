@@ -9,6 +9,7 @@
 mod absences;
 mod attributes;
 mod audit;
+mod backup_records;
 mod behind;
 mod buckets;
 mod combined;

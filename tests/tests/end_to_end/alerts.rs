@@ -339,6 +339,21 @@ fn quota(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeQuota", nodes: vec![ALONE], minutes: 5, seen: vec![before, now] }]
 }
 
+/// The shipped job runs once, and then no more.
+fn stopped_backups(dir: &Path) -> Vec<Case> {
+    let node = Node::start(&dir.join("data"));
+    let run_job = |every: &str| {
+        let mut job = crate::backup_job::unit(&node, &dir.join("backups"));
+        ProcessResult::from(job.env("KVADMIN_BACKUP_EVERY", every).output().unwrap()).expect_code(0);
+    };
+    run_job("1d");
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    assert_eq!(before.sum(ALONE, "kvnode_backup_period_seconds"), 86_400.0);
+    run_job("1s");
+    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_backup_age_seconds") >= 2.0);
+    vec![Case { alert: "KvnodeBackupLate", nodes: vec![], minutes: 5, seen: vec![before, now] }]
+}
+
 /// The machine of a node was off for 40 days, or its clock is wrong.
 fn clock(dir: &Path) -> Vec<Case> {
     let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("clock"));
@@ -585,6 +600,11 @@ fn each_alert_has_a_scenario() {
 #[test]
 fn alerts_about_disks_fire() {
     assert_alerts_fire(disk);
+}
+
+#[test]
+fn alerts_about_backups_fire() {
+    assert_alerts_fire(stopped_backups);
 }
 
 #[test]

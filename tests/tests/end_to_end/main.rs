@@ -6,6 +6,7 @@ mod alerts;
 mod any_calls;
 mod attributes;
 mod backup;
+mod backup_job;
 mod bad_clients;
 mod bad_directory;
 mod bad_input;

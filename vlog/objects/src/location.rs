@@ -74,6 +74,18 @@ impl StorageUrl {
         self.directory.as_deref()
     }
 
+    /// Returns the location without the parts of a URL that may have secrets: user, password, query and fragment.
+    #[must_use]
+    pub fn without_credentials(&self) -> String {
+        let Ok(url) = Url::parse(&self.text) else { return self.text.clone() };
+        let scheme = url.scheme();
+        // In `abfs://container@account/path`, the user is the name of the container.
+        let has_container = scheme.starts_with('a') && !url.username().is_empty() && url.password().is_none();
+        let container = if has_container { format!("{}@", url.username()) } else { String::new() };
+        let place = &url[url::Position::BeforeHost..url::Position::AfterPath];
+        format!("{scheme}://{container}{}", place.trim_end_matches('/'))
+    }
+
     /// Returns the client for a URL that is no directory. `variables` replace [`DEFAULTS`]. Sends no request.
     pub(crate) fn client(
         &self,
@@ -185,6 +197,21 @@ mod tests {
         assert_eq!(local_path("file:///a%20b/c").unwrap(), Some("/a b/c".into()));
         assert!(local_path("file://a/b").unwrap_err().to_string().contains("file:///PATH"));
         assert_eq!(local_path("s3://bucket/path").unwrap(), None);
+    }
+
+    /// Catches: a password or a signature in the cluster's record of a backup; two containers that share a record.
+    #[test]
+    fn credentials_are_left_out() {
+        for (location, name) in [
+            ("s3://bucket/path/", "s3://bucket/path"),
+            ("https://key:secret@host:9000/path/?sig=secret#secret", "https://host:9000/path"),
+            (
+                "abfs://container@account.dfs.core.windows.net/a",
+                "abfs://container@account.dfs.core.windows.net/a",
+            ),
+        ] {
+            assert_eq!(location.parse::<StorageUrl>().unwrap().without_credentials(), name);
+        }
     }
 
     /// Catches: a backup to the memory of `kvadmin`, which reports success.

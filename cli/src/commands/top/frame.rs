@@ -1,6 +1,7 @@
 //! One screen of `top`.
 
 use kv_api::admin::Problem;
+use kv_api::backups::BackupAge;
 use kv_api::overview::{
     DiskOverview, JobOverview, LoadHistory, MemberOverview, MoveOverview, Overview, part_title, short_size,
 };
@@ -27,14 +28,18 @@ enum Shown {
 }
 
 /// Returns at most `height` lines. Only a single word can be longer than `width`.
-pub fn frame(overview: &Overview, width: usize, height: usize) -> Vec<String> {
+pub fn frame(overview: &Overview, backups: &[BackupAge], width: usize, height: usize) -> Vec<String> {
     let choices = [Shown::Legend, Shown::Traffic, Shown::Latencies, Shown::HealthyMembers];
-    let fitting =
-        choices.into_iter().map(|shown| lines(overview, width, shown)).find(|lines| lines.len() <= height);
-    fitting.unwrap_or_else(|| lines(overview, width, Shown::Essentials).into_iter().take(height).collect())
+    let fitting = choices
+        .into_iter()
+        .map(|shown| lines(overview, backups, width, shown))
+        .find(|lines| lines.len() <= height);
+    fitting.unwrap_or_else(|| {
+        lines(overview, backups, width, Shown::Essentials).into_iter().take(height).collect()
+    })
 }
 
-fn lines(overview: &Overview, width: usize, shown: Shown) -> Vec<String> {
+fn lines(overview: &Overview, backups: &[BackupAge], width: usize, shown: Shown) -> Vec<String> {
     let Overview { at_ms, node_id, cluster_id, leader_id, problems, .. } = overview;
     let leader = leader_id.map_or("no leader".into(), |id| format!("node {id} leads"));
     let (cluster, time) = (cluster_id.get(..8).unwrap_or(cluster_id), views::seconds(at_ms / 1000));
@@ -43,6 +48,10 @@ fn lines(overview: &Overview, width: usize, shown: Shown) -> Vec<String> {
     for Problem { message, command, .. } in problems {
         lines.extend(wrap(&format!("! {message}"), width, 2));
         lines.extend(command.iter().flat_map(|command| command_lines(command, width)));
+    }
+    for backup in backups.iter().filter(|backup| backup.is_late || shown >= Shown::Traffic) {
+        let mark = if backup.is_late { "! " } else { "" };
+        lines.extend(wrap(&format!("{mark}{}", backup.summary), width, 2));
     }
     let has_problem =
         |member: &&MemberOverview| problems.iter().any(|problem| problem.node == Some(member.id));
@@ -239,7 +248,7 @@ mod tests {
         for (members, width, height) in
             (1..=9).flat_map(|members| (53..130).map(move |width| (members, width, width / 3)))
         {
-            let lines = frame(&overview(members), width, height);
+            let lines = frame(&overview(members), &[], width, height);
             assert!(
                 lines.len() <= height && lines.iter().all(|line| line.chars().count() <= width),
                 "{width}: {lines:#?}"
@@ -247,8 +256,8 @@ mod tests {
         }
         for size in 0..53 {
             assert!(
-                frame(&overview(3), size, size).len() <= size
-                    && frame(&Overview::default(), size, size).len() <= size
+                frame(&overview(3), &[], size, size).len() <= size
+                    && frame(&Overview::default(), &[], size, size).len() <= size
             );
         }
     }
@@ -256,7 +265,7 @@ mod tests {
     #[test]
     fn low_terminal_loses_details_first_and_problems_last() {
         let lost_at = |text: &str| {
-            (0..60).rev().find(|height| !frame(&overview(3), 80, *height).concat().contains(text))
+            (0..60).rev().find(|height| !frame(&overview(3), &[], 80, *height).concat().contains(text))
         };
         let heights = ["█ live", "sent/s", "99 %", "kvnode-1.", "kvnode-3.", "replace-node"].map(lost_at);
         assert!(heights.windows(2).all(|pair| pair[0] > pair[1]), "{heights:?}");

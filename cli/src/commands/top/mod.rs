@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use kv_api::backups::BackupAge;
 use kv_api::overview::Overview;
 use kv_client::Admin;
 use tokio::sync::mpsc;
@@ -38,6 +39,11 @@ pub fn overview(
     })
 }
 
+/// Returns the ages of the backups in the JSON of an overview. An older node tells none.
+fn backups_in(json: &serde_json::Value) -> Vec<BackupAge> {
+    json.get("backups").and_then(|ages| serde_json::from_value(ages.clone()).ok()).unwrap_or_default()
+}
+
 /// Runs the command.
 ///
 /// # Errors
@@ -46,11 +52,13 @@ pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failur
     let (_, node) = context.chosen_node().await?;
     let is_once = args.once || context.out.is_json() || !context.out.is_terminal();
     let (mut shown, json) = overview(&node, is_once).await?;
+    let mut backups = backups_in(&json);
     if is_once {
         match context.out.is_json() {
             true => context.out.json(&json)?,
             false => {
-                let lines = frame::frame(&shown, context.out.width().unwrap_or(DEFAULT_SIZE.0), usize::MAX);
+                let lines =
+                    frame::frame(&shown, &backups, context.out.width().unwrap_or(DEFAULT_SIZE.0), usize::MAX);
                 context.out.line(&lines.join("\n"))?;
             }
         }
@@ -75,13 +83,13 @@ pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failur
     loop {
         let (width, height) = terminal_size().unwrap_or(DEFAULT_SIZE);
         let mut lines = notice.as_deref().map(|notice| wrap(notice, width, 2)).unwrap_or_default();
-        lines.extend(frame::frame(&shown, width, height.saturating_sub(lines.len() + 1)));
+        lines.extend(frame::frame(&shown, &backups, width, height.saturating_sub(lines.len() + 1)));
         lines.push("q: quit".into());
         screen.show(&lines)?;
         tokio::select! {
             () = screen.quit_key() => return Ok(Exit::Ok),
             Some(answer) = answers.recv() => match answer {
-                Ok((next, _)) => (shown, notice) = (next, None),
+                Ok((next, json)) => (shown, backups, notice) = (next, backups_in(&json), None),
                 Err(why) => notice = Some(format!("! This is the last known state of node {}: {why}", shown.node_id)),
             },
             () = tokio::time::sleep(REDRAW_INTERVAL) => {}

@@ -24,6 +24,7 @@ impl State {
             | Request::StoreStatus {}
             | Request::DamagedKeys {}
             | Request::CollectSegment { .. }
+            | Request::RecordBackup { .. }
                 if self.is_old =>
             {
                 return None;
@@ -64,7 +65,9 @@ impl State {
                 damages: self.table_damages.clone(),
             })),
             Request::Scrub { run } => {
-                let damages = if run { vec![] } else { vec!["00000007.seg, offset 4096: why".into()] };
+                let is_in_backup = self.backups.0 > self.backups.1;
+                let damages =
+                    if run || is_in_backup { vec![] } else { vec!["00000007.seg, offset 4096: why".into()] };
                 Response::Scrub(Ok(ScrubReport {
                     node_id: 1,
                     days: 14,
@@ -171,6 +174,7 @@ impl State {
                 self.backup.as_ref().unwrap().release_before(&before);
                 Response::ReleaseBackup(Ok(()))
             }
+            Request::RecordBackup { .. } => Response::RecordBackup(Ok(None)),
             Request::EndBackup { .. } => {
                 self.backups.1 += 1;
                 Response::EndBackup(Ok(()))

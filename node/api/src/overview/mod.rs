@@ -82,6 +82,8 @@ pub struct OverviewDocument {
     pub overview: Overview,
     /// Length from which this node keeps a value in the value log.
     pub separate_values_from_bytes: Option<u64>,
+    /// Age of the last backup of this group to each target.
+    pub backups: Vec<crate::backups::BackupAge>,
 }
 
 /// A member. Figures are `None` if it does not answer, or is of a version that does not tell them.

@@ -38,12 +38,13 @@ pub const FEATURES: &[Feature] = &[
     SHARED_PARTS,
     PAIRED_READS,
     LIFECYCLE_PROGRESS,
+    BACKUP_RECORDS,
 ];
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
 pub const ON_DEMAND: &[Feature] =
-    &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS, LIFECYCLE_PROGRESS];
+    &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS, LIFECYCLE_PROGRESS, BACKUP_RECORDS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -98,6 +99,10 @@ pub const LIFECYCLE_PROGRESS: Feature =
 
 /// Start of the keys of [`LIFECYCLE_PROGRESS`]. They change often, and no right or setting depends on them.
 pub(crate) const PROGRESS_PREFIX: &[u8] = b"\0kv/lifecycle/";
+
+/// Records of the last backup to each target. Only the first record switches it on, in that group.
+#[doc(hidden)]
+pub const BACKUP_RECORDS: Feature = Feature { name: "backup-records", title: "the recording of backups" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

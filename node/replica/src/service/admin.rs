@@ -9,6 +9,7 @@ use kv_api::admin::{
     ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport, ScrubReport,
     SegmentStatus, TablesReport, VerifyReport,
 };
+use kv_api::backups::{BackupEvent, BackupRecord};
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
@@ -144,7 +145,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
         let call = self.0.into();
-        Ok([call.raft.notices(), call.buckets.notices(&call).await].concat())
+        let of_backups = call.overviews.backups().notices(&call);
+        Ok([call.raft.notices(), call.buckets.notices(&call).await, of_backups].concat())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
@@ -319,6 +321,16 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn release_backup(self, _: Context, backup: u64, before: String) -> Result<(), KvError> {
         backups::release(&self.0.into(), backup, before).await
+    }
+
+    async fn record_backup(
+        self,
+        _: Context,
+        target: String,
+        event: BackupEvent,
+    ) -> Result<Option<BackupRecord>, KvError> {
+        let call = self.0.into();
+        Box::pin(call.overviews.backups().change(&call, target, event)).await
     }
 
     async fn end_backup(self, _: Context, backup: u64) -> Result<(), KvError> {

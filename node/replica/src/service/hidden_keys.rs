@@ -28,6 +28,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("the time of the last `kvadmin cluster trust-clock`, and cannot be read or changed")
     } else if key.starts_with(features::PROGRESS_PREFIX) {
         Some("the progress of the lifecycle in a bucket, and cannot be read or changed")
+    } else if key.starts_with(kv_api::backups::RECORD_PREFIX) {
+        Some("the record of the last backup to a target: see `kvadmin backup forget`")
     } else {
         None
     }

@@ -64,7 +64,9 @@ impl Housekeeping {
                 shared.disk.measure(&shared.store);
                 shared.raft.set_problems("disk", shared.disk.problems(shared.raft.id()));
                 release_disk_space(&shared);
-                if round.is_multiple_of(STATS_ROUNDS) {
+                let is_due = round.is_multiple_of(STATS_ROUNDS);
+                shared.overviews.backups().refresh(is_due);
+                if is_due {
                     shared.housekeeping.check_store(&shared);
                 }
             });

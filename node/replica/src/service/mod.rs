@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod backup_records;
 mod backups;
 mod buckets;
 mod call;
@@ -115,6 +116,7 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     downloads::download_metrics(shared, metrics);
     shared.buckets.metrics(metrics);
     shared.cold_metrics(metrics);
+    shared.overviews.backups().metrics(metrics);
     metrics.disk(&shared.disk);
     metrics.log(&shared.store);
     if let Some(stats) = shared.stats() {

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::attributes::Attributes;
+use kv_api::backups::{BackupEvent, BackupOutcome, CreatedBackup};
 use kv_api::buckets::{BucketChange, BucketEdit, LifecycleRule, ObjectLabels};
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{
@@ -418,6 +419,13 @@ impl AnyCall for AdminRequest {
             23 if p.one_in(2) => Self::ReleaseBackup { backup, before: file(p) },
             23 => Self::EndBackup { backup: if p.one_in(2) { backup } else { p.extreme() } },
             24 => Self::Notices {},
+            47..50 => {
+                let created =
+                    CreatedBackup { name: name(p), revision: p.extreme(), outcome: BackupOutcome::Verified };
+                let expected = BackupEvent::Expected { every_seconds: p.small(5) };
+                let event = p.pick(&[expected, BackupEvent::Created(created), BackupEvent::Forgotten]);
+                Self::RecordBackup { target: name(p), event }
+            }
             25 => Self::KeptData {},
             26 => Self::Scrub { run: p.one_in(2) },
             27 => Self::CompareContents {},

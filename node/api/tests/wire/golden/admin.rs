@@ -2,7 +2,7 @@
 //! two fields change places.
 
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
-use kv_api::{KvError, admin::*, members::*, stats::*, users::*};
+use kv_api::{KvError, admin::*, backups::*, members::*, stats::*, users::*};
 
 use super::{Sample, reply_of, request_of};
 
@@ -14,7 +14,29 @@ pub fn samples() -> Vec<Sample> {
         .chain(super::ranges::of_admin())
         .chain(super::versions::of_admin())
         .chain(of_single_keys_and_segments())
+        .chain(of_backup_records())
         .collect()
+}
+
+fn of_backup_records() -> Vec<Sample> {
+    let created = |outcome| CreatedBackup { name: "new".into(), revision: 300, outcome };
+    let request = |name, event| request_of(name, &AdminRequest::RecordBackup { target: "/b".into(), event });
+    let record = BackupRecord {
+        since: 9,
+        has_succeeded: true,
+        every_seconds: Some(60),
+        newest: Some(created(BackupOutcome::Damaged)),
+        verified: Some("old".into()),
+    };
+    // The stored form, as in `docs/dev/format/objects.md`.
+    assert_eq!(record.encode(), b"\0\x09\x01\x01\x3c\x01\x03new\xac\x02\x02\x01\x03old");
+    vec![
+        request("expect backups", BackupEvent::Expected { every_seconds: 60 }),
+        request("record a backup", BackupEvent::Created(created(BackupOutcome::Copied))),
+        request("record a verified backup", BackupEvent::Created(created(BackupOutcome::Verified))),
+        request("forget a target", BackupEvent::Forgotten),
+        reply_of("record a backup", &AdminResponse::RecordBackup(Ok(Some(record)))),
+    ]
 }
 
 fn of_single_keys_and_segments() -> Vec<Sample> {

@@ -242,6 +242,7 @@ methods! {
         RotateUser { } needs Admin, Keys::All, "all keys";
         DamagedKeys { } needs Admin, Keys::None, "";
         CollectSegment { } needs Admin, Keys::None, "";
+        RecordBackup { } needs Admin, Keys::All, "all keys";
     }
 }
 

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use self::load::{STEP, Samples};
+use super::backup_records::BackupRecords;
 use super::reports::{keep_settings, level};
 use super::shared::Shared;
 use crate::members::facts::{Figures, LoadCounts};
@@ -51,6 +52,7 @@ pub(super) struct Overviews {
     raft: RaftNode,
     store: Arc<Store>,
     ranges: Arc<Ranges>,
+    backups: BackupRecords,
     has_browser: AtomicBool,
     samples: Mutex<Samples>,
     census: Mutex<Option<LastCensus>>,
@@ -69,6 +71,7 @@ impl Overviews {
         let (samples, census, disk, document) = Default::default();
         let (counting, mapping, next_map) = Default::default();
         Arc::new(Self {
+            backups: BackupRecords::new(raft.clone(), store.clone()),
             raft,
             store,
             ranges,
@@ -81,6 +84,10 @@ impl Overviews {
             next_map,
             document,
         })
+    }
+
+    pub(super) fn backups(&self) -> &BackupRecords {
+        &self.backups
     }
 
     pub(super) async fn sample_load(
@@ -132,8 +139,10 @@ impl Overviews {
         // The status page needs no token.
         withhold_from_problems(&mut overview.problems);
         let separate_values_from_bytes = Some(self.store.options().separate_bytes_min);
+        let document =
+            OverviewDocument { overview, separate_values_from_bytes, backups: self.backups.ages() };
         // Texts and finite numbers can always be encoded.
-        serde_json::to_string(&OverviewDocument { overview, separate_values_from_bytes }).unwrap_or_default()
+        serde_json::to_string(&document).unwrap_or_default()
     }
 
     async fn renew_disk_figures(self: &Arc<Self>, recount: bool) {

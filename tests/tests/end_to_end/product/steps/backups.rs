@@ -1,6 +1,7 @@
 //! Backups, and their restore as new clusters.
 
 use kv_api::ranges::SpanSet;
+use kv_tests::wait;
 
 use super::restore::KeyRestore;
 use crate::product::doors::text;
@@ -39,10 +40,32 @@ pub fn backup_encrypted(world: &mut World, step: &mut Step) -> Option<()> {
 fn create(world: &mut World, target: String) -> Option<()> {
     let site = &world.site;
     let init = if world.backups.iter().any(|backup| backup.target == target) { "" } else { "--init" };
-    let name = text(&site.must(&format!("backup create {target} {init}"))["backup"]);
+    let name = text(&site.must(&format!("backup create {target} {init} --every 1d"))["backup"]);
     let source = format!("{target} --at {name}");
+    for machine in site.machines.all() {
+        wait().block_until(
+            || recorded_backups(site, machine),
+            |notes| matches!(&notes[..], [note] if note.starts_with("the last")),
+        );
+    }
     world.backups.push(Backup { name, target, source, model: site.model.clone(), is_used: false });
     Some(())
+}
+
+/// Returns the notes of a node about the backups of its group.
+fn recorded_backups(site: &Site, machine: &Machine) -> Vec<String> {
+    let notices = site.doors().call(site.admin_of(machine).notices()).unwrap();
+    notices
+        .into_iter()
+        .filter(|notice| notice.kind.starts_with("backup"))
+        .map(|notice| notice.message)
+        .collect()
+}
+
+/// Checks that a restored group does not take the backups of its original for its own.
+fn ensure_no_record(site: &Site, group: usize) {
+    let notes = recorded_backups(site, &site.machines.groups[group][0]);
+    ensure!(Rule::Agreement, notes.is_empty(), "a restored cluster has a record: {notes:?}");
 }
 
 pub fn prune_backups(world: &mut World, _: &mut Step) -> Option<()> {
@@ -69,6 +92,7 @@ pub fn restore_whole(world: &mut World, _: &mut Step) -> Option<()> {
     site.model = backup.model.clone();
     site.allow_earlier_revisions(|_| true);
     site.check_everything();
+    (0..site.machines.groups.len()).for_each(|group| ensure_no_record(site, group));
     world.moments.clear();
     Some(())
 }
@@ -100,6 +124,7 @@ pub fn restore_group(world: &mut World, _: &mut Step) -> Option<()> {
     site.allow_earlier_revisions(is_affected);
     KeyRestore::new(backup, owned).check(site, &ended);
     site.check_everything();
+    ensure_no_record(site, 1);
     world.moments.clear();
     Some(())
 }

@@ -1,0 +1,182 @@
+//! The scheduled backup: the shipped jobs, the order of their steps, and the modes of their files.
+
+use std::path::Path;
+use std::process::Command;
+
+use kv_tests::{Launch, NO_NODE, Node, Process, ProcessResult, files, kvadmin, noise, programs, wait};
+use kv_vfs::{RealVfs, Vfs as _};
+use serde_json::Value;
+
+use crate::bit_rot::damage_value;
+use crate::cold;
+
+const UNIT: &str = include_str!("../../../deploy/debian/kvnode-backup.service");
+const COMPOSE: &str = include_str!("../../../deploy/compose.yaml");
+const CRON_JOB: &str = include_str!("../../../deploy/kubernetes-backup.yaml");
+const SETTINGS: &str = include_str!("../../../deploy/backup.env.example");
+
+/// Returns the command line that follows `start` in a file of `deploy`, with only the variables that the job has there.
+fn shipped(file: &str, start: &str, node: &Node, target: &Path) -> Command {
+    let line = file.lines().find_map(|line| line.trim().strip_prefix(start)).unwrap();
+    let mut words = line.split([' ', ',', '[', ']']).filter(|word| !word.is_empty());
+    assert!(words.next().unwrap().ends_with("kvadmin"));
+    let mut command = Command::new(&programs().kvadmin);
+    command.args(words).env_clear().env("KVNODE_DATA_DIR", &node.dir).env("KVADMIN_ENDPOINTS", &node.listen);
+    let examples = SETTINGS.lines().filter_map(|line| line.trim_start_matches('#').split_once('='));
+    command.envs(examples.filter(|(name, _)| name.starts_with("KVADMIN_BACKUP_")));
+    command.env("KVADMIN_BACKUP_TARGET", target);
+    command
+}
+
+/// Returns the command of the systemd unit.
+pub(crate) fn unit(node: &Node, target: &Path) -> Command {
+    shipped(UNIT, "ExecStart=", node, target)
+}
+
+fn run(command: &mut Command) -> ProcessResult {
+    command.output().unwrap().into()
+}
+
+fn backups(target: &Path) -> Vec<String> {
+    files::names(&target.join("backups"))
+}
+
+fn notes(node: &Node) -> String {
+    node.kvadmin(["cluster", "health"]).expect_code(0)
+}
+
+/// Catches: a flag or a variable in `deploy` that `kvadmin` does not know; a job that does not find the node's token; the
+/// name of a target on a page that needs no token.
+#[test]
+fn shipped_jobs_back_up_a_closed_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let target = dir.path().join("hidden-place");
+    let launch = Launch::new(&dir.path().join("data")).setting("s3.access_key", "app");
+    let node = launch.setting("s3.secret_key", "correct horse").start();
+    run(unit(&node, &target).env("KVADMIN_BACKUP_TARGET", "")).expect_code(2);
+    let steps = run(&mut unit(&node, &target)).expect_code(0);
+    assert!(steps.contains(": 0 damaged") && steps.contains("(last, daily, weekly, monthly)"), "{steps}");
+    run(&mut shipped(CRON_JOB, "command: ", &node, &target)).expect_code(0);
+    let mut container = Process::spawn(&mut shipped(COMPOSE, "entrypoint: ", &node, &target));
+    while !container.line().unwrap().ends_with("objects deleted") {}
+    assert!(container.is_running(), "Compose would start the next backup at once");
+    container.terminate().expect_code(143);
+    assert_eq!(backups(&target).len(), 3);
+
+    let public = node.http_get("/metrics").1 + &node.http_get("/status.json").1;
+    assert!(public.contains("one is expected every 24 h") && !public.contains("hidden-place"), "{public}");
+    let token = node.dir.join("node-admin.token");
+    let shown = |line: &str| {
+        node.kvadmin(line.split(' ').chain(["--token-file", token.to_str().unwrap()])).expect_code(0)
+    };
+    assert!(shown("cluster health").contains(&format!("note: the last backup to {}", target.display())));
+    assert!(shown("top").contains("the last backup to target "));
+}
+
+/// Catches: a job that reads all files each night; one that takes a damaged file for verified, because the previous backup
+/// has it, too, and then prunes the last intact backup.
+#[test]
+fn job_verifies_what_is_new_and_prunes_only_after_that() {
+    let dir = tempfile::tempdir().unwrap();
+    let target = dir.path().join("backups");
+    let node = Node::start(&dir.path().join("data"));
+    let job = |keep: &[&str]| {
+        node.kvadmin([&["-o", "json", "backup", "run", target.to_str().unwrap()], keep].concat())
+    };
+    let add_table = |key: &str| {
+        node.kvadmin(["put", key, "value"]).expect_code(0);
+        node.kvadmin(["flush"]).expect_code(0);
+    };
+    let tables = || files::names(&target.join("files")).into_iter().filter(|name| name.contains(".sst"));
+    add_table("first");
+    let first = job(&[]).json_with_code(0);
+    assert_eq!((&first["verify"]["bytes"], &first["prune"]), (&first["create"]["bytes"], &Value::Null));
+    let second = job(&[]).json_with_code(0);
+    assert!(second["verify"]["bytes"].as_u64() < second["create"]["bytes"].as_u64(), "{second}");
+
+    let verified = Vec::from_iter(tables());
+    add_table("second");
+    node.kvadmin(["backup", "create", target.to_str().unwrap()]).expect_code(0);
+    let folder = target.join("files").join(tables().rfind(|name| !verified.contains(name)).unwrap());
+    let object = folder.join(&files::names(&folder)[0]);
+    files::flip_bit(&object, 5);
+    for count in [4, 5] {
+        assert_eq!(job(&["--keep", "1"]).json_with_code(6)["prune"], Value::Null);
+        assert_eq!(backups(&target).len(), count);
+    }
+    assert!(notes(&node).contains("does not count, because of damage"));
+    files::remove(&object);
+    job(&["--keep", "1"]).expect_code(0);
+    assert_eq!(backups(&target).len(), 1);
+}
+
+/// Catches: silence about a job whose target has never worked; a late backup that stops a rolling restart; an alert that
+/// cannot be ended.
+#[test]
+fn job_that_never_succeeds_is_missed_until_its_target_is_forgotten() {
+    let dir = tempfile::tempdir().unwrap();
+    let target = dir.path().join("not/mounted");
+    let target = target.to_str().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    node.kvadmin(["backup", "create", target, "--every", "1s"]).fails_with_code(1, &["is the disk mounted?"]);
+    let late = wait().block_until(|| notes(&node), |notes| notes.contains("is late"));
+    assert!(late.contains("healthy\nnote: no backup to "), "{late}");
+    node.kvadmin(["backup", "forget", &format!("{target}/")]).expect_code(0);
+    assert!(!notes(&node).contains("backup"));
+    node.kvadmin(["backup", "forget", target]).fails_with_code(4, &["no record"]);
+}
+
+/// Catches: a backup with lost values that looks like any other.
+#[test]
+fn backup_of_a_node_with_known_damage_names_the_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let node = Node::start(&dir.path().join("data"));
+    // It is too long for the memory of the log.
+    let value = noise(1, 8 << 20);
+    files::write(&dir.path().join("value"), &value);
+    node.kvadmin(["put", "photo", "--file", &path("value")]).expect_code(0);
+    damage_value(&node.dir, &value);
+    node.kvadmin(["get", "photo"]).expect_code(6);
+    node.kvadmin(["scrub", "run"]).expect_code(6);
+    let created = node.kvadmin(["-o", "json", "backup", "create", &path("backups")]);
+    assert!(created.stderr.contains("node 1 has damage"), "{created:?}");
+    assert!(created.stderr.contains("damaged key: photo"), "{created:?}");
+    assert_eq!(created.json_with_code(0)["damaged_nodes"][0]["keys"]["values"].as_array().unwrap().len(), 1);
+    let notices = node.kvadmin(["-o", "json", "cluster", "health"]);
+    assert!(notices.prints("no backup to ") && notices.prints("does not count"), "{notices:?}");
+}
+
+/// Catches: the secret keys of S3 users in a file that each local user can read.
+#[test]
+fn copies_in_existing_folders_are_private() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let folders = ["backups", "cold", "restored", "restored-cold", "checkpoints"];
+    for folder in folders {
+        files::make_dir(&dir.path().join(folder), 0o755);
+    }
+    let launch = Launch::new(&dir.path().join("data")).setting("cold.url", path("cold"));
+    let node =
+        cold::SETTINGS.into_iter().fold(launch, |launch, (key, value)| launch.setting(key, value)).start();
+    node.kvadmin(["bench", "--ops=32", "--value-size=64KiB"]).expect_code(0);
+    cold::wait_until_cold(&node, 1 << 20);
+    let create = || node.kvadmin(["backup", "create", &path("backups")]);
+    assert!(!create().stderr.contains("chmod"));
+    node.kvadmin(["checkpoint", &path("checkpoints/monday")]).expect_code(0);
+    let restore =
+        ["restore", &path("backups"), "--data-dir", &path("restored"), "--cold", &path("restored-cold")];
+    kvadmin(NO_NODE, restore).expect_code(0);
+    // As an earlier version has left it.
+    files::make_dir(&dir.path().join("old"), 0o755);
+    files::make_dir(&dir.path().join("old/files"), 0o755);
+    assert!(node.kvadmin(["backup", "create", &path("old")]).stderr.contains("run chmod o= "));
+    node.terminate().expect_code(0);
+    for folder in folders.map(|folder| dir.path().join(folder)) {
+        let found = files::tree(&folder);
+        assert!(!found.is_empty(), "{}", folder.display());
+        for file in found.keys().map(|file| folder.join(file)) {
+            assert_eq!(RealVfs.permissions(&file).unwrap() & 0o077, 0, "{}", file.display());
+        }
+    }
+}
