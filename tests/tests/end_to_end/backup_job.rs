@@ -152,7 +152,7 @@ fn backup_of_a_node_with_known_damage_names_the_keys() {
 fn copies_in_existing_folders_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let folders = ["backups", "cold", "restored", "restored-cold", "checkpoints"];
+    let folders = ["backups", "cold", "restored", "checkpoints"];
     for folder in folders {
         files::make_dir(&dir.path().join(folder), 0o755);
     }
@@ -164,9 +164,7 @@ fn copies_in_existing_folders_are_private() {
     let create = || node.kvadmin(["backup", "create", &path("backups")]);
     assert!(!create().stderr.contains("chmod"));
     node.kvadmin(["checkpoint", &path("checkpoints/monday")]).expect_code(0);
-    let restore =
-        ["restore", &path("backups"), "--data-dir", &path("restored"), "--cold", &path("restored-cold")];
-    kvadmin(NO_NODE, restore).expect_code(0);
+    kvadmin(NO_NODE, ["restore", &path("backups"), "--data-dir", &path("restored")]).expect_code(0);
     // As an earlier version has left it.
     files::make_dir(&dir.path().join("old"), 0o755);
     files::make_dir(&dir.path().join("old/files"), 0o755);

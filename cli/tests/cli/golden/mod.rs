@@ -100,6 +100,7 @@ const NODE: &[&str] = &[
     "backup list backups",
     "backup verify backups",
     "backup prune backups --keep 1",
+    "backup run backups",
     "backup forget backups",
     "restore backups --data-dir NEW",
     "verify",
