@@ -43,8 +43,13 @@ pub(super) struct BackupRecords {
 
 impl BackupRecords {
     pub(super) fn new(raft: RaftNode, store: Arc<Store>) -> Self {
-        let (known, read_at, changing) = Default::default();
-        Self { raft, store, known, read_at, changing }
+        Self {
+            raft,
+            store,
+            known: Mutex::default(),
+            read_at: Mutex::default(),
+            changing: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Reads the records if they may have changed, or with `is_due`, which also repeats a failed read. Waits for the disk.
