@@ -14,7 +14,7 @@ pub(crate) const SKIPPED_BUCKET: &str = "has skipped keys of the bucket";
 /// Kind of the problem whose whole text describes ranges and their sizes.
 pub(crate) const CANNOT_MOVE: &str = "cannot-move";
 
-const WITHHELD: &str = "(withheld: ask as a user without prefixes)";
+const WITHHELD: &str = "(withheld: ask with kvadmin, as a user without prefixes)";
 
 fn cut(text: &mut String) {
     let phrases = [UNREADABLE_VALUE, REPLACE_KEY, MEND_VERSION, SKIPPED_BUCKET];
@@ -41,9 +41,6 @@ pub(crate) fn withhold_from_status(status: &mut StoreStatus) {
         withhold_from_problems(&mut group.problems);
         if let Some(why) = &mut group.last_abort {
             *why = WITHHELD.into();
-        }
-        if let Some(moving) = &mut group.moving {
-            moving.sent_bytes = 0;
         }
     }
 }

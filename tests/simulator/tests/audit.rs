@@ -50,7 +50,7 @@ fn refusals_and_removals_name_user_and_address_on_each_way() {
         let address = first.split(' ').find(|field| field.starts_with("address=")).unwrap();
         let of_ann = |texts: &[&str]| lines(&world, &[texts, &[r#"user="ann""#, address]].concat()).len();
         BucketCalls::new(&client).change("shop", &BucketChange::Quota(Some(1)).into()).await.unwrap_err();
-        assert_eq!(of_ann(&[DENIED, "Kv.ChangeBucket", "needs the role admin"]), 1);
+        assert_eq!(of_ann(&[DENIED, "Kv.change_bucket", "needs the role admin"]), 1);
 
         for node in [leader, next_node(leader)] {
             let s3 = cluster.s3(node).as_user("ann", &token);

@@ -15,7 +15,7 @@ use crate::versions::{VersionEdit, format_id};
 
 const LOG: &str = "kvnode::audit";
 
-/// Maximum length of a request or a key in a line, in bytes.
+/// Maximum length of each text in a line, in bytes.
 const TEXT_BYTES_MAX: usize = 2_000;
 /// Stands for the user of a client without a token.
 const NO_USER: &str = "-";
@@ -54,7 +54,7 @@ impl Auditor {
         if self.admit(AuditTopic::Refusal) {
             let (user, address) = (self.user_name(), &*self.address);
             let key = key.map(|key| bounded(&key.escape_ascii()));
-            let reason = reason.to_string();
+            let reason = bounded(reason);
             tracing::warn!(target: LOG, user, address, request, key, reason, "access denied");
         }
     }
@@ -138,7 +138,7 @@ impl AuditLine {
 
     /// Writes the line with this result.
     pub fn end(mut self, result: &dyn Display) {
-        self.result = Some(result.to_string());
+        self.result = Some(bounded(result));
     }
 
     /// Writes the line with this error, or as done.

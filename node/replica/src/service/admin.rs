@@ -154,7 +154,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
-        Ok(self.0.into().overviews.json(recount).await)
+        let call = self.0.into();
+        let names_keys = call.covers(b"");
+        Ok(call.overviews.json(recount, names_keys).await)
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {

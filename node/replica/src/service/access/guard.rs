@@ -143,7 +143,7 @@ impl Guard {
             Box::new(auditor.begin(AuditTopic::Admin, &format_args!("{request:?}")))
         });
         // The handler takes the request. It refuses no read for its key, so reads need not pay for this.
-        let name = request.method();
+        let mut name = request.method();
         let key = if is_write && self.address.is_some() { request.keys().named(&[]) } else { None };
         let call = ClientCall::from(self.shared.clone())
             .by(user.clone(), self.has_map.load(Ordering::Relaxed))
@@ -154,6 +154,7 @@ impl Guard {
             && let Err(error) = Box::pin(self.confirm(user.clone())).await
         {
             ReplyMemory::current().withdraw_streamed();
+            name = "a read in progress";
             response = Ok(refusal(error));
         }
         if let Some(error) = response.as_ref().ok().and_then(R::error) {
@@ -187,7 +188,8 @@ impl Guard {
     ) {
         let Some(reason) = error.denied_reason() else { return };
         if self.address.is_some() {
-            self.shared.access.auditor(self.address.clone(), user).refusal(method, key.as_deref(), &reason);
+            let auditor = self.shared.access.auditor(self.address.clone(), user);
+            auditor.refusal(&logged_name(method), key.as_deref(), &reason);
         }
         if let Some(name) = download {
             self.shared.downloads.close(&name);
@@ -258,6 +260,19 @@ impl Guard {
     }
 }
 
+/// Spells [`Method::method`] as tarpc does: `Kv.WriteOnce` becomes `Kv.write_once`.
+fn logged_name(method: &str) -> String {
+    let Some((service, variant)) = method.split_once('.') else { return method.into() };
+    let mut name = format!("{service}.");
+    for (at, letter) in variant.char_indices() {
+        if at > 0 && letter.is_ascii_uppercase() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}
+
 /// Last request of a connection, if it had no effect. Clients repeat such a request many times per second,
 /// until another node has become the leader or their deadline passes. Only the first of them is logged.
 #[derive(Default)]
@@ -279,6 +294,15 @@ impl Repetitions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: a changed name in the audit log, which the filters of operators would miss.
+    #[test]
+    fn refusal_names_a_call_as_tarpc_does() {
+        let request = kv_api::admin::AdminRequest::ClusterStatus {};
+        assert_eq!(logged_name(request.method()), tarpc::RequestName::name(&request));
+        assert_eq!(logged_name("Admin.AddS3User"), "Admin.add_s3_user");
+        assert_eq!(logged_name("a read in progress"), "a read in progress");
+    }
 
     /// Catches: a client that fills the log while there is no leader, or a change that is not logged.
     #[test]

@@ -125,19 +125,22 @@ impl Overviews {
             return json.clone();
         }
         let recount = false;
-        let json = Bytes::from(self.json(recount).await);
+        // The status page needs no token.
+        let names_keys = false;
+        let json = Bytes::from(self.json(recount, names_keys).await);
         document.insert((Instant::now(), json)).1.clone()
     }
 
-    pub(super) async fn json(self: &Arc<Self>, recount: bool) -> String {
+    pub(super) async fn json(self: &Arc<Self>, recount: bool, names_keys: bool) -> String {
         let ((), store) = futures::future::join(self.renew_disk_figures(recount), self.ranges.status()).await;
         let mut overview = self.overview();
         if let Some(store) = store {
             overview.add_store(&store);
             self.ranges.complete(&mut overview.groups).await;
         }
-        // The status page needs no token.
-        withhold_from_problems(&mut overview.problems);
+        if !names_keys {
+            withhold_from_problems(&mut overview.problems);
+        }
         let separate_values_from_bytes = Some(self.store.options().separate_bytes_min);
         let document =
             OverviewDocument { overview, separate_values_from_bytes, backups: self.backups.ages() };
