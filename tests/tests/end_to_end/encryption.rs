@@ -297,7 +297,7 @@ async fn cold_files_show_nothing_and_all_tools_read_them() {
     }
 }
 
-/// Catches: a node that does not start without its key, takes its objects for damaged, or changes them.
+/// Catches: a node that does not start without its key, takes its objects for damaged, or changes them; a backup that waits.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_its_key_starts_heals_nothing_and_names_the_key() {
     let vault = Vault::new();
@@ -316,6 +316,7 @@ async fn node_without_its_key_starts_heals_nothing_and_names_the_key() {
         let status = wait().block_until(status, |now| now["problems"][0]["kind"] == "cold-denied");
         assert!(status.to_string().contains(&id) && status["problems"][1].is_null(), "{status}");
         run("verify --cold").fails_with_code(1, &[&id]);
+        run("backup create @backups --init").fails_with_code(1, &[&id, "cold.key_file"]);
         run("scrub run").expect_code(0);
         let log = node.terminate().stderr;
         assert!(log.contains(&id) && !log.contains("damage"), "{log}");

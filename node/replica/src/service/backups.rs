@@ -8,7 +8,7 @@ use kv_api::admin::{BackupFile, BackupPart, PinnedBackup, READ_BYTES_MAX};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::ReplyMemory;
 use kv_lsm::{ExportedFile, FilesExport, Store, StoreError};
-use kv_vfs::Patience;
+use kv_vfs::{ObjectErrorKind, Patience};
 use kv_vlog::seq_of;
 use tokio::sync::Semaphore;
 
@@ -172,7 +172,11 @@ pub(super) async fn read(
             other => other,
         });
         Ok(match bytes {
-            // The caller is an administrator, and may see the answer of the object storage.
+            // The caller is an administrator, and may see the answer of the object storage. It repeats a read that is
+            // `Unavailable`, which cannot help if a key or a right is missing.
+            Err(error) if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {
+                Err(KvError::Failed(error.to_string()))
+            }
             Err(error) if error.object_error().is_some() => Err(KvError::Unavailable(error.to_string())),
             bytes => {
                 Ok(bytes.map(|bytes| BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })?)
