@@ -186,6 +186,17 @@ fn plain_objects_are_no_damage_for_a_node_with_a_key() {
     }
 }
 
+/// Catches: a new location that counts as plain for ever, because a claim was its first object.
+#[test]
+fn claim_before_the_first_upload_keeps_the_location_encrypted() {
+    let stored = MemObjects::new();
+    let claim = format!("{HOME}/claims/1");
+    with_keys(&stored, "1").put(&claim, b"path").unwrap();
+    assert_eq!(read(&stored, &claim, 0..4), b"path");
+    with_keys(&stored, "1").put(NAME, b"value").unwrap();
+    assert_eq!(read(&with_keys(&stored, "1"), NAME, ALL), b"value");
+}
+
 /// Catches: a request for the header, or a listing, in each read.
 #[test]
 fn later_reads_of_an_object_need_one_request() {

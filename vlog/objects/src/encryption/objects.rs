@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! HOME/OBJECT    a stream, with OBJECT as its context: so a copy in another home stays valid
-//! keys/ID        empty; written before this key encrypts an object
+//! keys/ID        empty; written before this key encrypts an object, and before the first home
 //! ```
 //! Holds and claims stay plain. They have only paths and numbers, and the commands that tidy them need no key.
 //!
@@ -119,16 +119,18 @@ impl EncryptedObjects {
 
     /// Prepares the write of an object. Returns its stream, if it is encrypted.
     fn begin_write(&self, name: &str, expected_bytes: usize) -> Result<Option<StreamWriter>, ObjectError> {
-        if context_of(name).is_none() {
+        let context = context_of(name);
+        if context.is_none() && self.keys.is_none() {
             return self.admit().map(|()| None);
         }
         // Another node may have made the first write since the last check, with or without a key.
         let listed = self.check_location()?;
-        let Some((keys, context)) = self.encryption_of(name) else { return Ok(None) };
-        let key = keys.first();
-        if !listed.iter().any(|id| id == key.id()) {
+        let Some(key) = self.keys.as_ref().map(KeyRing::first) else { return Ok(None) };
+        // A hold or a claim creates a home, too. Without any key beside it, the location would count as plain.
+        if listed.is_empty() || (context.is_some() && !listed.iter().any(|id| id == key.id())) {
             self.stored.put(&format!("{KEYS}/{}", key.id()), &[])?;
         }
+        let Some(context) = context else { return Ok(None) };
         self.headers().remove(name);
         StreamWriter::new(key, context, expected_bytes)
             .map(Some)
