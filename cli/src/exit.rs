@@ -1,5 +1,6 @@
 //! Exit codes and error messages.
 
+use kv_api::cause::texts::WAY_IN;
 use kv_client::{Cause, Error, Limit};
 
 /// Exit codes that scripts rely on.
@@ -100,6 +101,7 @@ impl From<Error> for Failure {
             Error::Unreachable { .. } if error.cause().is_none() => {
                 "; is a node running there? (--endpoints)"
             }
+            _ if error.cause() == Some(Cause::UnknownToken) => &format!("; {WAY_IN}"),
             Error::Deadline { may_have_happened: true, .. } | Error::Unknown(_) => {
                 "; read the key before you repeat the write"
             }

@@ -11,6 +11,7 @@ mod bucket_text;
 mod cold_storage;
 mod commands;
 mod context;
+mod directory_access;
 mod exit;
 mod file_set;
 mod groups;

@@ -10,14 +10,13 @@ use std::sync::{Arc, LazyLock};
 
 use kv_lsm::offline::{ReplayedDirectory, change_set_after, missing_change_sets, segment_input};
 use kv_lsm::table::TableError;
-use kv_lsm::{Environment, ScanRange, StoreError, VersionUse};
+use kv_lsm::{Environment, StoreError};
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{ManifestDump, ManifestState, SalvagedManifest, SegmentMeta};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
     resolved,
 };
-use kv_vlog::USER_PREFIX;
 
 use crate::args::{NumberOrFile, OptionalDataDir};
 use crate::exit::{Exit, Failure};
@@ -196,22 +195,6 @@ impl OfflineDirectory {
             result = read_in(&newest);
         }
         result.map_err(|error| self.unless_outdated(failure(error)))
-    }
-
-    /// Returns the variable with which a node on this data stays closed to strangers, and a blank; nothing without users.
-    pub fn token_setting(&self) -> &'static str {
-        let mut has_users = false;
-        let visited = self.replay().and_then(|replayed| {
-            replayed.visit(&ScanRange::prefix(USER_PREFIX), |version| {
-                has_users |= version.key != USER_PREFIX && version.usage == VersionUse::Live;
-            })
-        });
-        if let Err(error) = visited {
-            message(&format!(
-                "cannot read the users ({error}): if there are any, start each node with require_tokens"
-            ));
-        }
-        if has_users { "KVNODE_REQUIRE_TOKENS=true " } else { "" }
     }
 
     /// State of the manifest.
@@ -518,8 +501,8 @@ mod tests {
 
         db.put(b"key", "new").unwrap();
         db.store().flush().unwrap();
-        db.store().compact_range(&ScanRange::default()).unwrap();
-        let read_old_state = || directory.replay()?.visit(&ScanRange::default(), |_| {});
+        db.store().compact_range(&kv_lsm::ScanRange::default()).unwrap();
+        let read_old_state = || directory.replay()?.visit(&kv_lsm::ScanRange::default(), |_| {});
         kv_testkit::wait().block_until(|| read_old_state().err(), Option::is_some);
 
         let value = directory.read_keys(|replayed| replayed.pieces(b"key")?.next().transpose());

@@ -210,6 +210,7 @@ pub mod journal;
 pub mod keeping;
 #[doc(hidden)]
 pub mod key;
+mod key_history;
 mod key_space;
 mod log_clock;
 #[doc(hidden)]
@@ -290,6 +291,8 @@ pub use gc::job::GcJob;
 pub use gc::repairs::DamagedValue;
 #[doc(hidden)]
 pub use gc::state::PointerRewriter;
+#[doc(hidden)]
+pub use key_history::KeyHistory;
 #[doc(hidden)]
 pub use kv_manifest::{KeySpaces, ManifestState, SegmentMeta};
 #[doc(hidden)]

@@ -19,6 +19,7 @@ use x509_parser::pem::parse_x509_pem;
 
 use crate::args::{CertifiedNode, Certs, CreateCerts};
 use crate::context::Context;
+use crate::directory_access::REQUIRE_TOKENS;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, NewFile};
 use crate::progress::message;
@@ -273,16 +274,22 @@ fn next_steps(args: &CreateCerts, is_new_ca: bool, file_prefix: &str) -> Vec<Str
             String::new()
         };
         lines.push(format!(
-            "  kvnode --node-id {id} --listen {address}{own}{cluster} --tls-cert {directory}/{file_prefix}node{id}.crt \
+            "  {REQUIRE_TOKENS}kvnode --node-id {id} --listen {address}{own}{cluster} --tls-cert {directory}/{file_prefix}node{id}.crt \
              --tls-key {directory}/{file_prefix}node{id}.key --tls-ca {directory}/ca.crt"
         ));
     }
+    let kvadmin = format!("kvadmin --endpoints {} --tls-ca {directory}/ca.crt", addresses.join(","));
+    if let Some(CertifiedNode { id, .. }) = args.nodes.first().filter(|_| is_new_ca) {
+        lines.push("Create an administrator, with the certificate of a node:".into());
+        lines.push(format!(
+            "  {kvadmin} --tls-cert {directory}/node{id}.crt --tls-key {directory}/node{id}.key user add root --role admin \
+             --out root.token"
+        ));
+    } else {
+        lines.push(format!("Leave out {REQUIRE_TOKENS}only if the other nodes are open to everyone."));
+    }
     lines.push("Connect:".into());
-    lines.push(format!(
-        "  kvadmin --endpoints {} --tls-ca {directory}/ca.crt --tls-cert {directory}/client.crt --tls-key \
-         {directory}/client.key cluster health",
-        addresses.join(",")
-    ));
+    lines.push(format!("  {kvadmin} --token-file root.token cluster health"));
     lines
 }
 
@@ -306,5 +313,6 @@ mod tests {
             "{renewed}"
         );
         assert_eq!((created.matches("kvnode --node-id").count(), renewed.matches("--join").count()), (2, 1));
+        assert_eq!(created.matches("KVNODE_REQUIRE_TOKENS=true kvnode ").count(), 2, "{created}");
     }
 }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::repair;
 use crate::args::{Recover, Repair};
 use crate::context::Context;
+use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
 use crate::local::read_up_to;
 use crate::offline::{OfflineDirectory, failure, lock_to_read};
@@ -288,7 +289,11 @@ fn plan(mut surveys: Vec<Survey>, context: &mut Context) -> Result<Exit, Failure
         0 => ("N".to_owned(), " --node-id N"),
         node => (node.to_string(), ""),
     };
-    let tokens = OfflineDirectory::open(&best.data_dir).map_or("", |directory| directory.token_setting());
+    let tokens = match DirectoryAccess::of(&best.data_dir) {
+        // The directory may be on another machine. `recover apply` reads it again, and gives its own advice.
+        DirectoryAccess::Unknown => "",
+        access => access.setting(),
+    };
     let steps = [
         format!("kvadmin recover apply --data-dir {} --into {new}{option}", best.data_dir.display()),
         format!("{tokens}kvnode --data-dir {new} --node-id {node} --listen HOST:PORT"),

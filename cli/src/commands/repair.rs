@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::args::Repair;
 use crate::context::Context;
+use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
 use crate::offline::{environment, failure, lock_to_read, new_directory};
 use crate::output::Base64;
@@ -42,15 +43,16 @@ pub fn create_repaired(
         node_id: args.node_id,
         // `None`: only an embedded store is restored with its whole log.
         whole_log: args.whole_log.then_some(true),
-        store: kv_lsm::Options { cold, ..RepairOptions::default().store },
+        store: kv_lsm::Options { cold, closes_after_loss: true, ..RepairOptions::default().store },
     };
-    let report = {
+    let mut report = {
         let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
         let advance =
             |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
         repair(&environment(), args.at.path(), &args.into, options, &advance).map_err(failure)?
     };
     cold_storage::record_home(&args.into, home)?;
+    report.notes.extend(DirectoryAccess::of(&args.into).note());
     context.out.result(&report_json(&report), &report_lines(&report, message_if_complete).join("\n"))?;
     if report.is_complete() {
         return Ok(Exit::Ok);

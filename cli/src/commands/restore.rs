@@ -20,9 +20,10 @@ use crate::backup::target::Target;
 use crate::backup::{Catalogue, GroupBackup, StoredFile};
 use crate::cold_storage;
 use crate::context::Context;
+use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
-use crate::offline::{OfflineDirectory, environment, failure, new_directory};
+use crate::offline::{environment, failure, new_directory};
 use crate::progress::{ProgressLine, Unit, message};
 
 /// Number of files that are copied at the same time. Each needs memory for one part.
@@ -73,7 +74,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let node = args.node_id.unwrap_or(catalogue.node_id);
     // A repair reads the objects of the copy, so its result gets another folder.
     let cold_of_repaired = ColdOptions { home: rand::random(), seed: rand::random(), ..cold.clone() };
-    let store = Options { cold: cold_of_repaired, ..Options::default() };
+    let store = Options { cold: cold_of_repaired, closes_after_loss: true, ..Options::default() };
     let home_of_copy = cold.home;
     let home_of_repaired = store.cold.home;
     let options = RestoreOptions { node_id: node, store, ..RestoreOptions::default() };
@@ -92,7 +93,8 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     }
     drop(lock);
     RealVfs.sync_dir(dir.parent().unwrap_or(&dir))?;
-    let tokens = OfflineDirectory::open(&dir)?.token_setting();
+    let access = DirectoryAccess::of(&dir);
+    let tokens = access.setting();
     let dir = dir.display();
     let setting = if cold_files > 0 { cold_storage::node_settings(&cold_url) } else { String::new() };
     let next = format!(
@@ -112,6 +114,10 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         "Users and tokens are those of the backup, also if they were removed since: check `kvadmin user list`"
             .into(),
     ];
+    if let Some((note, fields)) = access.note().zip(json.as_object_mut()) {
+        lines.push(format!("note: {note}"));
+        fields.insert("access".into(), note.into());
+    }
     if let Some((group, fields)) = context.global.group.zip(json.as_object_mut()) {
         fields.insert("group".into(), group.into());
         fields.insert("groups".into(), whole.groups.iter().map(|part| part.group).collect());

@@ -60,12 +60,15 @@ impl<'a> Build<'a> {
         let seq_max = visible_after(last.index);
         let state = FoundState { tables, scratch, salvaged: *salvaged, lost, seq_max, time: log.time };
         let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
+        let closing = inventory.closing.map(|evidence| evidence.stand_in(state, log.complete_from, report));
+        let key_history = closing.transpose()?.flatten();
         let values = ValueCopier::open(inventory, report);
         Self { state, sources, values, key_spaces, undecided, into, report, progress, each_key, total_bytes }
-            .pass()
+            .pass(key_history)
     }
 
-    fn pass(mut self) -> Result<(), StoreError> {
+    /// `key_history`: a record that the new store gets in place of that of the old one.
+    fn pass(mut self, mut key_history: Option<NewestVersion>) -> Result<(), StoreError> {
         let sources = self.sources;
         let mut keys = ExistingKeys::new(self.state);
         let mut histories = ObjectHistories::new(self.state, &sources.log);
@@ -78,6 +81,13 @@ impl<'a> Build<'a> {
                 continue;
             }
             self.add_marker(histories.move_to(Some(&found.key), &self.values)?)?;
+            if let Some(record) = key_history.take_if(|record| record.key <= found.key) {
+                let is_replaced = record.key == found.key;
+                self.add(record)?;
+                if is_replaced {
+                    continue;
+                }
+            }
             if let Some(key) = settings.check_bucket(&found.key)? {
                 self.list_doubtful(&key, 0, SETTINGS_MAY_BE_LOST);
             }
@@ -103,6 +113,9 @@ impl<'a> Build<'a> {
             }
         }
         self.add_marker(histories.move_to(None, &self.values)?)?;
+        if let Some(record) = key_history {
+            self.add(record)?;
+        }
         self.take_undecided(None);
         self.report.content_hash = self.values.finish();
         // Markers and settings are reported when their loss shows, which may be after later keys.
@@ -129,8 +142,13 @@ impl<'a> Build<'a> {
         let Some(marker) = marker else { return Ok(()) };
         self.take_undecided(Some(&marker.key));
         self.list_doubtful(&marker.key, marker.seq, STAND_IN);
-        let value = self.values.read(&marker).map_err(|error| StoreError::Damaged(error.to_string()))?;
-        self.copy(marker, value)
+        self.add(marker)
+    }
+
+    /// Copies a version that the repair has made.
+    fn add(&mut self, version: NewestVersion) -> Result<(), StoreError> {
+        let value = self.values.read(&version).map_err(|error| StoreError::Damaged(error.to_string()))?;
+        self.copy(version, value)
     }
 
     fn report_lost(&mut self, found: &NewestVersion, unreadable: UnreadableValue) {

@@ -14,6 +14,7 @@ use kv_manifest::{
 use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Position, SalvageFile, Salvaged};
 
+use super::closing::ClosingEvidence;
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::fork::Fork;
@@ -75,6 +76,8 @@ pub(super) struct Inventory {
     pub applied_at_least: Option<u64>,
     /// True if there are cold files, which `segments` lacks.
     pub skips_cold: bool,
+    /// `None`: the loss of users does not close the new store.
+    pub closing: Option<ClosingEvidence>,
 }
 
 /// A file with the name of a table.

@@ -12,6 +12,7 @@
 //! - Log entries count if they are known to be committed, or if [`RepairOptions::whole_log`] is set.
 //! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful.
 //! - A write whose outcome depends on lost data is left out, and its keys are reported as doubtful (`doubts.rs`).
+//! - A store that was closed stays closed, also if its users are lost (`closing.rs`).
 //! - Under a keep rule, no old version becomes current (`histories.rs`), and no lock ends unreported (`stamps.rs`).
 //!
 //! A report is complete only with a proof, which has two halves:
@@ -24,6 +25,7 @@
 mod base;
 mod buckets;
 mod build;
+mod closing;
 mod doubts;
 mod found;
 mod histories;
@@ -57,6 +59,7 @@ use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
 use crate::store::{Environment, Store, StoreIdentity};
 use build::Build;
+use closing::ClosingEvidence;
 use found::Inventory;
 #[doc(hidden)]
 pub use found::ReportedKey;
@@ -145,6 +148,10 @@ fn copy_intact(
         with_uncommitted: options.whole_log.unwrap_or(inventory.is_embedded()),
         last_entry,
     };
+    let has_admin_token = vfs.exists(&dir.join(names::ADMIN_TOKEN))?;
+    let has_users = store_options.closes_after_loss && node_id > 0 && !inventory.is_embedded();
+    let inventory =
+        Inventory { closing: has_users.then_some(ClosingEvidence { has_admin_token }), ..inventory };
     let new = StoreIdentity { node_id, ..new_identity(environment) };
     kv_vfs::create_dir(&**vfs, &work)?;
     let created = Store::open(environment, &work, store_options, Some(new)).and_then(|store| {

@@ -224,9 +224,14 @@ pub mod texts {
     pub fn no_token() -> KvError {
         KvError::denied(format!(
             "{NO_TOKEN}; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
-             --token-file`, or to `Builder::token` of the client"
+             --token-file`, or to `Builder::token` of the client; {WAY_IN}"
         ))
     }
+
+    /// Advice for an operator who is locked out of a closed node.
+    pub const WAY_IN: &str = "if you have no administrator's token, restart the node with s3.access_key and s3.secret_key \
+        (the former ones, if it had any), and use node-admin.token in its data directory; only require_tokens = false \
+        opens a closed store, to everyone";
 
     /// Returns the error for a client without a token, while no user exists who could create one.
     #[must_use]

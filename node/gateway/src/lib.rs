@@ -39,7 +39,6 @@ pub use self::web_rules::BrowserRules;
 /// State that all HTTP connections of a node share.
 pub struct Gateway {
     resources: Arc<GatewayResources>,
-    requires_tokens: bool,
     s3: Arc<S3Api>,
     data_browser: DataBrowser,
 }
@@ -58,7 +57,6 @@ impl Gateway {
         Arc::new(Self {
             s3: Arc::new(S3Api::new(options, resources.clone())),
             resources,
-            requires_tokens: options.requires_tokens,
             data_browser: DataBrowser::new(options),
         })
     }

@@ -4,8 +4,6 @@
 #[derive(Clone, Debug)]
 #[cfg_attr(test, derive(Default))]
 pub struct GatewayOptions {
-    /// The setting `require_tokens`.
-    pub requires_tokens: bool,
     /// True if the client port uses TLS.
     pub has_tls: bool,
     /// Names of this node: the setting `web.hosts`, and the host of `listen`.

@@ -20,9 +20,6 @@ use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use kv_manifest::names::ADMIN_TOKEN;
-use kv_vfs::{RealVfs, Vfs as _};
-
 pub use address::{
     Address, AddressError, Addresses, Cluster, ClusterError, ConfiguredMember, WebHosts, WebOrigins,
 };
@@ -37,6 +34,10 @@ pub use source::{ConfigError, Origin, Origins};
 pub use validate::Invalid;
 pub use value::{LogLevel, SettingKind};
 
+/// Variables that give MinIO its access key. An operator who has only changed the image still has them.
+const MINIO_KEYS: [&str; 4] =
+    ["MINIO_ROOT_USER", "MINIO_ROOT_USER_FILE", "MINIO_ACCESS_KEY", "MINIO_ACCESS_KEY_FILE"];
+
 /// Settings with the origin of each value. Not yet validated: see [`Loaded::validate`].
 #[derive(Clone, Debug)]
 pub struct Loaded {
@@ -44,7 +45,8 @@ pub struct Loaded {
     pub settings: Settings,
     /// Source of each setting.
     pub origins: Origins,
-    /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks, `~` or a pattern.
+    /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks, `~` or a pattern; or if
+    /// only a variable of MinIO names an access key.
     pub warning: Option<String>,
 }
 
@@ -59,7 +61,7 @@ impl Loaded {
     }
 
     /// Returns the settings as a TOML file, with the effect and the source of each in comments. Loading this file
-    /// gives the same settings, except for `s3.secret_key`.
+    /// gives the same settings, except for `s3.secret_key`, and except that it sets `require_tokens` explicitly.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut out = String::from("# Effective settings, and the source of each.\n");
@@ -99,6 +101,7 @@ fn merge_layers(
 ) -> Result<Loaded, ConfigError> {
     let env: Vec<_> = env.into_iter().collect();
     let home = env.iter().find(|(name, _)| name == "HOME").map(|(_, home)| PathBuf::from(home));
+    let minio_key = MINIO_KEYS.into_iter().find(|minio| env.iter().any(|(name, _)| name == minio));
     let mut assignments = match file {
         Some(file) => file.assignments()?,
         None => Vec::new(),
@@ -125,10 +128,18 @@ fn merge_layers(
         why,
     })?;
     if *origins.of("require_tokens") == Origin::Default {
-        // Operators remove a password from the settings after the first start. That must not open the node.
-        let had_key = RealVfs.exists(&settings.data_dir.join(ADMIN_TOKEN)).unwrap_or(false);
-        settings.require_tokens = had_key || settings.s3.access_key.is_some();
+        // The data directory may close the node, too: see `server/closure.rs`.
+        settings.require_tokens = settings.s3.access_key.is_some();
+    } else {
+        settings.stays_open = !settings.require_tokens;
     }
+    let unused_key = minio_key.filter(|_| !settings.require_tokens && settings.s3.access_key.is_none()).map(|name| {
+        format!(
+            "{name} has no effect, and without an access key a new store is open to everyone: set KVNODE_S3_ACCESS_KEY \
+             and KVNODE_S3_SECRET_KEY"
+        )
+    });
+    let warning = warning.into_iter().chain(unused_key).reduce(|first, second| format!("{first}. {second}"));
     Ok(Loaded { settings, origins, warning })
 }
 

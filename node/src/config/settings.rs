@@ -60,7 +60,7 @@ impl Spec {
 /// Declares a struct of settings. It begins with `Name at "prefix.", of, of_mut;`: the prefix of its keys,
 /// and closures that return this struct from `Settings`. Each setting is declared as
 /// `name: type = default, kind [, flag "name"];`. Its doc comment is the description in `--help` and
-/// `docs/config.md`. Nested structs of settings follow after `sections`.
+/// `docs/config.md`. A fact that is no setting follows after `derived`, and nested structs of settings after `sections`.
 macro_rules! section {
     (
         $(#[doc = $struct_doc:literal])+
@@ -69,6 +69,7 @@ macro_rules! section {
             $(#[doc = $doc:literal])+
             $field:ident: $type:ty = $default:expr, $kind:expr $(, flag $flag:literal)?;
         )+
+        $(derived { $(#[doc = $derived_doc:literal])+ $derived:ident: bool, })?
         $(sections { $( $(#[doc = $sub_doc:literal])+ $sub:ident: $sub_type:ty, )+ })?
     ) => {
         $(#[doc = $struct_doc])+
@@ -79,12 +80,13 @@ macro_rules! section {
                 #[doc = concat!("\n\nDefault: `", stringify!($default), "`.")]
                 pub $field: $type,
             )+
+            $( $(#[doc = $derived_doc])+ #[doc(hidden)] pub $derived: bool, )?
             $($( $(#[doc = $sub_doc])+ pub $sub: $sub_type, )+)?
         }
 
         impl Default for $name {
             fn default() -> Self {
-                Self { $($field: $default,)+ $($($sub: <$sub_type>::default(),)+)? }
+                Self { $($field: $default,)+ $($derived: false,)? $($($sub: <$sub_type>::default(),)+)? }
             }
         }
 
@@ -136,17 +138,22 @@ section! {
     learner: bool = false, SettingKind::Switch, flag "learner";
     /// Allow unencrypted connections without authentication on addresses that other machines can reach.
     insecure_plaintext: bool = false, SettingKind::Switch, flag "insecure-plaintext";
-    /// Accept the calls of other nodes on a single node with `s3.access_key` and without TLS. Any caller can then act as a
+    /// Accept the calls of other nodes on a single node without TLS that has ever had `s3.access_key`. Any caller can then act as a
     /// node, and needs no key.
     insecure_peers: bool = false, SettingKind::Switch;
-    /// Refuse clients without a token: see `docs/security.md`. The default is true with `s3.access_key`, and
-    /// while the data directory has `node-admin.token`.
+    /// Refuse clients without a token: see `docs/security.md`. If it is not set, a store that has ever had
+    /// `s3.access_key` does so. Setting it to false opens such a store to everyone.
     require_tokens: bool = false, SettingKind::Switch;
     /// Serve the status page although `require_tokens` is set and other machines can reach `http`. The page needs no
     /// token. It shows addresses, sizes and problems, but no keys and no values.
     public_status_page: bool = false, SettingKind::Switch;
     /// Logging on standard error: off, error, warn, info, debug or trace. The variable RUST_LOG overrides it.
     log_level: LogLevel = LogLevel::Info, SettingKind::Level;
+
+    derived {
+        /// True if the operator has set `require_tokens` to false, so that no data closes the node.
+        stays_open: bool,
+    }
 
     sections {
         /// Certificates for encrypted connections.

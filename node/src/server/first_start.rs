@@ -50,10 +50,6 @@ impl FirstStart {
                     file.display()
                 ))
             })?;
-            tracing::info!(
-                "the token of an administrator is in {}: give it to kvadmin with --token-file",
-                file.display()
-            );
             key = Some(ConfiguredKey {
                 access_key: access_key.to_string(),
                 password,
@@ -62,11 +58,17 @@ impl FirstStart {
         }
         let buckets = s3.buckets.clone().map(|names| names.0).unwrap_or_default();
         let has_admin_token = had_key || key.is_some();
+        if has_admin_token {
+            tracing::info!(
+                "the token of an administrator is in {}: give it to kvadmin with --token-file",
+                file.display()
+            );
+        }
         let provision = (key.is_some() || !buckets.is_empty()).then_some(Provision { key, buckets });
         Ok(Self { provision, has_admin_token, waiting: CancellationToken::new() })
     }
 
-    /// Returns true if the node has a key, or had one at an earlier start.
+    /// Returns true if the data directory has the token of an administrator.
     pub(super) fn has_admin_token(&self) -> bool {
         self.has_admin_token
     }

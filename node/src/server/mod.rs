@@ -2,6 +2,7 @@
 
 mod admin_token;
 mod cold_storage;
+mod closure;
 mod first_start;
 mod node;
 mod options;
@@ -93,7 +94,8 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let ready_line = format!("{ready_line} data_dir={}", data_dir.display());
     tracing::info!("node {} works in {}", settings.node_id, data_dir.display());
     let http_slots = http::slots(crate::process::http_connections_max(settings.limits.connections_max));
-    let has_page = has_page(&settings, http_address);
+    let is_page_exempt = is_page_exempt(&settings, http_address);
+    let has_page = is_page_exempt || !node.shared.requires_tokens();
     let page = has_page.then(|| page_url(&settings, &node.shared.raft.address(), http_address)).flatten();
     let sampling =
         node.shared.clone().sample_load(clock.clone(), page, settings.web.enabled && settings.web.browser);
@@ -102,7 +104,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
         first_start: node.first_start.clone(),
         connections: node.connections.clone(),
         http: http_slots.clone(),
-        has_page,
+        is_page_exempt,
         rules: BrowserRules::new(&options::gateway_options(&settings)),
         http_address: settings.http.to_string(),
         keys_port: settings.web.enabled.then_some(address.port()),
@@ -165,9 +167,9 @@ fn check_serves(raft: &RaftNode) -> Result<(), String> {
     raft.check_caught_up()
 }
 
-/// Returns true if the status page may be served at this address. It asks for no token.
-fn has_page(settings: &Settings, http: SocketAddr) -> bool {
-    !settings.require_tokens || settings.public_status_page || http.ip().to_canonical().is_loopback()
+/// Returns true if the status page may be served at this address although the node requires tokens. It asks for none.
+fn is_page_exempt(settings: &Settings, http: SocketAddr) -> bool {
+    settings.public_status_page || http.ip().to_canonical().is_loopback()
 }
 
 /// Returns the URL at which those who know this node as `address` reach its status page.
@@ -270,7 +272,7 @@ struct NodeHealth {
     connections: ListenerSlots,
     /// Slots for connections to the HTTP server.
     http: ConnectionSlots,
-    has_page: bool,
+    is_page_exempt: bool,
     rules: BrowserRules,
     /// The setting `http`.
     http_address: String,
@@ -299,7 +301,11 @@ impl HealthSource for NodeHealth {
     fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
         let off = "the status page is off, because this node requires tokens, and other machines can reach this \
                    port: use `kvadmin top`, or set public_status_page = true";
-        if self.has_page { Ok(self.shared.clone().status_json()) } else { Err(off.into()) }
+        if self.is_page_exempt || !self.shared.requires_tokens() {
+            Ok(self.shared.clone().status_json())
+        } else {
+            Err(off.into())
+        }
     }
 
     fn knows_host(&self, host: &str) -> bool {
@@ -352,11 +358,9 @@ mod tests {
     fn page_is_off_where_it_would_bypass_tokens() {
         let (local, public) = ("127.0.0.1:7480".parse().unwrap(), "0.0.0.0:7480".parse().unwrap());
         let mut settings = Settings::default();
-        assert!(has_page(&settings, public));
-        settings.require_tokens = true;
-        assert!(has_page(&settings, local) && !has_page(&settings, public));
+        assert!(is_page_exempt(&settings, local) && !is_page_exempt(&settings, public));
         settings.public_status_page = true;
-        assert!(has_page(&settings, public));
+        assert!(is_page_exempt(&settings, public));
     }
 
     #[test]

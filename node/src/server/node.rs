@@ -21,6 +21,7 @@ use kv_vlog::{OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
+use super::closure::Closure;
 use super::first_start::FirstStart;
 use super::options::{access_rules, cold_options, engine_options, gateway_options};
 use crate::config::{Cluster, Settings};
@@ -137,6 +138,7 @@ impl RunningNode {
                 return Err(error);
             }
         };
+        let closure = Closure::read(&store, first_start.has_admin_token()).await;
         let disk = DiskGuard::new(reserve_file, &world.limits);
         disk.measure(&store);
         let address = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
@@ -159,7 +161,7 @@ impl RunningNode {
             disk: disk.clone(),
             join: settings.join.as_ref().map(|join| Join {
                 addresses: join.0.iter().map(ToString::to_string).collect(),
-                requires_tokens: settings.require_tokens,
+                requires_tokens: settings.require_tokens || closure.closes(settings, false),
                 learner: settings.learner,
             }),
         };
@@ -173,7 +175,7 @@ impl RunningNode {
                 });
             }
         };
-        let rules = access_rules(settings, raft.members().len(), first_start.has_admin_token());
+        let rules = access_rules(settings, raft.members().len(), &closure);
         if let (Err(why), Some(_)) = (rules.check_accepts_peers(), Ownership::of(&store)) {
             raft.shutdown().await;
             stop_store(store).await;

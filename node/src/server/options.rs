@@ -13,6 +13,7 @@ use kv_replica::service::AccessRules;
 use kv_vfs::Objects;
 use kv_vlog::{Compression, OnFatal};
 
+use super::closure::Closure;
 use crate::config::{ColdSettings, Settings};
 
 pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal: OnFatal) -> Options {
@@ -72,12 +73,13 @@ pub(super) fn cold_options(settings: &ColdSettings, objects: Arc<dyn Objects>, h
 }
 
 /// Returns the callers that a node accepts. `members`: number of the members that the data directory names.
-pub(super) fn access_rules(settings: &Settings, members: usize, has_admin_token: bool) -> AccessRules {
+pub(super) fn access_rules(settings: &Settings, members: usize, closure: &Closure) -> AccessRules {
     let tls = &settings.tls;
     let has_key = settings.s3.access_key.is_some();
     let listed = settings.initial_cluster.as_ref().map_or(0, |cluster| cluster.members().len());
     let is_single = members.max(listed) <= 1 && settings.join.is_none();
-    let is_protected = has_key || has_admin_token && settings.require_tokens;
+    let is_closed = closure.closes(settings, is_single);
+    let is_protected = has_key || is_closed;
     let is_exposed = is_protected && !tls.is_on() && !settings.insecure_peers;
     if is_exposed && !is_single {
         tracing::warn!(
@@ -92,9 +94,10 @@ pub(super) fn access_rules(settings: &Settings, members: usize, has_admin_token:
         format!("--tls-ca {} --tls-cert {} --tls-key {}", shown(&tls.ca), shown(&tls.cert), shown(&tls.key))
     });
     AccessRules {
-        requires_tokens: settings.require_tokens,
+        tokens: closure.token_rule(settings, is_single),
         refuses_peers: is_exposed && is_single,
         has_key,
+        is_closed,
         certificate_options,
     }
 }
@@ -103,7 +106,6 @@ pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
     let Settings { web, s3, limits, .. } = settings;
     let hosts = web.hosts.iter().flat_map(|hosts| hosts.0.clone());
     GatewayOptions {
-        requires_tokens: settings.require_tokens,
         has_tls: settings.tls.is_on(),
         hosts: hosts.chain([settings.listen.host().into()]).collect(),
         origins: web.origins.iter().flat_map(|origins| origins.0.clone()).collect(),

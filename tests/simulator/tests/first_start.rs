@@ -10,7 +10,7 @@ use kv_api::transport::{ConnectionRefusal, PreambleError, Service};
 use kv_client::{Client, Error, Token, UserRole};
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::s3::S3Client;
-use kv_tests::wait;
+use kv_tests::{next_node, noise, wait};
 
 use crate::ranges::Groups;
 use crate::users::user;
@@ -20,6 +20,10 @@ const TOKEN_FILE: &str = "/data/node-admin.token";
 
 fn with_key(cluster: SimulatedCluster) -> SimulatedCluster {
     cluster.setting("s3.access_key", "app").setting("s3.secret_key", PASSWORD)
+}
+
+fn without_key(cluster: SimulatedCluster) -> SimulatedCluster {
+    cluster.setting("s3.access_key", "").setting("s3.secret_key", "")
 }
 
 /// Returns a client with the token in the data directory of a node, once the node has applied its settings.
@@ -110,8 +114,8 @@ fn single_node_with_a_key_refuses_other_nodes_until_a_setting_allows_them() {
         let admin = administrator(&world, &mut node, 1).await.admin();
         // The protection outlasts the key in the settings.
         node.kill(1);
-        let mut node =
-            node.setting("s3.access_key", "").setting("s3.secret_key", "").setting("require_tokens", true);
+        node.disk(1).vfs().remove(Path::new(TOKEN_FILE)).unwrap();
+        let mut node = without_key(node);
         node.launch(1).await;
         let of_nodes =
             || kvnode::service::services().into_iter().filter(|service| *service >= Service::PEER_FIRST);
@@ -126,7 +130,9 @@ fn single_node_with_a_key_refuses_other_nodes_until_a_setting_allows_them() {
         ] {
             assert!(refused.unwrap_err().to_string().contains("insecure_peers"));
         }
+        node.kill(1);
         let mut node = with_key(node).setting("insecure_peers", true);
+        node.launch(1).await;
         restart(&world, &mut node, 1).await.admin().change_members(&add, false).await.unwrap();
 
         // It is no single node any more, although its settings name no other.
@@ -137,6 +143,38 @@ fn single_node_with_a_key_refuses_other_nodes_until_a_setting_allows_them() {
         }
         assert!(world.log().contains("can act as another node"));
     });
+}
+
+/// Catches: a node with a new disk that serves everyone the data which it has received, by the log or by a transfer.
+#[test]
+fn node_with_a_new_disk_closes_when_the_data_arrives() {
+    for needs_transfer in [false, true] {
+        simulate(async |world| {
+            let mut cluster = with_key(world.nodes(3)).setting("raft.retained_log_bytes", "1MiB");
+            cluster.launch_all().await;
+            let leader = cluster.leader().await;
+            let client = administrator(&world, &mut cluster, leader).await;
+            client.put("shop/payroll", "private").await.unwrap();
+            if needs_transfer {
+                for number in 0..40 {
+                    client.put(number.to_string(), noise(number, 256 << 10)).await.unwrap();
+                }
+                client.admin().flush().await.unwrap();
+                cluster.wait_for_purge(leader, 30).await;
+            }
+            let new = next_node(leader);
+            let mut cluster = without_key(cluster);
+            cluster.empty_disk(new);
+            client.admin().replace_node(new, new, &cluster.address(new)).await.unwrap();
+            cluster.launch(new).await;
+            let is_closed = async || {
+                let status = cluster.s3(new).ask("GET /shop/payroll").await.status;
+                assert_ne!(status, 200);
+                cluster.metric(new, "kvnode_tokens_required") > 0.0
+            };
+            wait().until(is_closed, |is_closed| *is_closed).await;
+        });
+    }
 }
 
 /// Catches: an operator who cannot replace a stolen key.

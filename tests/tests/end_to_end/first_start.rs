@@ -48,9 +48,9 @@ fn secrets_stay_on_the_node_and_its_restored_copy_stays_closed() {
     shown += &node.terminate().stderr;
     assert!(!shown.contains(PASSWORD) && !shown.contains(&token[7..70]));
 
-    let open = Node::start(&path("restored"));
-    open.process.wait_for_log("gives all rights to clients without a token");
-    open.terminate().expect_code(0);
+    let copy = Node::start(&path("restored"));
+    copy.kvadmin(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
+    copy.terminate().expect_code(0);
     inside(&start(&path("restored")), "get shop/").expect_code(0);
     let node = start(&path("data"));
     inside(&node, "get shop/").expect_code(0);

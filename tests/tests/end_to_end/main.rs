@@ -15,6 +15,7 @@ mod browsers;
 mod buckets;
 mod chromium;
 mod clean_stop;
+mod closed;
 mod cold;
 mod connections;
 mod crash_loop;

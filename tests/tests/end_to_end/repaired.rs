@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kv_tests::{NO_NODE, Node, files, kvadmin};
+use kv_tests::{Launch, NO_NODE, Node, files, kvadmin};
 
 /// Catches: a repaired directory that no node can start on, that lacks data, or that still belongs to the
 /// old cluster.
@@ -124,7 +124,8 @@ fn buckets_whose_settings_are_lost_are_named() {
     let report =
         kvadmin(NO_NODE, ["repair", copy.to_str().unwrap(), "--into", new.to_str().unwrap()]).expect_code(6);
     assert!(report.contains("lost: the settings of the bucket vault"), "{report}");
-    let node = Node::start(&new);
+    // The lost tables may have had users.
+    let node = Launch::new(&new).setting("require_tokens", false).start();
     let health = || node.kvadmin(["cluster", "health"]).expect_code(0);
     assert!(health().contains("the bucket vault has a keep rule, but has lost its settings"));
     node.kvadmin("bucket set vault --keep-versions forever".split(' ')).expect_code(0);

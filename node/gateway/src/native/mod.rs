@@ -72,7 +72,7 @@ impl<'c> NativeApi<'c> {
             Action::Batch | Action::List(_) | Action::ListVersions(_) | Action::Ask(_) => true,
             _ => false,
         };
-        if takes_memory && (token.is_some() || self.gateway.requires_tokens) {
+        if takes_memory && (token.is_some() || host.requires_tokens()) {
             client.check_token().await?;
         }
         match action {

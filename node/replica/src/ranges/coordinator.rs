@@ -27,8 +27,9 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports, problem};
+use super::terms::OwnTerms;
 use super::watch::StoreWatch;
-use super::wire::{GroupTerms, ReportDetail, SharedUsers};
+use super::wire::{ReportDetail, SharedUsers};
 
 const LOG: &str = "kvnode::ranges::coordinator";
 
@@ -44,7 +45,7 @@ pub(crate) struct Coordinator {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
     buckets: Arc<BucketSharing>,
-    terms: GroupTerms,
+    terms: OwnTerms,
     watch: Arc<StoreWatch>,
     /// Held by a command, and while the planner starts a move. It has the time until which the planner starts none.
     turn: tokio::sync::Mutex<Instant>,
@@ -66,7 +67,7 @@ impl Coordinator {
         group: Arc<OwnGroup>,
         links: Arc<GroupLinks>,
         buckets: Arc<BucketSharing>,
-        terms: GroupTerms,
+        terms: OwnTerms,
         watch: Arc<StoreWatch>,
     ) -> Self {
         Self {
@@ -269,7 +270,7 @@ impl Coordinator {
             let place = MappedGroup { is_draining: known.is_draining, ..new.place };
             return if store.of(id).is_ok() { Ok(()) } else { self.record_group(id, place).await };
         }
-        check_new_group(&store, &self.terms, id, &new)?;
+        check_new_group(&store, &self.terms.current(), id, &new)?;
         self.buckets.prepare_new_group(&any).await.map_err(unreachable)?;
         if !is_founded {
             self.found().await?;

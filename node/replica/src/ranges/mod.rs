@@ -29,6 +29,7 @@ mod space;
 mod state;
 mod status;
 mod survey;
+mod terms;
 mod uploads;
 mod users;
 mod watch;
@@ -58,11 +59,12 @@ use self::responder::GroupResponder;
 use self::space::GroupSpace;
 pub(crate) use self::state::{GroupState, PastState, kept_span};
 use self::survey::Surveyor;
+use self::terms::OwnTerms;
 use self::watch::StoreWatch;
-use self::wire::GroupTerms;
 pub(crate) use self::wire::{BucketBytes, GROUPS, GroupPeer, GroupPeerResponse};
 use crate::metrics::Metrics;
 use crate::raft::RaftNode;
+use crate::users::TokenRule;
 
 /// All parts of ranges on one node.
 pub struct Ranges {
@@ -79,12 +81,12 @@ pub struct Ranges {
 }
 
 impl Ranges {
-    pub(crate) fn new(raft: RaftNode, limits: &Limits, requires_tokens: bool) -> Arc<Self> {
+    pub(crate) fn new(raft: RaftNode, limits: &Limits, tokens: TokenRule) -> Arc<Self> {
         let links = Arc::new(GroupLinks::new(raft.core().peers().dialer.clone()));
         let group = Arc::new(OwnGroup::new(raft));
         Ownership::drop_past_of(group.store(), state::without_past);
         let cold_url = group.store().options().cold.objects.as_ref().map(|objects| objects.url());
-        let terms = GroupTerms { limits: limits.clone(), requires_tokens, cold_url };
+        let terms = OwnTerms::new(limits.clone(), tokens, cold_url);
         let gate = Arc::new(RangeGate::new(group.clone()));
         let space = Arc::new(GroupSpace::new(group.clone()));
         let watch = Arc::<StoreWatch>::default();

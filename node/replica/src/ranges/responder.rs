@@ -22,9 +22,10 @@ use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
 use super::state::GroupState;
 use super::survey::Surveyor;
+use super::terms::OwnTerms;
 use super::wire::{
     BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupFacts, GroupPeer, GroupReport,
-    GroupTerms, MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
+    MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
 use crate::users::Provision;
 
@@ -37,7 +38,7 @@ pub(crate) struct GroupResponder {
     surveyor: Arc<Surveyor>,
     buckets: Arc<BucketSharing>,
     provisioner: Provisioner,
-    terms: GroupTerms,
+    terms: OwnTerms,
 }
 
 impl GroupResponder {
@@ -48,7 +49,7 @@ impl GroupResponder {
         surveyor: Arc<Surveyor>,
         buckets: Arc<BucketSharing>,
         provisioner: Provisioner,
-        terms: GroupTerms,
+        terms: OwnTerms,
     ) -> Self {
         Self { group, mover, receiver, surveyor, buckets, provisioner, terms }
     }
@@ -70,7 +71,7 @@ impl GroupPeer for GroupResponder {
             }
         };
         let member_of = state.map(|state| (state.record().map.store, state.record().group));
-        Ok(ClusterDescription { place: self.group.place(), terms: self.terms, member_of, has_keys })
+        Ok(ClusterDescription { place: self.group.place(), terms: self.terms.current(), member_of, has_keys })
     }
 
     async fn enroll(self, context: Context, group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError> {
@@ -122,13 +123,13 @@ impl GroupPeer for GroupResponder {
         let report = GroupReport {
             users_hash,
             place: self.group.place(),
-            cold_url: self.terms.cold_url.clone(),
+            cold_url: self.terms.current().cold_url,
             claim_number: claim.number,
             stamp: map.stamp(),
             map: map.is_newer_than(&known).then(|| map.clone()),
             ..report
         };
-        Ok((report, GroupFacts { terms: Some(self.terms), ..facts }))
+        Ok((report, GroupFacts { terms: Some(self.terms.current()), ..facts }))
     }
 
     async fn weigh(self, _: Context, span: KeySpan) -> Result<u64, KvError> {

@@ -66,6 +66,10 @@ impl GatewayHost for Host {
         self.shared.raft.core().catch_up().is_current()
     }
 
+    fn requires_tokens(&self) -> bool {
+        self.shared.requires_tokens()
+    }
+
     fn unix_seconds(&self) -> u64 {
         self.shared.store.unix_ms() / 1000
     }

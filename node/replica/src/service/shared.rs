@@ -117,7 +117,7 @@ impl Shared {
         uploads: UploadLimits,
         buckets: BucketOptions,
     ) -> Arc<Self> {
-        let ranges = Ranges::new(raft.clone(), &limits, rules.requires_tokens());
+        let ranges = Ranges::new(raft.clone(), &limits, rules.tokens.clone());
         let overviews = Overviews::new(raft.clone(), store.clone(), ranges.clone());
         Arc::new(Self {
             raft,

@@ -3,6 +3,7 @@
 
 mod provision;
 mod s3_key;
+mod token_rule;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ pub(crate) use self::provision::ProvisionPlan;
 pub use self::provision::{ConfiguredKey, Provision};
 pub(crate) use self::s3_key::NODE_ADMIN_PREFIX;
 pub use self::s3_key::{AccessKey, Password};
+pub use self::token_rule::TokenRule;
 
 /// A user without the name, which is in the key. Each variant is a version of the format.
 #[derive(Clone, Debug, Serialize, Deserialize)]

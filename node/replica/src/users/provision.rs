@@ -276,6 +276,22 @@ mod tests {
         assert!(with_buckets(HISTORY_NAMES_MAX) && !with_buckets(HISTORY_NAMES_MAX + 1));
     }
 
+    /// Catches: a new layout of the history that opens a store, or closes one that has only buckets; a repaired store to
+    /// which no key can be applied.
+    #[test]
+    fn only_a_history_with_a_key_closes() {
+        use kv_lsm::KeyHistory;
+        assert_eq!(crate::users::key_of(HISTORY_NAME), KeyHistory::KEY);
+        assert_eq!(crate::raft::features::PROVISIONING.key(), KeyHistory::FEATURE_KEY);
+        let of_buckets = History { buckets: ["shop".into()].into(), ..History::default() };
+        assert!(!KeyHistory::closes(&of_buckets.encode().unwrap()));
+        for before in [of_buckets.encode().unwrap(), KeyHistory::STAND_IN.into()] {
+            let users = &mut StoredUsers([(HISTORY_NAME.into(), (before, 1))].into());
+            assert_eq!(start(users, "1", "shop", "password"), None);
+            assert!(KeyHistory::closes(users.value(HISTORY_NAME).unwrap()));
+        }
+    }
+
     #[test]
     fn history_has_the_documented_bytes_and_is_no_user() {
         let key = KeyDigest { access_key: "k".into(), password_hash: vec![7] };

@@ -211,7 +211,7 @@ impl Guard {
     /// Fails unless the token still belongs to this user, with the same rights. Needs no barrier: the handler has read
     /// nothing newer than the users that this node knows now.
     async fn confirm(&self, user: Option<Arc<User>>) -> Result<(), KvError> {
-        let Some(token) = &self.token else { return Ok(()) };
+        let Some(token) = &self.token else { return self.check_without_token().await };
         match self.find(token).await? {
             None => Err(texts::unknown_token()),
             // The rights of the public are not in its user.
@@ -231,13 +231,7 @@ impl Guard {
                 return Ok(self.node.clone());
             }
             access.requests_without_token.fetch_add(1, Ordering::Relaxed);
-            return match access.rules.requires_tokens() {
-                true if Box::pin(has_no_users(&self.shared)).await => {
-                    Err(texts::no_users(&access.rules.first_user_advice()))
-                }
-                true => Err(texts::no_token()),
-                false => Ok(None),
-            };
+            return self.check_without_token().await.map(|()| None);
         };
         if let Some(user) = self.find(token).await? {
             return Ok(Some(user));
@@ -246,6 +240,17 @@ impl Guard {
         Box::pin(self.shared.raft.read_barrier()).await?;
         let user = self.find(token).await?;
         user.map(Some).ok_or_else(texts::unknown_token)
+    }
+
+    /// Fails if the client needs a token.
+    async fn check_without_token(&self) -> Result<(), KvError> {
+        if self.node.is_some() || !super::requires_tokens(&self.shared).await? {
+            Ok(())
+        } else if Box::pin(has_no_users(&self.shared)).await {
+            Err(texts::no_users(&self.shared.access.rules.first_user_advice()))
+        } else {
+            Err(texts::no_token())
+        }
     }
 
     /// Returns the user with this token. Searches the users only if they have changed since the last request.

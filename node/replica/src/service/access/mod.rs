@@ -16,9 +16,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use kv_api::KvError;
 use kv_api::audit::{AuditLog, Auditor};
+use kv_api::cause::texts::WAY_IN;
 use kv_api::host::S3User;
 use kv_api::users::{Token, TokenHash, User};
-use kv_lsm::{Store, StoreError};
+use kv_lsm::{KeyHistory, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -125,7 +126,8 @@ impl Access {
     }
 }
 
-/// Logs a warning if the setting `require_tokens` does not suit the users of the cluster.
+/// Waits until the node has caught up, and ends the time in which its data can close it. Logs a warning if the result does
+/// not suit the users of the cluster.
 #[inline(never)]
 pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
@@ -133,8 +135,11 @@ pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
         while shared.raft.read_barrier().await.is_err() {
             sleep(RETRY_INTERVAL).await;
         }
-        let Ok(known) = current_users(shared).await else { return };
         let rules = shared.access.rules();
+        if requires_tokens(shared).await.is_ok() {
+            rules.tokens.stop_following();
+        }
+        let Ok(known) = current_users(shared).await else { return };
         let has_users = rules.has_key() || !known.users.is_empty();
         if rules.requires_tokens() && !has_users {
             let advice = rules.first_user_advice();
@@ -146,6 +151,21 @@ pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
             );
         }
     })
+}
+
+/// Returns true if tokens are required, by all that this node has applied.
+async fn requires_tokens(shared: &Arc<Shared>) -> Result<bool, KvError> {
+    let rule = &shared.access.rules.tokens;
+    let changes = shared.raft.system_changes();
+    if rule.needs_check(is_settled(changes).then_some(changes)) {
+        let call = ClientCall::without_request(shared.clone());
+        if !Box::pin(call.read_store(|store| KeyHistory::is_closed(store))).await? {
+            rule.found_open(changes);
+        } else if rule.close() {
+            tracing::warn!(target: LOG, "this node has received the data of a closed store, and now requires tokens; {WAY_IN}");
+        }
+    }
+    Ok(rule.is_required())
 }
 
 /// Returns true if this node knows no users, and not because it is behind.
