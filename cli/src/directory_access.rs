@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kv_api::cause::texts::WAY_IN;
 use kv_lsm::key::InternalValue;
-use kv_lsm::{KeyHistory, ScanRange, VersionUse};
+use kv_lsm::{ScanRange, SettingsHistory, VersionUse};
 use kv_vlog::USER_PREFIX;
 
 use crate::offline::OfflineDirectory;
@@ -34,8 +34,8 @@ impl DirectoryAccess {
             replayed.visit(&ScanRange::prefix(USER_PREFIX), |version| {
                 access = access.max(match &version.value {
                     _ if version.usage != VersionUse::Live => Self::Open,
-                    _ if version.key != KeyHistory::KEY => Self::BySetting,
-                    InternalValue::Inline(record, _) if !KeyHistory::closes(record) => Self::Open,
+                    _ if version.key != SettingsHistory::KEY => Self::BySetting,
+                    InternalValue::Inline(record, _) if !SettingsHistory::closes(record) => Self::Open,
                     _ => Self::Closed,
                 });
             })

@@ -210,7 +210,6 @@ pub mod journal;
 pub mod keeping;
 #[doc(hidden)]
 pub mod key;
-mod key_history;
 mod key_space;
 mod log_clock;
 #[doc(hidden)]
@@ -223,6 +222,7 @@ mod parts;
 mod read;
 #[doc(hidden)]
 pub mod repair;
+mod settings_history;
 mod store;
 #[doc(hidden)]
 pub mod table;
@@ -292,8 +292,6 @@ pub use gc::repairs::DamagedValue;
 #[doc(hidden)]
 pub use gc::state::PointerRewriter;
 #[doc(hidden)]
-pub use key_history::KeyHistory;
-#[doc(hidden)]
 pub use kv_manifest::{KeySpaces, ManifestState, SegmentMeta};
 #[doc(hidden)]
 pub use kv_vlog::{Position, Verified};
@@ -307,6 +305,8 @@ pub use read::cold_ahead::ColdReadAhead;
 pub use read::held::{HeldCensus, HeldValue};
 #[doc(hidden)]
 pub use read::versions::{KeptVersion, VersionUse};
+#[doc(hidden)]
+pub use settings_history::SettingsHistory;
 #[doc(hidden)]
 pub use store::{
     COUNTER_BYTES_END, Census, ChangeListStats, DiskMap, DiskPart, DiskParts, DiskSpace, EntryEffect,

@@ -61,14 +61,14 @@ impl<'a> Build<'a> {
         let state = FoundState { tables, scratch, salvaged: *salvaged, lost, seq_max, time: log.time };
         let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
         let closing = inventory.closing.map(|evidence| evidence.stand_in(state, log.complete_from, report));
-        let key_history = closing.transpose()?.flatten();
+        let settings_history = closing.transpose()?.flatten();
         let values = ValueCopier::open(inventory, report);
         Self { state, sources, values, key_spaces, undecided, into, report, progress, each_key, total_bytes }
-            .pass(key_history)
+            .pass(settings_history)
     }
 
-    /// `key_history`: a record that the new store gets in place of that of the old one.
-    fn pass(mut self, mut key_history: Option<NewestVersion>) -> Result<(), StoreError> {
+    /// `settings_history`: a record that the new store gets in place of that of the old one.
+    fn pass(mut self, mut settings_history: Option<NewestVersion>) -> Result<(), StoreError> {
         let sources = self.sources;
         let mut keys = ExistingKeys::new(self.state);
         let mut histories = ObjectHistories::new(self.state, &sources.log);
@@ -81,7 +81,7 @@ impl<'a> Build<'a> {
                 continue;
             }
             self.add_marker(histories.move_to(Some(&found.key), &self.values)?)?;
-            if let Some(record) = key_history.take_if(|record| record.key <= found.key) {
+            if let Some(record) = settings_history.take_if(|record| record.key <= found.key) {
                 let is_replaced = record.key == found.key;
                 self.add(record)?;
                 if is_replaced {
@@ -113,7 +113,7 @@ impl<'a> Build<'a> {
             }
         }
         self.add_marker(histories.move_to(None, &self.values)?)?;
-        if let Some(record) = key_history {
+        if let Some(record) = settings_history {
             self.add(record)?;
         }
         self.take_undecided(None);

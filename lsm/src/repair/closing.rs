@@ -1,4 +1,4 @@
-//! Keeps a store closed whose [`KeyHistory`] is lost.
+//! Keeps a store closed whose [`SettingsHistory`] is lost.
 
 use bytes::Bytes;
 use kv_vlog::Expiry;
@@ -8,8 +8,8 @@ use super::found::RepairReport;
 use super::newest::{ExistingKeys, FoundState, NewestVersion};
 use crate::error::StoreError;
 use crate::key::InternalValue;
-use crate::key_history::KeyHistory;
 use crate::read::values::ScanRange;
+use crate::settings_history::SettingsHistory;
 
 /// Start of the keys that each node writes at its first start.
 const FEATURE_PREFIX: &[u8] = b"\0kv/feature/";
@@ -30,14 +30,14 @@ impl ClosingEvidence {
         complete_from: u64,
         report: &mut RepairReport,
     ) -> Result<Option<NewestVersion>, StoreError> {
-        let key = Bytes::from_static(KeyHistory::KEY);
+        let key = Bytes::from_static(SettingsHistory::KEY);
         let mut keys = ExistingKeys::new(state);
         let features = ScanRange::prefix(FEATURE_PREFIX);
         keys.skip_to(&features.from)?;
         let has_features = keys.next_before(features.to.as_ref())?.is_some();
-        let was_announced = keys.find(&Bytes::from_static(KeyHistory::FEATURE_KEY))?.is_some();
+        let was_announced = keys.find(&Bytes::from_static(SettingsHistory::FEATURE_KEY))?.is_some();
         let found = keys.find(&key)?;
-        let closes = |copy: &InternalValue| matches!(copy, InternalValue::Inline(record, _) if KeyHistory::closes(record));
+        let closes = |copy: &InternalValue| matches!(copy, InternalValue::Inline(record, _) if SettingsHistory::closes(record));
         if found.iter().flat_map(|found| &found.copies).any(closes) {
             return Ok(None);
         }
@@ -52,7 +52,8 @@ impl ClosingEvidence {
         report.notes.push(
             "users may be lost, and with them the record that shows whether the store was closed: it counts as closed".into(),
         );
-        let copies = vec![InternalValue::Inline(Bytes::from_static(KeyHistory::STAND_IN), Expiry::NEVER)];
+        let copies =
+            vec![InternalValue::Inline(Bytes::from_static(SettingsHistory::STAND_IN), Expiry::NEVER)];
         Ok(Some(NewestVersion { key, seq: state.seq_max, copies, ..NewestVersion::default() }))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kv_api::blocking::run_blocking;
 use kv_api::cause::texts::WAY_IN;
-use kv_lsm::{KeyHistory, Store};
+use kv_lsm::{SettingsHistory, Store};
 use kv_replica::TokenRule;
 
 use crate::config::Settings;
@@ -29,7 +29,7 @@ impl Closure {
             return Self::TokenFile;
         }
         let store = store.clone();
-        match run_blocking(move || KeyHistory::is_closed(&store)).await {
+        match run_blocking(move || SettingsHistory::is_closed(&store)).await {
             Ok(Ok(true)) => Self::Recorded,
             Ok(Ok(false)) => Self::NoKey,
             Ok(Err(error)) => Self::Unreadable(error.to_string()),

@@ -148,40 +148,38 @@ fn single_node_with_a_key_refuses_other_nodes_until_a_setting_allows_them() {
 /// Catches: a node with a new disk that serves everyone the data which it has received.
 #[test]
 fn node_with_a_new_disk_is_closed_by_the_log() {
-    new_disk_closes(false);
+    simulate(async |world| new_disk_closes(world, false).await);
 }
 
 #[test]
 fn node_with_a_new_disk_is_closed_by_a_transfer() {
-    new_disk_closes(true);
+    simulate(async |world| new_disk_closes(world, true).await);
 }
 
-fn new_disk_closes(needs_transfer: bool) {
-    simulate(async move |world| {
-        let mut cluster = with_key(world.nodes(3)).setting("raft.retained_log_bytes", "1MiB");
-        cluster.launch_all().await;
-        let leader = cluster.leader().await;
-        let client = administrator(&world, &mut cluster, leader).await;
-        client.put("shop/payroll", "private").await.unwrap();
-        if needs_transfer {
-            for number in 0..40 {
-                client.put(number.to_string(), noise(number, 256 << 10)).await.unwrap();
-            }
-            client.admin().flush().await.unwrap();
-            cluster.wait_for_purge(leader, 30).await;
+async fn new_disk_closes(world: World, needs_transfer: bool) {
+    let mut cluster = with_key(world.nodes(3)).setting("raft.retained_log_bytes", "1MiB");
+    cluster.launch_all().await;
+    let leader = cluster.leader().await;
+    let client = administrator(&world, &mut cluster, leader).await;
+    client.put("shop/payroll", "private").await.unwrap();
+    if needs_transfer {
+        for number in 0..40 {
+            client.put(number.to_string(), noise(number, 256 << 10)).await.unwrap();
         }
-        let new = next_node(leader);
-        let mut cluster = without_key(cluster);
-        cluster.empty_disk(new);
-        client.admin().replace_node(new, new, &cluster.address(new)).await.unwrap();
-        cluster.launch(new).await;
-        let is_closed = async || {
-            let status = cluster.s3(new).ask("GET /shop/payroll").await.status;
-            assert_ne!(status, 200);
-            cluster.metric(new, "kvnode_tokens_required") > 0.0
-        };
-        wait().until(is_closed, |is_closed| *is_closed).await;
-    });
+        client.admin().flush().await.unwrap();
+        cluster.wait_for_purge(leader, 30).await;
+    }
+    let new = next_node(leader);
+    let mut cluster = without_key(cluster);
+    cluster.empty_disk(new);
+    client.admin().replace_node(new, new, &cluster.address(new)).await.unwrap();
+    cluster.launch(new).await;
+    let is_closed = async || {
+        let status = cluster.s3(new).ask("GET /shop/payroll").await.status;
+        assert_ne!(status, 200);
+        cluster.metric(new, "kvnode_tokens_required") > 0.0
+    };
+    wait().until(is_closed, |is_closed| *is_closed).await;
 }
 
 /// Catches: an operator who cannot replace a stolen key.

@@ -280,15 +280,15 @@ mod tests {
     /// which no key can be applied.
     #[test]
     fn only_a_history_with_a_key_closes() {
-        use kv_lsm::KeyHistory;
-        assert_eq!(crate::users::key_of(HISTORY_NAME), KeyHistory::KEY);
-        assert_eq!(crate::raft::features::PROVISIONING.key(), KeyHistory::FEATURE_KEY);
+        use kv_lsm::SettingsHistory;
+        assert_eq!(crate::users::key_of(HISTORY_NAME), SettingsHistory::KEY);
+        assert_eq!(crate::raft::features::PROVISIONING.key(), SettingsHistory::FEATURE_KEY);
         let of_buckets = History { buckets: ["shop".into()].into(), ..History::default() };
-        assert!(!KeyHistory::closes(&of_buckets.encode().unwrap()));
-        for before in [of_buckets.encode().unwrap(), KeyHistory::STAND_IN.into()] {
+        assert!(!SettingsHistory::closes(&of_buckets.encode().unwrap()));
+        for before in [of_buckets.encode().unwrap(), SettingsHistory::STAND_IN.into()] {
             let users = &mut StoredUsers([(HISTORY_NAME.into(), (before, 1))].into());
             assert_eq!(start(users, "1", "shop", "password"), None);
-            assert!(KeyHistory::closes(users.value(HISTORY_NAME).unwrap()));
+            assert!(SettingsHistory::closes(users.value(HISTORY_NAME).unwrap()));
         }
     }
 

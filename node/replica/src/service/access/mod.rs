@@ -19,7 +19,7 @@ use kv_api::audit::{AuditLog, Auditor};
 use kv_api::cause::texts::WAY_IN;
 use kv_api::host::S3User;
 use kv_api::users::{Token, TokenHash, User};
-use kv_lsm::{KeyHistory, Store, StoreError};
+use kv_lsm::{SettingsHistory, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -159,7 +159,7 @@ async fn requires_tokens(shared: &Arc<Shared>) -> Result<bool, KvError> {
     let changes = shared.raft.system_changes();
     if rule.needs_check(is_settled(changes).then_some(changes)) {
         let call = ClientCall::without_request(shared.clone());
-        if !Box::pin(call.read_store(|store| KeyHistory::is_closed(store))).await? {
+        if !Box::pin(call.read_store(|store| SettingsHistory::is_closed(store))).await? {
             rule.found_open(changes);
         } else if rule.close() {
             tracing::warn!(target: LOG, "this node has received the data of a closed store, and now requires tokens; {WAY_IN}");

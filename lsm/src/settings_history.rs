@@ -10,9 +10,9 @@ use crate::store::Store;
 
 /// The history of the settings that have created users and buckets.
 #[derive(Debug)]
-pub struct KeyHistory;
+pub struct SettingsHistory;
 
-impl KeyHistory {
+impl SettingsHistory {
     /// Key of the record.
     pub const KEY: &'static [u8] = USER_PREFIX;
     /// Record that a repair writes in place of a lost one. It names an access key that no user can have.
