@@ -16,6 +16,8 @@ services:
       KVNODE_INSECURE_PLAINTEXT: "true"
       KVNODE_S3_ACCESS_KEY: ${KVNODE_S3_ACCESS_KEY:-app}
       KVNODE_S3_SECRET_KEY: ${KVNODE_S3_SECRET_KEY:?set it to a password of 8 characters or more}
+      # With true, this key can neither remove versions nor change the settings of buckets.
+      KVNODE_S3_OBJECTS_ONLY: ${KVNODE_S3_OBJECTS_ONLY:-false}
       KVNODE_S3_BUCKETS: ${KVNODE_S3_BUCKETS:-shop}
       # Names that requests without a signature may use, such as reads of a public bucket.
       KVNODE_WEB_HOSTS: kvnode

@@ -17,6 +17,11 @@ pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
     }
     lines.extend(
         settings
+            .retention_max
+            .map(|limit| ("retention", format!("at most {limit}, except for administrators"))),
+    );
+    lines.extend(
+        settings
             .cors
             .iter()
             .map(|rule| ("origins", format!("{}: {}", rule.origins.join(" "), rule.methods.join(" ")))),

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use kv_api::buckets::{DefaultRetention, RetentionLimit};
 
 use super::keys::size;
-use super::versions::{KeepVersions, age, keep_versions};
+use super::versions::{KeepVersions, age, default_retention, keep_versions, retention_limit};
 
 /// S3 buckets and their settings.
 #[derive(Debug, Subcommand)]
@@ -69,9 +70,21 @@ pub struct SetBucket {
     /// keeps no further ones.
     #[arg(long, value_name = "TIME", value_parser = keep_versions, group = "change")]
     pub keep_versions: Option<KeepVersions>,
-    /// Let S3 clients lock versions. Afterwards, neither this nor versioning can be turned off.
+    /// Let S3 clients lock versions. Afterwards, neither this nor versioning can be turned off. Also set --retention-max.
     #[arg(long, group = "change")]
     pub object_lock: bool,
+    /// Let only administrators lock a version for longer than this time, such as 90d.
+    #[arg(long, value_name = "TIME", value_parser = retention_limit, group = "change")]
+    pub retention_max: Option<RetentionLimit>,
+    /// Remove that limit.
+    #[arg(long, group = "change", conflicts_with = "retention_max")]
+    pub no_retention_max: bool,
+    /// Lock each new version that has no retention of its own, such as governance:30d or compliance:1y. Needs object lock.
+    #[arg(long, value_name = "MODE:TIME", value_parser = default_retention, group = "change")]
+    pub default_retention: Option<DefaultRetention>,
+    /// Give new versions no retention. Existing ones keep theirs.
+    #[arg(long, group = "change", conflicts_with = "default_retention")]
+    pub no_default_retention: bool,
     /// Let everyone read the objects with this prefix in the bucket, without a key. '' is the whole bucket.
     #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change")]
     pub public: Vec<String>,

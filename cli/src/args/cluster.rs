@@ -204,7 +204,15 @@ pub enum User {
         /// Administrators always may.
         #[arg(long)]
         bypass_governance: bool,
+        /// Let the user put and delete objects, but not remove their versions, lift a legal hold, or change or delete a
+        /// bucket. In a bucket with --keep-versions, `kvadmin undo` then reverts what a thief of its token writes and deletes.
+        #[arg(long, conflicts_with = "bypass_governance")]
+        objects_only: bool,
     },
+    /// Change the rights of a user. Exit 4 if there is no such user.
+    ///
+    /// The token and all rights that no option names stay. The change also holds on open connections.
+    Set(SetUser),
     /// List the users with their roles and prefixes.
     List,
     /// Replace the token of a user, and print the new one. Exit 4 if there is no such user.
@@ -226,6 +234,39 @@ pub enum User {
         #[arg(long)]
         yes: bool,
     },
+}
+
+/// Options of `user set`.
+#[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("change").required(true).multiple(true)))]
+#[command(override_usage = "kvadmin user set <NAME> <OPTIONS>")]
+pub struct SetUser {
+    /// Name of the user.
+    pub name: String,
+    /// New role. Each includes those before it.
+    #[arg(long, value_enum, group = "change")]
+    pub role: Option<Role>,
+    /// Limit the rights to keys with this prefix, in place of all former prefixes. Can be given several times.
+    #[arg(long = "prefix", value_name = "PREFIX", value_parser = key(), group = "change")]
+    pub prefixes: Vec<Key>,
+    /// Extend the rights to all keys.
+    #[arg(long, group = "change", conflicts_with = "prefixes")]
+    pub all_keys: bool,
+    /// Forbid the user to remove versions, to lift legal holds, and to change or delete buckets.
+    #[arg(long, group = "change")]
+    pub objects_only: bool,
+    /// End that limit.
+    #[arg(long, group = "change", conflicts_with = "objects_only")]
+    pub no_objects_only: bool,
+    /// Let the user remove versions, and shorten their retention, despite a lock of the mode governance.
+    #[arg(long, group = "change", conflicts_with = "objects_only")]
+    pub bypass_governance: bool,
+    /// End that right.
+    #[arg(long, group = "change", conflicts_with = "bypass_governance")]
+    pub no_bypass_governance: bool,
+    /// Also demote the last administrator of all keys.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 /// Rights of a user.

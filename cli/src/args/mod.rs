@@ -25,7 +25,7 @@ pub use backup_job::BackupJob;
 pub use buckets::{Bucket, PruneBucket, SetBucket};
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
-    ManPages, Nodes, Restore, Stats, SupportBundle, Top, User, Verify,
+    ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, Verify,
 };
 pub use cold::{Cold, ColdLocation, ColdUrl};
 pub use encryption::KeyFileAction;

@@ -4,7 +4,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use chrono::{Local, TimeZone as _};
 use clap::Args;
-use kv_api::buckets::DAY_SECONDS;
+use kv_api::buckets::{DAY_SECONDS, DefaultRetention, RetentionLimit, RetentionPeriod};
+use kv_api::versions::LockMode;
 
 use super::keys::{Key, duration, key};
 use crate::progress::message;
@@ -127,13 +128,33 @@ pub(super) fn keep_versions(text: &str) -> Result<KeepVersions, String> {
     match text {
         "forever" => Ok(KeepVersions::Forever),
         "off" => Ok(KeepVersions::Off),
-        _ => duration(text)
-            .ok()
-            .filter(|time| time.as_secs() >= DAY_SECONDS)
-            .and_then(|time| time.as_secs().div_ceil(DAY_SECONDS).try_into().ok())
+        _ => days(text)
             .map(KeepVersions::Days)
             .ok_or_else(|| "write a time of at least one day, such as 30d or 1y; or forever, or off".into()),
     }
+}
+
+/// Parses a time of at least one day, and rounds it up to whole days.
+fn days(text: &str) -> Option<u32> {
+    let seconds = duration(text).ok()?.as_secs();
+    seconds.div_ceil(DAY_SECONDS).try_into().ok().filter(|_| seconds >= DAY_SECONDS)
+}
+
+/// Rounds as [`default_retention`] does, so that the same time for both is no conflict.
+pub(super) fn retention_limit(text: &str) -> Result<RetentionLimit, String> {
+    let seconds = age(text)?.as_secs();
+    Ok(RetentionLimit { seconds: days(text).map_or(seconds, |days| u64::from(days) * DAY_SECONDS) })
+}
+
+pub(super) fn default_retention(text: &str) -> Result<DefaultRetention, String> {
+    let parse = || {
+        let (mode, time) = text.split_once(':')?;
+        let mode = LockMode::parse(&mode.to_ascii_uppercase())?;
+        Some(DefaultRetention { mode, period: RetentionPeriod::Days(days(time)?) })
+    };
+    let retention = parse()
+        .ok_or("write governance or compliance, and a time of at least one day, such as governance:30d")?;
+    retention.period.check().map(|()| retention)
 }
 
 /// Parses an age. It needs a unit: `30` must not mean seconds to a command that removes data.

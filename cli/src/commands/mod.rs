@@ -22,6 +22,7 @@ mod key;
 mod key_versions;
 mod manifest;
 mod node;
+mod protection;
 mod put;
 mod ranges;
 mod recover;

@@ -230,7 +230,9 @@ fn may_have_settings(LostRange { from, to, .. }: &LostRange) -> bool {
 
 /// Returns the name of the bucket whose settings this key has.
 fn bucket_of_settings(key: &[u8]) -> Option<String> {
-    key.strip_prefix(BUCKET_PREFIX).filter(|name| !name.is_empty()).map(crate::keys::format)
+    // The name of the record with a bucket's limit of retentions goes on after a slash.
+    let name = key.strip_prefix(BUCKET_PREFIX)?.split(|byte| *byte == b'/').next();
+    name.filter(|name| !name.is_empty()).map(crate::keys::format)
 }
 
 /// Returns a lost or doubtful key as a line that begins with its `state`.

@@ -1,19 +1,21 @@
-//! `user add`, `user list`, `user rotate`, `user remove`.
+//! `user add`, `user set`, `user list`, `user rotate`, `user remove`.
 
 use std::io::ErrorKind;
 use std::path::Path;
 
+use kv_api::users::UserChange;
 use kv_client::{Client, Error, Token, User, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
 
+use super::protection;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::local::SecretFile;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
-use crate::{args, keys};
+use crate::{args, keys, question};
 
 const SHOWN_ONCE: &str = "store this token in a file that only its user can read: it is not shown again";
 
@@ -33,13 +35,44 @@ struct UserJson<'a> {
     access_key: Option<&'a str>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     bypass_governance: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    objects_only: bool,
 }
 
-/// Rights of a new user beside role and prefixes.
+/// Rights of a user beside role and prefixes.
 #[derive(Clone, Copy)]
 struct UserExtras {
     s3: bool,
     bypass_governance: bool,
+    objects_only: bool,
+}
+
+/// Names of the users whose rights differ from those of their role.
+struct SpecialUsers {
+    bypassing: Vec<String>,
+    objects_only: Vec<String>,
+}
+
+impl SpecialUsers {
+    async fn read(client: &Client) -> Result<Self, Error> {
+        let known = |names: Result<Vec<String>, Error>| match names {
+            // An older node has no such users.
+            Err(Error::Protocol { .. }) => Ok(Vec::new()),
+            names => names,
+        };
+        Ok(Self {
+            bypassing: known(client.admin().bypassing_users().await)?,
+            objects_only: known(client.admin().objects_only_users().await)?,
+        })
+    }
+
+    fn extras_of(&self, name: &String) -> UserExtras {
+        UserExtras {
+            s3: false,
+            bypass_governance: self.bypassing.contains(name),
+            objects_only: self.objects_only.contains(name),
+        }
+    }
 }
 
 impl<'a> UserJson<'a> {
@@ -54,13 +87,15 @@ impl<'a> UserJson<'a> {
             token_file: None,
             access_key: None,
             bypass_governance: false,
+            objects_only: false,
         }
     }
 
-    fn added(user: &'a User, extras: UserExtras) -> Self {
+    fn with_extras(user: &'a User, extras: UserExtras) -> Self {
         Self {
             access_key: extras.s3.then_some(&user.name),
             bypass_governance: extras.bypass_governance,
+            objects_only: extras.objects_only,
             ..Self::new(user)
         }
     }
@@ -73,8 +108,8 @@ impl<'a> UserJson<'a> {
 pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     match command {
-        args::User::Add { name, role, prefixes, out, s3, bypass_governance } => {
-            let extras = UserExtras { s3, bypass_governance };
+        args::User::Add { name, role, prefixes, out, s3, bypass_governance, objects_only } => {
+            let extras = UserExtras { s3, bypass_governance, objects_only };
             let prefixes = prefixes.into_iter().map(|prefix| prefix.0.into()).collect();
             let user = User { name, role: role.into(), prefixes };
             match out.filter(|path| path.as_os_str() != "-") {
@@ -85,6 +120,7 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
         args::User::Rotate { name, out } => {
             rotate(&client, &name, out.as_deref().filter(|path| path.as_os_str() != "-"), context).await
         }
+        args::User::Set(args) => set(&client, args, context).await,
         args::User::List => list(&client, context).await,
         args::User::Remove { name, yes } => remove(&client, &name, yes, context).await,
     }
@@ -92,8 +128,10 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
 
 /// Adds a user, and returns the token.
 async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<String, Failure> {
-    let UserExtras { s3, bypass_governance } = extras;
-    let added = if bypass_governance {
+    let UserExtras { s3, bypass_governance, objects_only } = extras;
+    let added = if objects_only {
+        client.admin().add_objects_only_user(user, s3).await
+    } else if bypass_governance {
         client.admin().add_bypassing_user(user, s3).await
     } else if s3 {
         client.admin().add_s3_user(user).await
@@ -102,21 +140,72 @@ async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<St
     };
     let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
     let token = added.map_err(|error| match error {
-        Error::Protocol { .. } if s3 || bypass_governance => failure_of_new_call(error),
+        Error::Protocol { .. } if s3 || bypass_governance || objects_only => failure_of_new_call(error),
         error => failure_with_advice(error, advice),
     })?;
     if s3 {
         message(&format!("for S3 clients, the access key is {}, and the secret key is the token", user.name));
         message("the cluster and its backups store this token: protect their files");
-        for prefix in user.prefixes.iter().filter(|prefix| !prefix.contains(&b'/')) {
-            let prefix = keys::format(prefix);
-            message(&format!(
-                "warning: the prefix {prefix} also opens buckets such as {prefix}-private; for one bucket, remove the user, \
-                 and add it with --prefix {prefix}/"
-            ));
-        }
+        warn_of_open_prefixes(user);
+    }
+    if objects_only {
+        protection::warn_of_gaps(client, user).await;
     }
     Ok(token.reveal())
+}
+
+/// Warns of the prefixes of an S3 user that select several buckets.
+fn warn_of_open_prefixes(user: &User) {
+    for prefix in user.prefixes.iter().filter(|prefix| !prefix.contains(&b'/')) {
+        let prefix = keys::format(prefix);
+        message(&format!(
+            "warning: the prefix {prefix} also opens buckets such as {prefix}-private; for one bucket, run `kvadmin user set \
+             {} --prefix {prefix}/`",
+            user.name
+        ));
+    }
+}
+
+async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Result<Exit, Failure> {
+    let switch = |on: bool, off: bool| (on || off).then_some(on);
+    let change = UserChange {
+        role: args.role.map(UserRole::from),
+        replaces_prefixes: args.all_keys || !args.prefixes.is_empty(),
+        prefixes: args.prefixes.into_iter().map(|prefix| prefix.0.into()).collect(),
+        bypasses_governance: switch(args.bypass_governance, args.no_bypass_governance),
+        is_objects_only: switch(args.objects_only, args.no_objects_only),
+    };
+    let name = &args.name;
+    let demotes = change.role.is_some_and(|role| role != UserRole::Admin) || !change.prefixes.is_empty();
+    if demotes && !args.yes && is_last_administrator(&client.admin().users().await?, name) {
+        message(&format!(
+            "{name} is the last administrator of all keys: without one, no token allows to change users and members"
+        ));
+        question::confirm("demote this user").await?;
+    }
+    // Before the change, by which the caller may demote itself.
+    let before = SpecialUsers::read(client).await?.extras_of(name);
+    let changed = client.admin().change_user(name, &change).await.map_err(|error| match error {
+        Error::Protocol { .. } => failure_of_new_call(error),
+        error => failure_with_advice(error, "you can repeat the command"),
+    })?;
+    let changed = changed.ok_or_else(|| no_such_user(name))?;
+    let user = &changed.user;
+    let extras = UserExtras {
+        s3: changed.has_secret_key,
+        bypass_governance: change.bypasses_governance.unwrap_or(before.bypass_governance),
+        objects_only: change.is_objects_only.unwrap_or(before.objects_only),
+    };
+    if extras.s3 {
+        warn_of_open_prefixes(user);
+    }
+    if extras.objects_only {
+        protection::warn_of_gaps(client, user).await;
+    }
+    let text =
+        format!("user {name} now has the role {}, for {}", role_text(user, extras), prefixes_text(user));
+    context.out.result(&UserJson::with_extras(user, extras), &text)?;
+    Ok(Exit::Ok)
 }
 
 /// Adds a user, and prints the token.
@@ -128,7 +217,7 @@ async fn add(
 ) -> Result<Exit, Failure> {
     let token = add_user(client, user, extras).await?;
     if context.out.is_json() {
-        context.out.json(&UserJson { token: Some(token), ..UserJson::added(user, extras) })?;
+        context.out.json(&UserJson { token: Some(token), ..UserJson::with_extras(user, extras) })?;
     } else {
         message(SHOWN_ONCE);
         context.out.line(&token)?;
@@ -157,7 +246,7 @@ async fn add_with_file(
     }
     let file = path.display().to_string();
     let text = format!("added user {}; the token is in {file}", user.name);
-    context.out.result(&UserJson { token_file: Some(file), ..UserJson::added(user, extras) }, &text)?;
+    context.out.result(&UserJson { token_file: Some(file), ..UserJson::with_extras(user, extras) }, &text)?;
     Ok(Exit::Ok)
 }
 
@@ -221,29 +310,32 @@ fn no_such_user(name: &str) -> Failure {
 
 async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
     let users = client.admin().users().await?;
-    let bypassing = match client.admin().bypassing_users().await {
-        // An older node has no such users.
-        Err(Error::Protocol { .. }) => Vec::new(),
-        names => names?,
-    };
+    let special = SpecialUsers::read(client).await?;
     if context.out.is_json() {
-        let documents: Vec<_> = users
-            .iter()
-            .map(|user| UserJson { bypass_governance: bypassing.contains(&user.name), ..UserJson::new(user) })
-            .collect();
+        let documents: Vec<_> =
+            users.iter().map(|user| UserJson::with_extras(user, special.extras_of(&user.name))).collect();
         context.out.json(&documents)?;
         return Ok(Exit::Ok);
     }
     let mut table =
         TextTable::new(&[("NAME", Align::Left), ("ROLE", Align::Left), ("PREFIXES", Align::Left)]);
-    for user in users {
-        let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| keys::format(prefix)).collect();
-        let prefixes = if prefixes.is_empty() { "all keys".into() } else { prefixes.join(", ") };
-        let bypass = if bypassing.contains(&user.name) { ", bypasses governance" } else { "" };
-        table.row(&mut context.out, vec![user.name, format!("{}{bypass}", user.role), prefixes])?;
+    for user in &users {
+        let role = role_text(user, special.extras_of(&user.name));
+        table.row(&mut context.out, vec![user.name.clone(), role, prefixes_text(user)])?;
     }
     table.end(&mut context.out)?;
     Ok(Exit::Ok)
+}
+
+fn role_text(user: &User, extras: UserExtras) -> String {
+    let bypass = if extras.bypass_governance { ", bypasses governance" } else { "" };
+    let limit = if extras.objects_only { ", objects-only" } else { "" };
+    format!("{}{bypass}{limit}", user.role)
+}
+
+fn prefixes_text(user: &User) -> String {
+    let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| keys::format(prefix)).collect();
+    if prefixes.is_empty() { "all keys".into() } else { prefixes.join(", ") }
 }
 
 async fn remove(client: &Client, name: &str, yes: bool, context: &mut Context) -> Result<Exit, Failure> {

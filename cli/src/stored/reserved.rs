@@ -1,7 +1,7 @@
 //! Keys that are reserved for the system, and their values. `docs/dev/format/objects.md` has the bytes.
 
 use bytes::Bytes;
-use kv_api::buckets::BucketSettings;
+use kv_api::buckets::{BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
 use kv_api::users::UserRole;
 use kv_lsm::Fork;
@@ -82,6 +82,10 @@ fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {
         let changes: u64 = postcard::from_bytes(value.strip_prefix(&[0])?).ok()?;
         return Some(format!("head of the bucket settings: {}", count(changes, "change")));
     }
+    if let Some(bucket) = str::from_utf8(name).ok().and_then(RetentionLimit::bucket_of) {
+        let limit = RetentionLimit::decode(value)?;
+        return Some(format!("bucket {}; retention at most {limit}", keys::format(bucket.as_bytes())));
+    }
     let settings = BucketSettings::decode(value).ok()?;
     let bucket =
         kv_client::BucketStatus { name: String::from_utf8_lossy(name).into(), settings, used_bytes: None };
@@ -134,17 +138,21 @@ fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
     let name = keys::format(name);
     let Some(value) = value else { return Some(format!("user {name}")) };
     let (kind, rest) = match (value.first()?, value.get(1 + SECRET_BYTES..)?) {
-        (0, rest) | (2, [0, rest @ ..]) => ("user", rest),
+        (0, rest) | (2 | 4, [0, rest @ ..]) => ("user", rest),
         (1, rest) => ("S3 user", rest),
         (3, rest) => ("S3 user with a password,", rest),
-        (2, [1, rest @ ..]) => ("S3 user", rest.get(SECRET_BYTES..)?),
+        (2 | 4, [1, rest @ ..]) => ("S3 user", rest.get(SECRET_BYTES..)?),
         _ => return None,
     };
-    let bypass = if value.starts_with(&[2]) { ", bypasses governance" } else { "" };
-    let (role, prefixes): (UserRole, Vec<Bytes>) = postcard::from_bytes(rest).ok()?;
+    let ((role, prefixes), rest): ((UserRole, Vec<Bytes>), _) = postcard::take_from_bytes(rest).ok()?;
+    let flag = match (value.first()?, rest) {
+        (2, _) | (4, [1, ..]) => ", bypasses governance",
+        (4, [_, 1, ..]) => ", objects-only",
+        _ => "",
+    };
     let prefixes =
         Vec::from_iter(prefixes.iter().map(|prefix| format!(", prefix '{}'", keys::format(prefix))));
-    Some(format!("{kind} {name}: role {role}{bypass}{}", prefixes.concat()))
+    Some(format!("{kind} {name}: role {role}{flag}{}", prefixes.concat()))
 }
 
 #[cfg(test)]

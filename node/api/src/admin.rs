@@ -10,7 +10,7 @@ use crate::{
     overview::{KeyHistory, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
-    users::{OwnUser, SecretKey, TokenHash, User},
+    users::{OwnUser, SecretKey, TokenHash, User, UserChange},
 };
 
 pub use crate::stats::GcTotals;
@@ -426,6 +426,16 @@ pub trait Admin {
     async fn collect_segment(segment: u64) -> Result<GcRun, KvError>;
     /// Changes this group's record of the backups to a target, and returns the record before. Only the leader accepts this call.
     async fn record_backup(target: String, event: BackupEvent) -> Result<Option<BackupRecord>, KvError>;
+    /// Adds a user who can neither remove versions nor change the settings of buckets; with a secret key, an S3 user.
+    async fn add_objects_only_user(
+        user: User,
+        token: TokenHash,
+        secret: Option<SecretKey>,
+    ) -> Result<(), KvError>;
+    /// Returns the names of these users.
+    async fn objects_only_users() -> Result<Vec<String>, KvError>;
+    /// Changes the rights of a user, and returns the user; `None`: there is none with this name.
+    async fn change_user(name: String, change: UserChange) -> Result<Option<OwnUser>, KvError>;
 }
 
 /// Keys that a node cannot read, as far as the caller may see them.

@@ -419,6 +419,23 @@ pub mod texts {
         ))
     }
 
+    /// Returns [`version_locked`] for a user who has asked to bypass governance, and lacks that right.
+    #[must_use]
+    pub fn bypass_refused(user: &str) -> KvError {
+        KvError::denied(format!(
+            "{VERSION_LOCKED} by a retention or a legal hold, which `kvadmin history KEY` shows, and user {user} lacks \
+             the right to bypass governance: see `kvadmin user set {user} --bypass-governance`"
+        ))
+    }
+
+    /// Returns the error for an action that an objects-only user may not take.
+    #[must_use]
+    pub fn objects_only(user: &str, action: &str) -> KvError {
+        KvError::denied(format!(
+            "user {user} is objects-only, and may not {action}: ask an administrator, or use another user"
+        ))
+    }
+
     /// Returns the error for the change of a missing version.
     #[must_use]
     pub fn no_such_version() -> KvError {

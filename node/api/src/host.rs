@@ -121,6 +121,8 @@ pub struct S3User {
     pub secret_key: String,
     /// Token with which a gateway makes the calls.
     pub token: String,
+    /// True if the service refuses each change of a bucket's settings to this user.
+    pub is_objects_only: bool,
 }
 
 impl std::fmt::Debug for S3User {

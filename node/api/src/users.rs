@@ -64,6 +64,23 @@ pub struct OwnUser {
     pub has_secret_key: bool,
 }
 
+/// New rights of a user. `None` keeps the present value.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserChange {
+    /// See [`User::role`].
+    pub role: Option<UserRole>,
+    /// True if `prefixes` replace those of the user.
+    pub replaces_prefixes: bool,
+    /// See [`User::prefixes`].
+    #[serde(deserialize_with = "crate::encoding::limited_list")]
+    pub prefixes: Vec<Bytes>,
+    /// True if a retention of the mode governance yields to the user.
+    pub bypasses_governance: Option<bool>,
+    /// True if the user can neither remove versions nor change the settings of buckets.
+    pub is_objects_only: Option<bool>,
+}
+
 impl User {
     /// Checks name and prefixes.
     ///

@@ -18,7 +18,7 @@ use kv_api::{
     overview::{KeyHistory, PrefixUsage},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
     stats::Stats,
-    users::{OwnUser, SecretKey, Token, User},
+    users::{OwnUser, SecretKey, Token, User, UserChange},
 };
 use tokio::time::Instant;
 
@@ -385,6 +385,42 @@ impl Admin {
     #[doc(hidden)]
     pub async fn bypassing_users(&self) -> Result<Vec<String>, Error> {
         self.call(&|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
+    }
+
+    /// Adds a user who can put and delete objects, but can neither remove their versions nor change the settings of a bucket.
+    /// `is_for_s3`: as with [`Admin::add_s3_user`].
+    ///
+    /// # Errors
+    /// See [`Admin::add_s3_user`]; [`Error::Protocol`] from an older node.
+    #[doc(hidden)]
+    pub async fn add_objects_only_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
+        let token = Token::new(rand::random());
+        let request = || AdminRequest::AddObjectsOnlyUser {
+            user: user.clone(),
+            token: token.hash(),
+            secret: is_for_s3.then(|| SecretKey::new(&token)),
+        };
+        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddObjectsOnlyUser)).await?;
+        Ok(token)
+    }
+
+    /// Returns the names of the objects-only users.
+    ///
+    /// # Errors
+    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    #[doc(hidden)]
+    pub async fn objects_only_users(&self) -> Result<Vec<String>, Error> {
+        self.call(&|| AdminRequest::ObjectsOnlyUsers {}, reply!(ObjectsOnlyUsers)).await
+    }
+
+    /// Changes the rights of a user, also on its open connections. Returns the user; `None`: there is none with this name.
+    ///
+    /// # Errors
+    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    #[doc(hidden)]
+    pub async fn change_user(&self, name: &str, change: &UserChange) -> Result<Option<OwnUser>, Error> {
+        let request = || AdminRequest::ChangeUser { name: name.into(), change: change.clone() };
+        self.ask_first_group(Repeat::WriteOnce, &request, reply!(ChangeUser)).await
     }
 
     /// Replaces the token of a user, and returns the user; `None`: there is none with this name. The caller makes the

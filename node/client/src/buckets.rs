@@ -1,6 +1,9 @@
 //! Calls for the settings of buckets and the tags of objects. The gateway and `kvadmin` make them.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
@@ -48,7 +51,7 @@ impl<'a> BucketCalls<'a> {
         Self { client }
     }
 
-    /// Returns all buckets that have settings, or only the one with this name.
+    /// Returns all buckets that have settings, or only the one with this name. Leaves out the limits of retentions.
     ///
     /// # Errors
     /// See [`Client::get`].
@@ -61,6 +64,25 @@ impl<'a> BucketCalls<'a> {
             Ok(BucketStatus { name, settings, used_bytes })
         };
         listed.into_iter().map(decode).collect()
+    }
+
+    /// Like [`BucketCalls::list`], but also asks for [`BucketSettings::retention_max`].
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn list_with_limits(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
+        let mut buckets = self.list(name).await?;
+        let request = || KvRequest::RetentionLimits { name: name.map(str::to_owned) };
+        let asking = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(RetentionLimits));
+        let limits = match asking.await {
+            // An older node has no limits.
+            Err(Error::Protocol { .. }) => BTreeMap::new(),
+            limits => BTreeMap::from_iter(limits?),
+        };
+        for bucket in &mut buckets {
+            bucket.settings.retention_max = limits.get(&bucket.name).copied();
+        }
+        Ok(buckets)
     }
 
     /// Returns the size of each of these buckets; `None` while a group still counts it: ask again later. A node counts a bucket

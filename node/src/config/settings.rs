@@ -250,6 +250,9 @@ section! {
     secret_key: Option<Password> = None, SettingKind::Secret;
     /// File with that password, in place of `s3.secret_key`. It is read at the start.
     secret_key_file: Option<PathBuf> = None, SettingKind::File;
+    /// Make that user objects-only at each start: it can neither remove versions nor change the settings of buckets. Only
+    /// `kvadmin user set --no-objects-only` ends that.
+    objects_only: bool = false, SettingKind::Switch;
     /// Buckets to create, at most 100. Each is created only once, so a deleted one stays deleted.
     buckets: Option<BucketNames> = None, SettingKind::Names;
     /// Host names whose subdomains name buckets: with `s3.example`, the host `photos.s3.example` is the bucket `photos`.

@@ -43,6 +43,9 @@ impl Settings {
         require(has_secret || !has_name, "s3.secret_key", || {
             "is not set: s3.access_key needs it, or s3.secret_key_file".into()
         })?;
+        require(has_name || !self.s3.objects_only, "s3.objects_only", || {
+            "needs s3.access_key: for another user, run `kvadmin user set NAME --objects-only`".into()
+        })?;
         require(has_name || !has_secret, "s3.access_key", || {
             "is not set: the secret key needs the name of its user".into()
         })

@@ -54,6 +54,7 @@ impl FirstStart {
                 access_key: access_key.to_string(),
                 password,
                 admin_token: token.hash(),
+                is_objects_only: s3.objects_only,
             });
         }
         let buckets = s3.buckets.clone().map(|names| names.0).unwrap_or_default();

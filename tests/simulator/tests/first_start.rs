@@ -7,6 +7,7 @@ use kv_api::members::MemberChange;
 use kv_api::ranges::{KeySpan, RangeCommand};
 use kv_api::transport::client::connect;
 use kv_api::transport::{ConnectionRefusal, PreambleError, Service};
+use kv_api::users::UserChange;
 use kv_client::{Client, Error, Token, UserRole};
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::s3::S3Client;
@@ -254,5 +255,29 @@ fn rotation_gives_no_further_rights() {
         let (removed, rotated) = tokio::join!(admin.remove_user("ann"), admin.rotate_user("ann", &new));
         assert!(removed.unwrap() && rotated.is_ok());
         assert_eq!(admin.rotate_user("ann", &new).await, Ok(None));
+    });
+}
+
+/// Catches: a setting that is lost on its way to the leader; a new key, or a node without the setting, that undoes a limit.
+#[test]
+fn configured_user_keeps_its_limits() {
+    simulate(async |world| {
+        let mut cluster = with_key(world.nodes(3)).start().await;
+        let follower = kv_tests::next_node(cluster.leader().await);
+        cluster.set(&[follower], "s3.objects_only", true);
+        let admin = restart(&world, &mut cluster, follower).await.admin();
+        assert_eq!(admin.objects_only_users().await.unwrap(), ["app"]);
+        let narrower =
+            UserChange { replaces_prefixes: true, prefixes: vec!["shop/".into()], ..UserChange::default() };
+        admin.change_user("app", &narrower).await.unwrap();
+        cluster.set(&[follower], "s3.objects_only", false);
+        cluster.set(&[follower], "s3.secret_key", "another password");
+        for name in ["app", "renamed"] {
+            cluster.set(&[follower], "s3.access_key", name);
+            let admin = restart(&world, &mut cluster, follower).await.admin();
+            assert_eq!(admin.objects_only_users().await.unwrap(), [name]);
+            assert!(admin.users().await.unwrap().contains(&user(name, UserRole::Write, "shop/")));
+            cluster.s3(follower).as_user(name, "another password").ask("PUT /shop").await.ok();
+        }
     });
 }

@@ -40,10 +40,23 @@ pub(super) fn changes(args: &SetBucket, before: &BucketSettings) -> Result<Vec<B
         }
     }
     changes.extend(rules.map(BucketChange::Lifecycle));
-    if args.object_lock {
-        changes.push(BucketChange::ObjectLock(before.versioning.and_then(|it| it.default_retention)));
+    changes.extend(object_lock(args, before)?);
+    if args.retention_max.is_some() || args.no_retention_max && before.retention_max.is_some() {
+        changes.push(BucketChange::RetentionMax(args.retention_max));
     }
     Ok(changes)
+}
+
+/// Object lock cannot be turned off, so only `--object-lock` turns it on.
+fn object_lock(args: &SetBucket, before: &BucketSettings) -> Result<Option<BucketChange>, Failure> {
+    if !args.object_lock && !before.versioning.is_some_and(|it| it.has_locks) {
+        let why =
+            "a default retention needs object lock, which cannot be turned off again: add --object-lock";
+        return if args.default_retention.is_some() { Err(Failure::new(Exit::Usage, why)) } else { Ok(None) };
+    }
+    let is_named = args.object_lock || args.default_retention.is_some() || args.no_default_retention;
+    let former = before.versioning.and_then(|it| it.default_retention).filter(|_| !args.no_default_retention);
+    Ok(is_named.then_some(BucketChange::ObjectLock(args.default_retention.or(former))))
 }
 
 /// Returns the rules by which all old versions stay for these days; `None`: for ever.

@@ -17,6 +17,7 @@ use kv_client::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect}
 
 use self::preview::RulePreview;
 use self::view::SizedBucket;
+use super::protection;
 use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
@@ -35,7 +36,8 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             return view::created(&bucket.name, is_new, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::List => {
-            let buckets = BucketCalls::new(&client).list(None).await.map_err(failure_of_new_call)?;
+            let buckets =
+                BucketCalls::new(&client).list_with_limits(None).await.map_err(failure_of_new_call)?;
             return view::list(&with_sizes(&client, buckets).await, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::Show(bucket) => {
@@ -46,6 +48,12 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             let before = find(&client, &args.bucket.name).await?;
             prefixes::warn_of_slips(&before.name, args.public.iter().chain(&args.expire));
             change(&client, &before, edits::changes(&args, &before.settings)?, args.yes, style).await?;
+            if args.keep_versions.is_some_and(|time| time != args::KeepVersions::Off) {
+                protection::warn_of_removers(&client, &before.name).await;
+            }
+            if args.object_lock && args.retention_max.or(before.settings.retention_max).is_none() {
+                message(&protection::unlimited_locks(&before.name));
+            }
             before.name
         }
         args::Bucket::Prune(args) => {
@@ -104,7 +112,8 @@ async fn with_sizes(client: &Client, buckets: Vec<BucketStatus>) -> Vec<SizedBuc
 
 /// Returns the settings of a bucket, which need not exist.
 async fn settings_of(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
-    let listed = BucketCalls::new(client).list(Some(name)).await.map_err(failure_of_new_call)?.pop();
+    let listed =
+        BucketCalls::new(client).list_with_limits(Some(name)).await.map_err(failure_of_new_call)?.pop();
     Ok(listed.unwrap_or_else(|| BucketStatus {
         name: name.into(),
         settings: BucketSettings::default(),
@@ -166,6 +175,9 @@ async fn change(
         .clone()
         .apply(name, settings, now)
         .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
+    if let Some(why) = after.retention_conflict() {
+        return Err(Failure::new(Exit::Refused, why));
+    }
     let is_new =
         |rule: &&LifecycleRule| rule.deletes_objects() && !settings.active_rules().any(|old| old == *rule);
     let new_rules: Vec<_> = after.active_rules().filter(is_new).cloned().collect();

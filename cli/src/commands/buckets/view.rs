@@ -38,6 +38,7 @@ struct BucketJson<'a> {
     versioning: Option<&'static str>,
     object_lock: bool,
     default_retention: Option<String>,
+    retention_max_seconds: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -91,6 +92,7 @@ impl<'a> BucketJson<'a> {
             versioning: settings.versioning.map(|it| if it.is_suspended { "suspended" } else { "enabled" }),
             object_lock: settings.versioning.is_some_and(|it| it.has_locks),
             default_retention: settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
+            retention_max_seconds: settings.retention_max.map(|limit| limit.seconds),
         }
     }
 }

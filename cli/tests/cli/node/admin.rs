@@ -29,7 +29,12 @@ impl State {
             {
                 return None;
             }
-            Request::AttachGroups { .. } | Request::AddBypassingUser { .. } | Request::BypassingUsers {} => {
+            Request::AttachGroups { .. }
+            | Request::AddBypassingUser { .. }
+            | Request::BypassingUsers {}
+            | Request::AddObjectsOnlyUser { .. }
+            | Request::ObjectsOnlyUsers {}
+            | Request::ChangeUser { .. } => {
                 return None;
             }
             Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),

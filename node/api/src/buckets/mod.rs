@@ -6,6 +6,7 @@ mod labels;
 mod lifecycle;
 mod old_versions;
 mod policy;
+mod retention_limit;
 mod size;
 mod versioning;
 
@@ -24,6 +25,7 @@ pub use self::lifecycle::{
 };
 pub use self::old_versions::{AgedVersion, VersionAges};
 pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};
+pub use self::retention_limit::RetentionLimit;
 pub use self::size::{BucketSize, SIZES_MAX};
 pub use self::versioning::{DefaultRetention, RetentionPeriod, Versioning};
 use crate::KvError;
@@ -72,6 +74,9 @@ pub struct BucketSettings {
     /// `None` if the bucket has never kept versions. The record has it beside the other settings.
     #[serde(skip)]
     pub versioning: Option<Versioning>,
+    /// Limit for the retentions of others than administrators. [`BucketSettings::encode`] leaves it out: it has its own record.
+    #[serde(skip)]
+    pub retention_max: Option<RetentionLimit>,
 }
 
 /// Each variant is a version of the format.
@@ -104,6 +109,8 @@ pub enum BucketChange {
     ObjectLock(Option<DefaultRetention>),
     /// Removes all settings, unless the bucket has versioning and is not empty. It must be the only change of its edit.
     Delete,
+    /// See [`BucketSettings::retention_max`]. Nodes of commit fe6043cd do not know this change.
+    RetentionMax(Option<RetentionLimit>),
 }
 
 /// Changes of one bucket, which all take effect, or none.
@@ -227,8 +234,20 @@ impl BucketSettings {
                 self.versioning = Some(Versioning::locked(self.versioning, retention)?);
             }
             BucketChange::Delete => self = Self::default(),
+            BucketChange::RetentionMax(limit) => self.retention_max = limit,
         }
         check_length(&self.encode()).map(|()| self)
+    }
+
+    /// Returns the reason if the default retention exceeds the limit. Each put would then lock its version for too long.
+    #[must_use]
+    pub fn retention_conflict(&self) -> Option<String> {
+        let retention = self.versioning?.default_retention?;
+        let limit = self.retention_max.filter(|limit| retention.period.seconds() > limit.seconds)?;
+        Some(format!(
+            "the default retention, {retention}, would exceed the limit of {limit}: choose a shorter one, or a higher limit \
+             with `kvadmin bucket set BUCKET --default-retention MODE:TIME --retention-max TIME`"
+        ))
     }
 
     /// Returns the rules that delete now.
@@ -324,6 +343,8 @@ impl fmt::Display for BucketChange {
             Self::ObjectLock(Some(retention)) => write!(f, "lock new versions: {retention}"),
             Self::ObjectLock(None) => f.write_str("enable object lock, without a default retention"),
             Self::Delete => f.write_str("delete the bucket"),
+            Self::RetentionMax(Some(limit)) => write!(f, "limit retentions to {limit}"),
+            Self::RetentionMax(None) => f.write_str("remove the limit of retentions"),
         }
     }
 }

@@ -122,4 +122,8 @@ pub trait Kv {
     /// Returns the share of this group in each of these buckets, which are named with their slash; `None` while the node
     /// counts one.
     async fn bucket_sizes(prefixes: Vec<Bytes>) -> Result<Vec<Option<crate::buckets::BucketSize>>, KvError>;
+    /// Returns the buckets that limit retentions, or only the one with this name.
+    async fn retention_limits(
+        name: Option<String>,
+    ) -> Result<Vec<(String, crate::buckets::RetentionLimit)>, KvError>;
 }

@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::BucketChange;
 use kv_api::buckets::{BUCKET_NAME_RULE, is_bucket_name};
+use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
     Batch, Browse, BrowseVersions, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole,
@@ -140,6 +141,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     if is_public && !exists {
         // An older node must not leave a private bucket, which the next attempt would find.
         call.check_may_write(&marker)?;
+        refuse_objects_only(call, "create a public bucket").await?;
         BucketCalls::new(&call.client).prepare().await?;
     }
     if has_locks && exists {
@@ -171,10 +173,21 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     Ok(response)
 }
 
+/// Refuses a request that changes a marker and then settings. The service would refuse only the second step to this user.
+async fn refuse_objects_only(call: &S3Call, action: &str) -> Result<(), S3Error> {
+    let Some(user) = &call.user else { return Ok(()) };
+    if call.api.find_user(&user.name).await?.is_some_and(|found| found.is_objects_only) {
+        let refusal = texts::objects_only(&user.name, action);
+        return Err(S3Code::AccessDenied.because(refusal.denied_reason().unwrap_or_default()));
+    }
+    Ok(())
+}
+
 /// Also removes the settings of the bucket, and ends its unfinished uploads.
 pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     call.check_may_write(&marker)?;
+    refuse_objects_only(call, "delete a bucket").await?;
     let not_empty = || {
         S3Code::BucketNotEmpty
             .because(format!("the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"))
@@ -200,6 +213,12 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     if call.user.is_some() && settings.as_ref().is_some_and(|it| it.quota_bytes.is_some() || it.is_paused) {
         return Err(S3Code::AccessDenied.because(format!(
             "the bucket has a quota or a pause, which an administrator must remove first: see `kvadmin bucket show {bucket}`"
+        )));
+    }
+    if call.user.is_some() && settings.as_ref().is_some_and(|it| it.retention_max.is_some()) {
+        return Err(S3Code::AccessDenied.because(format!(
+            "the bucket has a limit of retentions, which an administrator must remove first: `kvadmin bucket set {bucket} \
+             --no-retention-max`"
         )));
     }
     // Before the delete, so that no upload of a new bucket with this name is among them.

@@ -105,18 +105,18 @@ macro_rules! replies {
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
     GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read Map WriteEach
     Locate Buckets ChangeBucket PrepareBuckets Retag OwnUser Versions OpenVersion KeptUsage
-    FilteredVersions ExpirySums BucketSizes);
+    FilteredVersions ExpirySums BucketSizes RetentionLimits);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
     CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
     ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup AttachGroups AddBypassingUser BypassingUsers
-    RotateUser DamagedKeys CollectSegment RecordBackup;
-    Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) => "no such user");
+    RotateUser DamagedKeys CollectSegment RecordBackup AddObjectsOnlyUser ObjectsOnlyUsers ChangeUser;
+    Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
-    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket PrepareSharedParts);
+    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket PrepareSharedParts PrepareRights ProvisionObjectsOnly);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

@@ -39,12 +39,13 @@ pub const FEATURES: &[Feature] = &[
     PAIRED_READS,
     LIFECYCLE_PROGRESS,
     BACKUP_RECORDS,
+    RIGHTS,
 ];
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
 pub const ON_DEMAND: &[Feature] =
-    &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS, LIFECYCLE_PROGRESS, BACKUP_RECORDS];
+    &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS, LIFECYCLE_PROGRESS, BACKUP_RECORDS, RIGHTS];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
@@ -96,6 +97,9 @@ pub const PAIRED_READS: Feature = Feature { name: "paired-reads", title: "the fa
 /// Records of how far the lifecycle has come in each bucket. Only the first long pass switches it on, in that group.
 pub const LIFECYCLE_PROGRESS: Feature =
     Feature { name: "lifecycle-progress", title: "the storage of the lifecycle's progress" };
+
+/// Objects-only users, and the limits of retentions. Only their first use switches it on, in all groups.
+pub const RIGHTS: Feature = Feature { name: "rights", title: "the limiting of users and retentions" };
 
 /// Start of the keys of [`LIFECYCLE_PROGRESS`]. They change often, and no right or setting depends on them.
 pub(crate) const PROGRESS_PREFIX: &[u8] = b"\0kv/lifecycle/";

@@ -21,7 +21,7 @@ impl MovedAges {
     pub(super) fn new(reception: Reception, buckets: &StoredBuckets) -> Self {
         let has_rules =
             |record: &Bytes| BucketSettings::decode(record).is_ok_and(|it| !it.lifecycle.is_empty());
-        let with_rules = buckets.records().iter().filter(|(_, record)| has_rules(record));
+        let with_rules = buckets.settings().filter(|(_, record)| has_rules(record));
         Self { reception, buckets_with_rules: with_rules.map(|(name, _)| name.clone()).collect() }
     }
 

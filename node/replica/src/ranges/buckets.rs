@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketSettings, split_key};
+use kv_api::buckets::{BucketSettings, RetentionLimit, split_key};
 use kv_api::cause::texts;
 use kv_api::erased::join_all;
 use kv_api::kv::Revision;
@@ -32,7 +32,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
-use crate::raft::features::{ATTRIBUTES, BUCKETS, TRANSFER, VERSIONS};
+use crate::raft::features::{ATTRIBUTES, BUCKETS, Feature, RIGHTS, TRANSFER, VERSIONS};
 
 const LOG: &str = "kvnode::ranges::buckets";
 
@@ -55,7 +55,7 @@ enum SettingsHead {
 pub(crate) struct StoredBuckets {
     /// The head, and the revision of its key.
     head: Option<(SettingsHead, Revision)>,
-    /// Encoded settings, by the name of the bucket.
+    /// Encoded settings, by the name of the bucket; and the limits of retentions, by [`RetentionLimit::record_name`].
     records: BTreeMap<String, Bytes>,
     /// Buckets whose records a repair has lost. Their versioning in `records` comes from their keep rules.
     lost: BTreeSet<String>,
@@ -119,8 +119,17 @@ impl StoredBuckets {
         &self.lost
     }
 
-    pub(crate) fn records(&self) -> &BTreeMap<String, Bytes> {
-        &self.records
+    /// Returns the encoded settings of each bucket.
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (&String, &Bytes)> + Clone {
+        self.records.iter().filter(|(name, _)| RetentionLimit::bucket_of(name).is_none())
+    }
+
+    /// Returns the limit of each bucket that has one. A record of an unknown format allows no retention.
+    pub(crate) fn retention_limits(&self) -> impl Iterator<Item = (&str, RetentionLimit)> {
+        self.records.iter().filter_map(|(name, record)| {
+            let bucket = RetentionLimit::bucket_of(name)?;
+            Some((bucket, RetentionLimit::decode(record).unwrap_or(RetentionLimit { seconds: 0 })))
+        })
     }
 
     /// Returns `None` until all groups have the feature.
@@ -214,40 +223,56 @@ impl BucketSharing {
 
     /// Switches the feature on in a cluster that is about to become a group, if this store uses it.
     pub(super) async fn prepare_new_group(&self, group: &MappedGroup) -> Result<(), KvError> {
-        self.pass_on_versions(group).await?;
+        self.pass_on_features(group).await?;
         if self.stored().await?.head.is_some() { self.prepare_group(group).await } else { Ok(()) }
     }
 
-    /// Switches the feature `versions` on in all groups. The caller leads the first group, which comes last.
-    pub(crate) async fn prepare_versions(&self) -> Result<(), KvError> {
-        if self.group.raft().has_feature(VERSIONS) {
+    /// Switches [`VERSIONS`] or [`RIGHTS`] on in all groups. The caller leads the first group, which comes last.
+    pub(crate) async fn prepare_feature(&self, feature: Feature) -> Result<(), KvError> {
+        if self.group.raft().has_feature(feature) {
             return Ok(());
         }
-        self.group.raft().facts().can_switch_on(VERSIONS).await?.map_err(texts::feature_off)?;
+        self.group.raft().facts().can_switch_on(feature).await?.map_err(texts::feature_off)?;
         for (id, group) in self.other_groups() {
-            self.prepare_versions_in(&group)
+            self.prepare_feature_in(&group, feature)
                 .await
                 .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
         }
-        self.switch_on_versions().await.map_err(|error| match error {
+        let switched =
+            if feature == RIGHTS { self.switch_on_rights().await } else { self.switch_on_versions().await };
+        switched.map_err(|error| match error {
             // The caller has changed nothing yet.
             KvError::Unknown(why) => KvError::Unavailable(why),
             other => other,
         })
     }
 
-    /// Switches the feature `versions` on in a further group, if this store uses it.
-    async fn pass_on_versions(&self, group: &MappedGroup) -> Result<(), KvError> {
-        if self.group.raft().has_feature(VERSIONS) { self.prepare_versions_in(group).await } else { Ok(()) }
+    /// Switches [`VERSIONS`] and [`RIGHTS`] on in a further group, as far as this store uses them.
+    async fn pass_on_features(&self, group: &MappedGroup) -> Result<(), KvError> {
+        for feature in [VERSIONS, RIGHTS] {
+            if self.group.raft().has_feature(feature) {
+                self.prepare_feature_in(group, feature).await?;
+            }
+        }
+        Ok(())
     }
 
-    async fn prepare_versions_in(&self, group: &MappedGroup) -> Result<(), KvError> {
+    async fn prepare_feature_in(&self, group: &MappedGroup, feature: Feature) -> Result<(), KvError> {
         let call = |peer: GroupPeerClient, context| async move {
-            let older =
-                || Err(KvError::Failed("its program cannot keep versions of objects: upgrade it".into()));
-            unless_unknown(peer.prepare_versions(context).await, older)
+            let (answer, ability) = if feature == RIGHTS {
+                (peer.prepare_rights(context).await, "limit users and retentions")
+            } else {
+                (peer.prepare_versions(context).await, "keep versions of objects")
+            };
+            unless_unknown(answer, || {
+                Err(KvError::Failed(format!("its program cannot {ability}: upgrade it")))
+            })
         };
         self.links.call(group, CALL_TIME, call).await
+    }
+
+    pub(super) async fn switch_on_rights(&self) -> Result<(), KvError> {
+        self.group.raft().facts().require(RIGHTS).await?.map_err(texts::feature_off)
     }
 
     pub(super) async fn switch_on_versions(&self) -> Result<(), KvError> {
@@ -306,21 +331,29 @@ impl BucketSharing {
         Ok(())
     }
 
-    /// Replaces the record of one bucket, unless any setting has changed since `before`.
+    /// Replaces the records of one bucket, unless any setting has changed since `before`. The default settings have none.
     pub(crate) async fn change(
         &self,
         before: &StoredBuckets,
         name: &str,
-        record: Option<Bytes>,
+        settings: &BucketSettings,
     ) -> Result<(), KvError> {
         let (SettingsHead::V1 { version, public }, _) = before.head.clone().ok_or_else(again)?;
         let head = SettingsHead::V1 { version: version + 1, public };
         let mut records = before.records.clone();
-        records.remove(name);
-        records.extend(record.clone().map(|record| (name.to_owned(), record)));
-        let change =
-            record.map_or_else(|| Op::Delete { key: key_of(name) }, |record| put(key_of(name), record));
-        let ops = vec![before.unchanged(), put(key_of(""), head.encode()), change];
+        let mut ops = vec![before.unchanged(), put(key_of(""), head.encode())];
+        for (name, record) in [
+            (name.to_owned(), (*settings != BucketSettings::default()).then(|| settings.encode())),
+            (RetentionLimit::record_name(name), settings.retention_max.map(RetentionLimit::encode)),
+        ] {
+            let key = key_of(&name);
+            if let Some(record) = record {
+                records.insert(name, record.clone());
+                ops.push(put(key, record));
+            } else if records.remove(&name).is_some() {
+                ops.push(Op::Delete { key });
+            }
+        }
         self.write_with_rules(ops, &records, &[]).await
     }
 
@@ -363,6 +396,10 @@ impl BucketSharing {
         records: &BTreeMap<String, Bytes>,
         deleted: &[Bytes],
     ) -> Result<(), KvError> {
+        // A restored group may be older than the first limit, which a member without the feature would ignore.
+        if records.keys().any(|name| RetentionLimit::bucket_of(name).is_some()) {
+            self.switch_on_rights().await?;
+        }
         let before = KeepRules::of(self.group.store());
         let mut rules = rules_for(records, before.by_prefix());
         rules.retain(|prefix, _| !deleted.contains(prefix));
@@ -395,7 +432,7 @@ impl BucketSharing {
 
     /// Tells a new or restored group the settings, before it answers for a bucket or deletes by its old rules.
     pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
-        self.pass_on_versions(group).await?;
+        self.pass_on_features(group).await?;
         let stored = self.stored().await?;
         if stored.head.is_none() {
             return Ok(());

@@ -95,7 +95,7 @@ impl Ranges {
         let directory = GroupDirectory::new(group.clone(), links.clone());
         let fence = GroupFence::new(group.clone(), links.clone());
         let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
-        let provisioner = Provisioner::new(group.clone(), links.clone());
+        let provisioner = Provisioner::new(group.clone(), links.clone(), buckets.clone());
         let coordinator =
             Coordinator::new(group.clone(), links, buckets.clone(), terms.clone(), watch.clone());
         let responder = GroupResponder::new(

@@ -15,12 +15,12 @@ use kv_api::users::{SecretKey, Token};
 use kv_lsm::{Store, WriteOutcome};
 use kv_vlog::{Expect, Op};
 
-use super::buckets::StoredBuckets;
+use super::buckets::{BucketSharing, StoredBuckets};
 use super::commands::{group_in, require};
 use super::group::{OwnGroup, again, put};
 use super::links::{CALL_TIME, GroupLinks, unless_unknown};
 use super::wire::GroupPeerClient;
-use crate::raft::features::{ATTRIBUTES, PROVISIONING};
+use crate::raft::features::{ATTRIBUTES, PROVISIONING, RIGHTS};
 use crate::users::{AccessKey, NODE_ADMIN_PREFIX};
 use crate::users::{Provision, ProvisionPlan, StoredUsers, key_of};
 
@@ -31,11 +31,12 @@ const LOG: &str = "kvnode::ranges::provisioner";
 pub struct Provisioner {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
+    buckets: Arc<BucketSharing>,
 }
 
 impl Provisioner {
-    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>) -> Self {
-        Self { group, links }
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>, buckets: Arc<BucketSharing>) -> Self {
+        Self { group, links, buckets }
     }
 
     /// Returns the name of this node's administrator. It changes when `group add` makes the cluster a further group.
@@ -61,7 +62,12 @@ impl Provisioner {
                 return self.apply(group, node, provision).await;
             }
             let call = |peer: GroupPeerClient, context| async move {
-                unless_unknown(peer.provision(context, group, node, provision.clone()).await, too_old)
+                let answer = if provision.key.as_ref().is_some_and(|key| key.is_objects_only) {
+                    peer.provision_objects_only(context, group, node, provision.clone()).await
+                } else {
+                    peer.provision(context, group, node, provision.clone()).await
+                };
+                unless_unknown(answer, too_old)
             };
             let conflict = self.links.call(&self.place_of(FIRST_GROUP)?, CALL_TIME, call).await?;
             // Until this node has applied the entry, it would accept the old secret.
@@ -91,6 +97,9 @@ impl Provisioner {
         }
         let facts = self.group.raft().facts();
         facts.require(PROVISIONING).await?.map_err(texts::feature_off)?;
+        if plan.records.keys().any(|name| plan.record(name).is_some_and(|it| it.needs_rights_feature())) {
+            self.buckets.prepare_feature(RIGHTS).await?;
+        }
         // A nearly full disk refuses this. The buckets then have no date of creation.
         let _ = facts.require(ATTRIBUTES).await?;
         for bucket in &plan.buckets {
@@ -145,7 +154,7 @@ impl Provisioner {
         }
         let exists = move |store: &Arc<Store>| {
             Ok(store.find(&prefix_of(&bucket))?.is_some()
-                || StoredBuckets::read(store)?.records().contains_key(&bucket))
+                || StoredBuckets::read(store)?.settings().any(|(name, _)| *name == bucket))
         };
         if self.group.read(exists).await? {
             return Ok(());
@@ -192,7 +201,11 @@ fn log_changes(group: GroupId, node: u64, before: &StoredUsers, plan: &Provision
     let users = Vec::from_iter(plan.records.keys().filter(|name| !name.is_empty()));
     tracing::info!(target: "kvnode::audit", group, node, ?users, buckets = ?plan.buckets, "settings applied");
     for (name, value) in &plan.records {
-        if before.record(name).is_some_and(|record| record.stored_token().is_some()) {
+        let new_token = plan.record(name).map(|record| record.token_hash());
+        if before
+            .record(name)
+            .is_some_and(|old| old.stored_token().is_some() && Some(old.token_hash()) != new_token)
+        {
             let change = if value.is_some() { "replaced the secret key of" } else { "removed the user" };
             tracing::warn!(
                 target: LOG,

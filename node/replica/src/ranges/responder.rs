@@ -65,7 +65,8 @@ impl GroupPeer for GroupResponder {
                     let mut items = store.scan(ScanRange::default())?;
                     let first = items
                         .find(|item| !item.as_ref().is_ok_and(|item| item.key.starts_with(RESERVED_PREFIX)));
-                    Ok(first.transpose()?.is_some() || !StoredBuckets::read(store)?.records().is_empty())
+                    Ok(first.transpose()?.is_some()
+                        || StoredBuckets::read(store)?.settings().next().is_some())
                 };
                 self.group.read(read).await?
             }
@@ -253,6 +254,23 @@ impl GroupPeer for GroupResponder {
 
     async fn prepare_versions(self, _: Context) -> Result<(), KvError> {
         self.buckets.switch_on_versions().await
+    }
+
+    async fn prepare_rights(self, _: Context) -> Result<(), KvError> {
+        self.buckets.switch_on_rights().await
+    }
+
+    async fn provision_objects_only(
+        self,
+        context: Context,
+        group: GroupId,
+        node: u64,
+        mut provision: Provision,
+    ) -> Result<Option<String>, KvError> {
+        if let Some(key) = &mut provision.key {
+            key.is_objects_only = true;
+        }
+        self.provision(context, group, node, provision).await
     }
 
     async fn prepare_shared_parts(self, _: Context) -> Result<bool, KvError> {

@@ -93,6 +93,14 @@ pub(crate) trait GroupPeer {
     async fn create_bucket(name: String) -> Result<(), KvError>;
     /// Switches the feature `shared-parts` on. Returns false if it stays off.
     async fn prepare_shared_parts() -> Result<bool, KvError>;
+    /// Switches the feature `rights` on.
+    async fn prepare_rights() -> Result<(), KvError>;
+    /// Like `provision`, for a node with the setting `s3.objects_only`.
+    async fn provision_objects_only(
+        group: GroupId,
+        node: u64,
+        provision: Provision,
+    ) -> Result<Option<String>, KvError>;
 }
 
 /// Facts about a group for people.

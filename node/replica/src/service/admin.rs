@@ -14,7 +14,7 @@ use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::stats::Stats;
-use kv_api::users::{OwnUser, SecretKey, TokenHash, User};
+use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::waiting;
 use kv_vfs::Patience;
@@ -26,6 +26,7 @@ use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
 use super::{access, backups, cold, damaged_keys, inventory, scrub};
 use crate::tenants::{withhold_from_problems, withhold_from_status};
+use crate::users::UserFlags;
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]
@@ -233,7 +234,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
-        access::add_user(self.0.into(), user, token).await
+        Box::pin(access::add_user(self.0.into(), user, token, None, UserFlags::default())).await
     }
 
     async fn add_bypassing_user(
@@ -243,7 +244,30 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         token: TokenHash,
         secret: Option<SecretKey>,
     ) -> Result<(), KvError> {
-        Box::pin(access::add_bypassing_user(self.0.into(), user, token, secret)).await
+        Box::pin(access::add_user(self.0.into(), user, token, secret, UserFlags::BYPASSING)).await
+    }
+
+    async fn add_objects_only_user(
+        self,
+        _: Context,
+        user: User,
+        token: TokenHash,
+        secret: Option<SecretKey>,
+    ) -> Result<(), KvError> {
+        Box::pin(access::add_user(self.0.into(), user, token, secret, UserFlags::OBJECTS_ONLY)).await
+    }
+
+    async fn objects_only_users(self, _: Context) -> Result<Vec<String>, KvError> {
+        access::users_with(&self.0.into(), UserFlags::OBJECTS_ONLY).await
+    }
+
+    async fn change_user(
+        self,
+        _: Context,
+        name: String,
+        change: UserChange,
+    ) -> Result<Option<OwnUser>, KvError> {
+        Box::pin(access::change_user(self.0.into(), &name, change)).await
     }
 
     async fn rotate_user(
@@ -256,11 +280,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn bypassing_users(self, _: Context) -> Result<Vec<String>, KvError> {
-        access::bypassing_users(&self.0.into()).await
+        access::users_with(&self.0.into(), UserFlags::BYPASSING).await
     }
 
     async fn add_s3_user(self, _: Context, user: User, secret: SecretKey) -> Result<(), KvError> {
-        access::add_s3_user(self.0.into(), user, secret).await
+        let token = secret.token().hash();
+        Box::pin(access::add_user(self.0.into(), user, token, Some(secret), UserFlags::default())).await
     }
 
     async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<(), KvError> {

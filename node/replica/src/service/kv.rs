@@ -226,6 +226,14 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(changes::list(&self.0.into(), name)).await
     }
 
+    async fn retention_limits(
+        self,
+        _: Context,
+        name: Option<String>,
+    ) -> Result<Vec<(String, kv_api::buckets::RetentionLimit)>, KvError> {
+        Box::pin(changes::retention_limits(&self.0.into(), name)).await
+    }
+
     async fn change_bucket(self, _: Context, name: String, change: Bytes) -> Result<(), KvError> {
         Box::pin(changes::change(self.0.into(), name, &change)).await
     }

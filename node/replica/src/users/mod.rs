@@ -2,6 +2,7 @@
 //! `docs/dev/format/objects.md` describes the bytes.
 
 mod provision;
+mod rights;
 mod s3_key;
 mod token_rule;
 
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::provision::ProvisionPlan;
 pub use self::provision::{ConfiguredKey, Provision};
+pub(crate) use self::rights::{UserFlags, UserRights};
 pub(crate) use self::s3_key::NODE_ADMIN_PREFIX;
 pub use self::s3_key::{AccessKey, Password};
 pub use self::token_rule::TokenRule;
@@ -51,25 +53,67 @@ pub(crate) enum UserRecord {
         prefixes: Vec<Bytes>,
         password: Password,
     },
+    /// A user whom no earlier variant describes, such as an objects-only one.
+    V5 {
+        token: TokenHash,
+        secret: Option<SecretKey>,
+        role: UserRole,
+        prefixes: Vec<Bytes>,
+        flags: UserFlags,
+        password: Option<Password>,
+    },
 }
 
 impl UserRecord {
+    /// Returns the oldest variant that describes this user. A password needs a secret.
+    pub(crate) fn new(
+        token: TokenHash,
+        secret: Option<SecretKey>,
+        password: Option<Password>,
+        rights: UserRights,
+    ) -> Self {
+        let UserRights { role, prefixes, flags } = rights;
+        let token = secret.as_ref().map_or(token, |secret| secret.token().hash());
+        let is_plain = flags == UserFlags::default();
+        match (secret, password) {
+            (None, None) if is_plain => Self::V1 { token, role, prefixes },
+            (Some(secret), None) if is_plain => Self::V2 { secret, role, prefixes },
+            (secret, None) if !flags.is_objects_only => Self::V3 { token, secret, role, prefixes },
+            (Some(secret), Some(password)) if is_plain => Self::V4 { secret, role, prefixes, password },
+            (secret, password) => Self::V5 { token, secret, role, prefixes, flags, password },
+        }
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         // Numbers and texts can always be serialised.
         postcard::to_stdvec(self).unwrap_or_default().into()
     }
 
     pub(crate) fn user(&self, name: &str) -> User {
+        let UserRights { role, prefixes, .. } = self.rights();
+        User { name: name.into(), role, prefixes }
+    }
+
+    pub(crate) fn rights(&self) -> UserRights {
         let (Self::V1 { role, prefixes, .. }
         | Self::V2 { role, prefixes, .. }
         | Self::V3 { role, prefixes, .. }
-        | Self::V4 { role, prefixes, .. }) = self;
-        User { name: name.into(), role: *role, prefixes: prefixes.clone() }
+        | Self::V4 { role, prefixes, .. }
+        | Self::V5 { role, prefixes, .. }) = self;
+        UserRights { role: *role, prefixes: prefixes.clone(), flags: self.flags() }
+    }
+
+    pub(crate) fn flags(&self) -> UserFlags {
+        match self {
+            Self::V1 { .. } | Self::V2 { .. } | Self::V4 { .. } => UserFlags::default(),
+            Self::V3 { .. } => UserFlags::BYPASSING,
+            Self::V5 { flags, .. } => *flags,
+        }
     }
 
     pub(crate) fn token_hash(&self) -> TokenHash {
         match self {
-            Self::V1 { token, .. } | Self::V3 { token, .. } => *token,
+            Self::V1 { token, .. } | Self::V3 { token, .. } | Self::V5 { token, .. } => *token,
             Self::V2 { secret, .. } | Self::V4 { secret, .. } => secret.token().hash(),
         }
     }
@@ -78,31 +122,32 @@ impl UserRecord {
     pub(crate) fn stored_token(&self) -> Option<&SecretKey> {
         match self {
             Self::V1 { .. } => None,
-            Self::V3 { secret, .. } => secret.as_ref(),
+            Self::V3 { secret, .. } | Self::V5 { secret, .. } => secret.as_ref(),
             Self::V2 { secret, .. } | Self::V4 { secret, .. } => Some(secret),
         }
     }
 
     pub(crate) fn password(&self) -> Option<&Password> {
-        if let Self::V4 { password, .. } = self { Some(password) } else { None }
+        match self {
+            Self::V1 { .. } | Self::V2 { .. } | Self::V3 { .. } => None,
+            Self::V4 { password, .. } => Some(password),
+            Self::V5 { password, .. } => password.as_ref(),
+        }
     }
 
-    pub(crate) fn bypasses_governance(&self) -> bool {
-        matches!(self, Self::V3 { .. })
+    /// Returns true if only nodes with the feature `rights` know this variant.
+    pub(crate) fn needs_rights_feature(&self) -> bool {
+        matches!(self, Self::V5 { .. })
     }
 
     /// Returns the same rights with a new token, which also replaces a password.
     pub(crate) fn rotated(self, new: SecretKey) -> Self {
-        let token = new.token().hash();
-        match self {
-            Self::V1 { role, prefixes, .. } => Self::V1 { token, role, prefixes },
-            Self::V3 { secret, role, prefixes, .. } => {
-                Self::V3 { token, secret: secret.and(Some(new)), role, prefixes }
-            }
-            Self::V2 { role, prefixes, .. } | Self::V4 { role, prefixes, .. } => {
-                Self::V2 { secret: new, role, prefixes }
-            }
-        }
+        Self::new(new.token().hash(), self.stored_token().and(Some(new)), None, self.rights())
+    }
+
+    /// Returns the same token and password with other rights.
+    pub(crate) fn with_rights(&self, rights: UserRights) -> Self {
+        Self::new(self.token_hash(), self.stored_token().cloned(), self.password().cloned(), rights)
     }
 }
 
@@ -169,6 +214,11 @@ mod tests {
         let bytes =
             UserRecord::V4 { secret: SecretKey::new(&token), role, prefixes: vec![], password }.encode();
         assert_eq!(bytes, [&[3][..], &[0; 32], b"\x01\x00\x0812345678"].concat());
+        let rights = UserRights { role, prefixes: vec![], flags: UserFlags::OBJECTS_ONLY };
+        let bytes = UserRecord::new(token.hash(), None, None, rights).encode();
+        assert_eq!(bytes[..3], [4, 0x66, 0x68]);
+        // No secret, role, number of prefixes, two flags, no password.
+        assert_eq!(bytes[33..], [0, 1, 0, 0, 1, 0]);
     }
 
     /// Catches: the token of an administrator in backups; a rotation that takes a right away.
@@ -182,6 +232,12 @@ mod tests {
             UserRecord::V1 { token: old.hash(), role, prefixes: prefixes() },
             UserRecord::V2 { secret: SecretKey::new(&old), role, prefixes: prefixes() },
             UserRecord::V3 { token: old.hash(), secret: None, role, prefixes: prefixes() },
+            UserRecord::new(
+                old.hash(),
+                None,
+                None,
+                UserRights { role, prefixes: prefixes(), flags: UserFlags::OBJECTS_ONLY },
+            ),
             UserRecord::V3 {
                 token: old.hash(),
                 secret: Some(SecretKey::new(&old)),
@@ -196,7 +252,7 @@ mod tests {
                 before.stored_token().map(|_| new.hash())
             );
             assert_eq!(after.user("a"), before.user("a"));
-            assert_eq!(after.bypasses_governance(), before.bypasses_governance());
+            assert_eq!(after.flags(), before.flags());
         }
     }
 }

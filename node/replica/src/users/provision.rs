@@ -12,7 +12,7 @@ use kv_api::users::{SecretKey, TokenHash, UserRole};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::{Password, StoredUsers, UserRecord, too_many_users};
+use super::{Password, StoredUsers, UserFlags, UserRecord, UserRights, too_many_users};
 
 /// The history is stored among the users, so that it reaches all groups with them. No user has this name.
 pub(super) const HISTORY_NAME: &str = "";
@@ -42,6 +42,9 @@ pub struct ConfiguredKey {
     pub password: Password,
     /// Hash of the token in the data directory.
     pub admin_token: TokenHash,
+    /// The setting `s3.objects_only`. Between nodes, the choice of the call carries it.
+    #[serde(skip)]
+    pub is_objects_only: bool,
 }
 
 /// Tells keys apart, without keeping a password that was replaced.
@@ -75,6 +78,13 @@ pub(crate) struct ProvisionPlan {
     pub conflict: Option<String>,
 }
 
+impl ProvisionPlan {
+    /// Returns the user with this name as the plan writes it.
+    pub(crate) fn record(&self, name: &str) -> Option<UserRecord> {
+        postcard::from_bytes(self.records.get(name)?.as_ref()?).ok()
+    }
+}
+
 impl Provision {
     /// Plans the changes for the node whose administrator has this name. `token`: a random one, for a new password.
     pub(crate) fn plan(
@@ -95,6 +105,7 @@ impl Provision {
                 plan.records.insert(admin.into(), Some(record.encode()));
             }
             plan.conflict = key.apply(admin, users, token, &mut history, &mut plan).err();
+            key.restrict(users, &mut plan);
         }
         let added = plan.records.keys().filter(|name| users.value(name).is_none()).count();
         if added > 0 && users.names().count() + added > USERS_MAX {
@@ -143,9 +154,12 @@ impl ConfiguredKey {
             // After `user rotate`, the former user has no password, and belongs to the operator.
             let has_password = |name: &&String| users.record(name).is_some_and(|it| it.password().is_some());
             plan.records.extend(former.filter(has_password).map(|former| (former.clone(), None)));
-            let password = self.password.clone();
+            // The new key takes the place of the former one, so it must not undo a `user set`.
+            let rights =
+                former.filter(|former| is_own || has_password(former)).and_then(|it| users.record(it));
+            let rights = rights.map_or_else(configured_rights, |record| record.rights());
             let record =
-                UserRecord::V4 { secret: token, role: UserRole::Write, prefixes: Vec::new(), password };
+                UserRecord::new(token.token().hash(), Some(token), Some(self.password.clone()), rights);
             plan.records.insert(name.clone(), Some(record.encode()));
             if let Some(replaced) = history.last_key.replace(digest.clone()) {
                 history.retired.insert(0, replaced);
@@ -155,14 +169,32 @@ impl ConfiguredKey {
         history.keys.insert(admin.into(), digest);
         Ok(())
     }
+
+    /// Applies `s3.objects_only` at each start. Its absence lifts no limit, so a node with outdated settings opens nothing.
+    fn restrict(&self, users: &StoredUsers, plan: &mut ProvisionPlan) {
+        let name = &self.access_key;
+        if self.is_objects_only
+            && plan.conflict.is_none()
+            && let Some(record) = plan.record(name).or_else(|| users.record(name))
+            && record.stored_token().is_some()
+            && !record.flags().is_objects_only
+        {
+            let rights = UserRights { flags: UserFlags::OBJECTS_ONLY, ..record.rights() };
+            plan.records.insert(name.clone(), Some(record.with_rights(rights).encode()));
+        }
+    }
 }
 
-/// Returns false for a user that an operator has added again with other rights.
+/// Returns the rights of the first configured user.
+fn configured_rights() -> UserRights {
+    UserRights { role: UserRole::Write, prefixes: Vec::new(), flags: UserFlags::default() }
+}
+
+/// Returns false for a user that an operator may have added again with other rights.
 fn has_configured_rights(record: &UserRecord) -> bool {
-    match record {
-        UserRecord::V2 { role, prefixes, .. } => *role == UserRole::Write && prefixes.is_empty(),
-        other => other.password().is_some(),
-    }
+    let UserRights { role, prefixes, flags } = record.rights();
+    let writes_all = role == UserRole::Write && prefixes.is_empty() && !flags.bypasses_governance;
+    record.password().is_some() || record.stored_token().is_some() && writes_all
 }
 
 impl History {
@@ -200,8 +232,12 @@ mod tests {
 
     fn provision(access_key: &str, password: &str) -> Provision {
         let admin_token = Token::new([2; 32]).hash();
-        let key =
-            ConfiguredKey { access_key: access_key.into(), password: password.parse().unwrap(), admin_token };
+        let key = ConfiguredKey {
+            access_key: access_key.into(),
+            password: password.parse().unwrap(),
+            admin_token,
+            is_objects_only: false,
+        };
         Provision { key: Some(key), buckets: Vec::new() }
     }
 

@@ -18,7 +18,7 @@ use kv_api::multipart::{PieceRun, is_multipart};
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl};
 use kv_api::ranges::{KeySpan, MapStamp, RangeCommand, UnitRule};
 use kv_api::uploads::UploadsRequest;
-use kv_api::users::{SecretKey, Token, User, UserRole};
+use kv_api::users::{SecretKey, Token, User, UserChange, UserRole};
 use kv_api::watch::{WAIT_MS_MAX, WatchRequest};
 use tarpc::RequestName;
 
@@ -129,6 +129,7 @@ impl AnyCall for KvRequest {
             28 => Self::Map { known: MapStamp::default() },
             29 => Self::Locate { span: span(p), after: p.revision() },
             30 | 31 => Self::WriteEach { request: once(p) },
+            32 if p.one_in(2) => Self::RetentionLimits { name: p.rarely(2, |_| "v".into()) },
             32 => Self::Buckets { name: p.rarely(2, |_| "k".into()) },
             33 => {
                 let changes = [
@@ -372,7 +373,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(61) {
+        match p.below(64) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
@@ -460,6 +461,28 @@ impl AnyCall for AdminRequest {
             },
             59 => Self::DamagedKeys {},
             60 => Self::CollectSegment { segment: p.small(5).into() },
+            61 => {
+                let role = p.pick(&[UserRole::Write, UserRole::Write, UserRole::Admin]);
+                let user =
+                    User { name: p.pick(&["limited", "limited2", ""]).into(), role, prefixes: Vec::new() };
+                let token = Token::new([10; 32]);
+                Self::AddObjectsOnlyUser {
+                    user,
+                    token: token.hash(),
+                    secret: p.rarely(2, |_| SecretKey::new(&token)),
+                }
+            }
+            62 => Self::ObjectsOnlyUsers {},
+            63 => {
+                let change = UserChange {
+                    role: p.rarely(2, |p| p.pick(&[UserRole::Read, UserRole::Write, UserRole::Admin])),
+                    replaces_prefixes: p.one_in(2),
+                    prefixes: p.list(ArgumentPools::key),
+                    bypasses_governance: p.rarely(3, |p| p.one_in(2)),
+                    is_objects_only: p.rarely(3, |p| p.one_in(2)),
+                };
+                Self::ChangeUser { name: p.pick(&["app", "limited", "bypass", ""]).into(), change }
+            }
             39 => Self::StoreStatus {},
             // Only one in forty random commands would succeed.
             40 if p.has_ranges && p.one_in(2) => {

@@ -12,6 +12,7 @@
 
 mod arguments;
 mod calls;
+mod objects_only;
 mod tally;
 mod versions;
 

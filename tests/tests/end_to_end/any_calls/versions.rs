@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use kv_api::buckets::{
-    BucketChange, BucketEdit, BucketSettings, DefaultRetention, LifecycleRule, ObjectLabels, RetentionPeriod,
+    BucketChange, BucketEdit, BucketSettings, DefaultRetention, LifecycleRule, ObjectLabels, RetentionLimit,
+    RetentionPeriod,
 };
 use kv_api::downloads::OpenRequest;
 use kv_api::kv::{GetRequest, KvRequest};
@@ -22,6 +23,7 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
             let change = match p.below(20) {
                 0 => BucketChange::ObjectLock(retention),
                 1 => BucketChange::Delete,
+                2 => BucketChange::RetentionMax(p.rarely(2, |p| RetentionLimit { seconds: time(p) })),
                 _ => BucketChange::Versioning(!p.one_in(3)),
             };
             KvRequest::ChangeBucket { name: "v".into(), change: BucketEdit::from(change).encode() }

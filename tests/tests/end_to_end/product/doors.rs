@@ -54,6 +54,8 @@ pub struct Doors {
     addresses: Vec<String>,
     /// Number of requests over HTTP and S3, which go to the nodes in turn.
     requests: Cell<usize>,
+    /// Name and token of the user of all requests; `None`: they have no token.
+    user: Option<(String, String)>,
 }
 
 impl Doors {
@@ -61,7 +63,22 @@ impl Doors {
     pub fn new(runtime: &Handle, first_group: &[String], all: Vec<String>) -> Self {
         let _context = runtime.enter();
         let client = Client::builder().endpoints(first_group).deadline(PATIENCE).build().unwrap();
-        Self { runtime: runtime.clone(), client, addresses: all, requests: Cell::new(0) }
+        Self { runtime: runtime.clone(), client, addresses: all, requests: Cell::new(0), user: None }
+    }
+
+    /// Returns the doors of an S3 user.
+    pub fn of_user(&self, first_group: &[String], name: &str, token: &str) -> Self {
+        let _context = self.runtime.enter();
+        let client =
+            Client::builder().endpoints(first_group).deadline(PATIENCE).token(token).build().unwrap();
+        let user = Some((name.to_owned(), token.to_owned()));
+        Self {
+            runtime: self.runtime.clone(),
+            client,
+            addresses: self.addresses.clone(),
+            requests: Cell::new(0),
+            user,
+        }
     }
 
     pub fn call<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Answer<T> {
@@ -71,9 +88,16 @@ impl Doors {
     /// Sends a request over HTTP or S3. Repeats it after status 503, which says that nothing has happened.
     fn send(&self, door: Door, request: &str, headers: &[(&str, &str)], body: Bytes) -> HttpAnswer {
         let address = &self.addresses[self.requests.replace(self.requests.get() + 1) % self.addresses.len()];
+        let mut s3 = S3Client::new(address);
+        let bearer = self.user.as_ref().map(|(_, token)| format!("Bearer {token}"));
+        if let Some((name, token)) = &self.user {
+            s3 = s3.as_user(name, token);
+        }
+        let mut native_headers = headers.to_vec();
+        native_headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
         let attempt = async || match door {
-            Door::S3 => S3Client::new(address).send(request, headers, body.clone()).await,
-            _ => HttpClient::new(address).send(request, headers, body.clone()).await,
+            Door::S3 => s3.send(request, headers, body.clone()).await,
+            _ => HttpClient::new(address).send(request, &native_headers, body.clone()).await,
         };
         self.runtime.block_on(wait().until(attempt, |answer| answer.status != 503))
     }

@@ -38,6 +38,8 @@ const STORIES: &[Story] = &[
     Story(ALL, VERSIONED, "put moment put|delete delete-folder|put prune|restore|- undo"),
     Story(ALL, &BUCKETS, "enable|suspend put put delete prune|prune|prune-recent"),
     Story(ALL, &BUCKETS, "put put put expire|expire-old|keep-newest quota|-"),
+    // An application that is taken over.
+    Story(ALL, VERSIONED, "put put-locked|put restrict backup restore-whole|restore-group|kill|join|move moment misuse undo"),
     // Shared parts.
     Story(ONE_GROUP, VERSIONED, "put-long relabel touch delete|- join|rebuild|repair|recover"),
     Story(&[Sharded], VERSIONED, "put-long relabel touch backup|- move repair|move|restore-overwrite"),

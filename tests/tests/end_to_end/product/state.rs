@@ -209,6 +209,8 @@ pub struct Model {
     pub doubted: BTreeSet<String>,
     /// Number of the restores that have changed each key.
     pub restores: BTreeMap<String, u64>,
+    /// Name and token of the objects-only user that was added last, unless a repair may have lost it.
+    pub application: Option<(String, String)>,
     /// For the key and id of a version that shares its parts, a number that all versions with these parts have.
     uploads: BTreeMap<(String, u64), u64>,
 }
@@ -220,6 +222,7 @@ impl Default for Model {
             versioning: [(PLAIN, Versioning::Off), (SHOP, Versioning::On), (VAULT, Versioning::On)].into(),
             doubted: BTreeSet::new(),
             restores: BTreeMap::new(),
+            application: None,
             uploads: BTreeMap::new(),
         }
     }

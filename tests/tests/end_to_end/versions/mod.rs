@@ -4,6 +4,7 @@ mod advice;
 mod commands;
 mod prune;
 mod restore;
+mod rights;
 mod undo;
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -17,6 +17,7 @@ pub fn samples() -> Vec<Sample> {
         .chain(super::ranges::of_kv())
         .chain(super::buckets::of_kv())
         .chain(super::versions::of_kv())
+        .chain(super::rights::of_kv())
         .chain(super::buckets::sizes())
         .collect()
 }

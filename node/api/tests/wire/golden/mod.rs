@@ -13,6 +13,7 @@ mod frames;
 mod kv;
 mod preamble;
 mod ranges;
+mod rights;
 mod versions;
 
 use std::io;

@@ -187,10 +187,22 @@ fn moves() -> Vec<Sample> {
 
 fn settings() -> Vec<Sample> {
     let admin_token = kv_api::users::Token::new([7; 32]).hash();
-    let key = ConfiguredKey { access_key: "app".into(), password: "password".parse().unwrap(), admin_token };
+    let key = ConfiguredKey {
+        access_key: "app".into(),
+        password: "password".parse().unwrap(),
+        admin_token,
+        is_objects_only: false,
+    };
     let provision = Provision { key: Some(key), buckets: vec!["shop".into()] };
     vec![
-        request_of("provision", &Request::Provision { group: 2, node: 3, provision }),
+        request_of("provision", &Request::Provision { group: 2, node: 3, provision: provision.clone() }),
+        request_of(
+            "provision, objects-only",
+            &Request::ProvisionObjectsOnly { group: 2, node: 3, provision },
+        ),
+        reply_of("provision, objects-only", &Response::ProvisionObjectsOnly(Ok(None))),
+        request_of("prepare rights", &Request::PrepareRights {}),
+        reply_of("prepare rights", &Response::PrepareRights(Ok(()))),
         reply_of("provision", &Response::Provision(Ok(Some("conflict".into())))),
         request_of("create a bucket", &Request::CreateBucket { name: "shop".into() }),
         reply_of("create a bucket", &Response::CreateBucket(Ok(()))),

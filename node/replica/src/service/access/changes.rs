@@ -1,43 +1,44 @@
-//! Adds and removes users, and replaces their tokens.
+//! Adds and removes users, and replaces their tokens and rights.
 
 use kv_api::KvError;
 use kv_api::cause::texts;
-use kv_api::kv::{WriteOp, WriteRequest};
+use kv_api::kv::{Revision, WriteOp, WriteRequest};
 use kv_api::limits::USERS_MAX;
 use kv_api::ranges::KeySpan;
-use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserRole};
+use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange, UserRole};
 use kv_lsm::WriteOutcome;
 use kv_manifest::names::ADMIN_TOKEN;
 use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
 
 use super::{current_users, list_users};
-use crate::raft::features::ATTRIBUTES;
+use crate::raft::features::{ATTRIBUTES, RIGHTS, VERSIONS};
 use crate::ranges::put;
 use crate::service::call::ClientCall;
 use crate::service::writing::write;
 use crate::users::NODE_ADMIN_PREFIX;
-use crate::users::{StoredUsers, UserRecord, key_of, too_many_users};
+use crate::users::{StoredUsers, UserFlags, UserRecord, UserRights, key_of, too_many_users};
 
 const LOG: &str = "kvnode::service::access::changes";
 
-/// Adds a user who may bypass governance.
-pub(in crate::service) async fn add_bypassing_user(
-    call: ClientCall,
-    user: User,
-    token: TokenHash,
-    secret: Option<SecretKey>,
-) -> Result<(), KvError> {
+/// Checks the rights of a new or changed user, and switches on the feature without which a member would ignore its record.
+async fn admit_record(call: &ClientCall, name: &str, record: &UserRecord) -> Result<(), KvError> {
+    let user = record.user(name);
     user.validate()?;
-    if secret.is_some() {
+    if let Some(why) = record.rights().contradiction() {
+        return Err(KvError::Invalid(why.into()));
+    }
+    if record.stored_token().is_some() {
         check_s3_user(&user)?;
     }
-    call.raft.log_time().await?;
-    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
-    // Older nodes would ignore the user.
-    call.ranges.buckets().prepare_versions().await?;
-    let token = secret.as_ref().map_or(token, |secret| secret.token().hash());
-    let record = UserRecord::V3 { token, secret, role: user.role, prefixes: user.prefixes.clone() };
-    store_user(call, user, record).await
+    if record.flags() != UserFlags::default() {
+        call.raft.log_time().await?;
+        call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+        let feature = if record.needs_rights_feature() { RIGHTS } else { VERSIONS };
+        call.ranges.buckets().prepare_feature(feature).await?;
+    } else if matches!(record, UserRecord::V2 { .. }) {
+        call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
+    }
+    Ok(())
 }
 
 fn check_s3_user(user: &User) -> Result<(), KvError> {
@@ -57,31 +58,17 @@ fn check_s3_user(user: &User) -> Result<(), KvError> {
     Ok(())
 }
 
-/// Adds a user whose token is stored, so that nodes can verify its signatures.
-pub(in crate::service) async fn add_s3_user(
-    call: ClientCall,
-    user: User,
-    secret: SecretKey,
-) -> Result<(), KvError> {
-    check_s3_user(&user)?;
-    // Older members would ignore the user.
-    call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
-    let record = UserRecord::V2 { secret, role: user.role, prefixes: user.prefixes.clone() };
-    store_user(call, user, record).await
-}
-
-/// Adds a user.
+/// Adds a user. With a secret, it is an S3 user: its token is stored, so that nodes can verify its signatures.
 pub(in crate::service) async fn add_user(
     call: ClientCall,
     user: User,
     token: TokenHash,
+    secret: Option<SecretKey>,
+    flags: UserFlags,
 ) -> Result<(), KvError> {
-    let record = UserRecord::V1 { token, role: user.role, prefixes: user.prefixes.clone() };
-    store_user(call, user, record).await
-}
-
-async fn store_user(call: ClientCall, user: User, record: UserRecord) -> Result<(), KvError> {
-    user.validate()?;
+    let rights = UserRights { role: user.role, prefixes: user.prefixes.clone(), flags };
+    let record = UserRecord::new(token, secret, None, rights);
+    admit_record(&call, &user.name, &record).await?;
     if current_users(&call).await?.users.len() >= USERS_MAX {
         return Err(too_many_users());
     }
@@ -108,26 +95,58 @@ pub(in crate::service) async fn rotate_user(
     name: &str,
     token: SecretKey,
 ) -> Result<Option<OwnUser>, KvError> {
-    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
-    call.raft.read_barrier().await?;
-    let users = call.read_store(StoredUsers::read).await?;
-    let Some((record, revision)) = users.record(name).zip(users.revision(name)) else { return Ok(None) };
+    let Some((record, revision)) = find_record(&call, name).await? else { return Ok(None) };
     if name.starts_with(NODE_ADMIN_PREFIX) {
         return Err(KvError::Invalid(format!(
             "this token belongs to a node: delete {ADMIN_TOKEN} in its data directory, and restart it with s3.access_key"
         )));
     }
-    let record = record.rotated(token);
+    replace_record(&call, name, &record.rotated(token), revision, "the token").await.map(Some)
+}
+
+/// Gives a user other rights, and returns the user; `None` if there is none with this name.
+pub(in crate::service) async fn change_user(
+    call: ClientCall,
+    name: &str,
+    change: UserChange,
+) -> Result<Option<OwnUser>, KvError> {
+    let Some((record, revision)) = find_record(&call, name).await? else { return Ok(None) };
+    if name.starts_with(NODE_ADMIN_PREFIX) {
+        return Err(KvError::Invalid(
+            "this user is the administrator of a node, and keeps its rights: add another user instead".into(),
+        ));
+    }
+    let record = record.with_rights(record.rights().changed(change));
+    admit_record(&call, name, &record).await?;
+    replace_record(&call, name, &record, revision, "the set of rights").await.map(Some)
+}
+
+/// Returns the newest record of a user, and its revision.
+async fn find_record(call: &ClientCall, name: &str) -> Result<Option<(UserRecord, Revision)>, KvError> {
+    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    call.raft.read_barrier().await?;
+    let users = call.read_store(StoredUsers::read).await?;
+    Ok(users.record(name).zip(users.revision(name)))
+}
+
+/// Replaces the record with this revision in all groups. `part`: what differs, for a message.
+async fn replace_record(
+    call: &ClientCall,
+    name: &str,
+    record: &UserRecord,
+    revision: Revision,
+    part: &str,
+) -> Result<OwnUser, KvError> {
     // Without the condition, the put could revive a user that was removed meanwhile.
-    if !put_record(&call, name, &record, Expect::Seq(revision)).await? {
+    if !put_record(call, name, record, Expect::Seq(revision)).await? {
         return Err(KvError::Busy { retry_after_ms: 1 });
     }
     call.ranges.coordinator().share_users().await.map_err(|why| {
         KvError::Unknown(format!(
-            "the token is replaced, but {why}: such a group keeps the old one until it answers again"
+            "{part} is replaced, but {why}: such a group keeps the old one until it answers again"
         ))
     })?;
-    Ok(Some(OwnUser { user: record.user(name), has_secret_key: record.stored_token().is_some() }))
+    Ok(OwnUser { user: record.user(name), has_secret_key: record.stored_token().is_some() })
 }
 
 /// Returns false if the condition does not hold.

@@ -3,12 +3,13 @@
 
 mod changes;
 mod guard;
+mod history;
 mod public;
 mod rights;
 mod rules;
 mod stopping;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,14 +24,18 @@ use kv_lsm::{SettingsHistory, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-pub(super) use changes::{add_bypassing_user, add_s3_user, add_user, remove_user, rotate_user};
+pub(super) use changes::{add_user, change_user, remove_user, rotate_user};
 pub(super) use guard::Guard;
+pub(super) use history::{
+    asks_for_bypass, check_history_rights, check_retention_settings, explain_refused_bypass,
+    may_bypass_governance, refuse_objects_only,
+};
 pub(super) use public::is_public;
 pub use rules::AccessRules;
 
 use super::call::ClientCall;
 use super::shared::Shared;
-use crate::users::{StoredUsers, UserRecord};
+use crate::users::{StoredUsers, UserFlags, UserRecord};
 
 const LOG: &str = "kvnode::service::access";
 
@@ -45,7 +50,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 fn as_s3_user(user: &Arc<User>, record: &UserRecord) -> Option<S3User> {
     let token = record.stored_token()?.token().reveal();
     let secret_key = record.password().map_or(&*token, |password| password.reveal()).into();
-    Some(S3User { user: user.clone(), secret_key, token })
+    Some(S3User { user: user.clone(), secret_key, token, is_objects_only: record.flags().is_objects_only })
 }
 
 /// All users as of one time.
@@ -54,8 +59,8 @@ struct Users {
     users: Vec<(TokenHash, Arc<User>)>,
     /// Those of them who may sign S3 requests, by name.
     with_secret: BTreeMap<String, Arc<S3User>>,
-    /// Names of those who may bypass governance.
-    bypassing: BTreeSet<String>,
+    /// Flags of each user, by name.
+    flags: BTreeMap<String, UserFlags>,
     /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
     changes: u64,
 }
@@ -75,7 +80,7 @@ impl Users {
             };
             let user = Arc::new(record.user(name));
             known.with_secret.extend(as_s3_user(&user, &record).map(|signer| (name.into(), signer.into())));
-            known.bypassing.extend(record.bypasses_governance().then(|| name.into()));
+            known.flags.insert(name.into(), record.flags());
             known.users.push((record.token_hash(), user));
         }
         Ok(known)
@@ -235,15 +240,11 @@ pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::
     Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
 }
 
-/// Returns true if a retention of the mode governance yields to the caller.
-pub(super) async fn may_bypass_governance(call: &ClientCall) -> Result<bool, KvError> {
-    Ok(call.is_admin() || current_users(call).await?.bypassing.contains(call.user_name()))
-}
-
-/// Returns the names of the users who were added with this right.
-pub(super) async fn bypassing_users(shared: &Arc<Shared>) -> Result<Vec<String>, KvError> {
+/// Returns the names of the users with these flags.
+pub(super) async fn users_with(shared: &Arc<Shared>, flags: UserFlags) -> Result<Vec<String>, KvError> {
     shared.raft.read_barrier().await?;
-    Ok(current_users(shared).await?.bypassing.iter().cloned().collect())
+    let users = current_users(shared).await?;
+    Ok(users.flags.iter().filter(|(_, own)| **own == flags).map(|(name, _)| name.clone()).collect())
 }
 
 /// Returns all users.
@@ -269,7 +270,7 @@ mod tests {
         let ann = Arc::new(user("ann", UserRole::Read, vec![]));
         let ben = Arc::new(user("ben", UserRole::Admin, vec!["a/".into()]));
         let users = Users {
-            bypassing: BTreeSet::new(),
+            flags: BTreeMap::new(),
             with_secret: Default::default(),
             users: vec![(token(1), ann.clone()), (token(2), ben.clone())],
             changes: 0,

@@ -99,7 +99,13 @@ impl Effect for KvRequest {
 impl Effect for AdminRequest {
     fn only_reads(&self) -> bool {
         self.role() == UserRole::Read
-            || matches!(self, Self::Users { .. } | Self::BypassingUsers { .. } | Self::DamagedKeys { .. })
+            || matches!(
+                self,
+                Self::Users { .. }
+                    | Self::BypassingUsers { .. }
+                    | Self::ObjectsOnlyUsers { .. }
+                    | Self::DamagedKeys { .. }
+            )
     }
 }
 
@@ -189,6 +195,7 @@ methods! {
         FilteredVersions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
         ExpirySums { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
         BucketSizes { prefixes } needs Read, Keys::Prefixes(prefixes), "the buckets";
+        RetentionLimits { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
     }
 }
 
@@ -243,6 +250,9 @@ methods! {
         DamagedKeys { } needs Admin, Keys::None, "";
         CollectSegment { } needs Admin, Keys::None, "";
         RecordBackup { } needs Admin, Keys::All, "all keys";
+        AddObjectsOnlyUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        ObjectsOnlyUsers { } needs Admin, Keys::None, "";
+        ChangeUser { } needs Admin, Keys::All, "all keys";
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::audit::AuditTopic;
-use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket, PublicPolicy, check_name};
+use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket, PublicPolicy, RetentionLimit, check_name};
 use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
@@ -14,6 +14,8 @@ use kv_api::transport::run_to_end;
 use kv_vlog::BUCKET_PREFIX;
 
 use super::{BucketTable, closing};
+use crate::raft::features::{RIGHTS, VERSIONS};
+use crate::service::access::{check_retention_settings, refuse_objects_only};
 use crate::service::call::ClientCall;
 
 /// Maximum number of buckets with settings, and maximum length of all settings. One message has them all.
@@ -33,7 +35,7 @@ pub(in crate::service) async fn list(
     name: Option<String>,
 ) -> Result<Vec<ListedBucket>, KvError> {
     let table = leading(call).await?;
-    let records = table.stored().records().iter();
+    let records = table.stored().settings();
     let wanted = records.filter(|(bucket, _)| name.as_ref().is_none_or(|name| name == *bucket));
     let bytes: usize = wanted.clone().map(|(bucket, record)| bucket.len() + record.len()).sum();
     call.memory.reserve(bytes as u64 + FRAME_BYTES_EXTRA).await;
@@ -46,6 +48,16 @@ pub(in crate::service) async fn list(
         used_bytes: call.buckets.quotas.used_bytes(name),
     };
     Ok(wanted.map(listed).collect())
+}
+
+pub(in crate::service) async fn retention_limits(
+    call: &ClientCall,
+    name: Option<String>,
+) -> Result<Vec<(String, RetentionLimit)>, KvError> {
+    let table = leading(call).await?;
+    let limits = table.stored().retention_limits();
+    let wanted = limits.filter(|(bucket, _)| name.as_deref().is_none_or(|name| name == *bucket));
+    Ok(wanted.map(|(bucket, limit)| (bucket.to_owned(), limit)).collect())
 }
 
 pub(in crate::service) async fn prepare(call: &ClientCall) -> Result<(), KvError> {
@@ -94,6 +106,7 @@ pub(in crate::service) async fn change(call: ClientCall, name: String, edit: &[u
 async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), KvError> {
     let _turn = call.buckets.changing.lock().await;
     let table = leading(call).await?;
+    refuse_objects_only(call, "change the settings of a bucket").await?;
     let before = table.get(name).cloned().unwrap_or_default();
     let after = edit.apply(name, &before, call.store.unix_ms() / 1000)?;
     let [old_grants, new_grants] =
@@ -108,6 +121,7 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
             call.user_name()
         )));
     }
+    check_retention_settings(call, &before, &after)?;
     // Lost settings are written even if they stay as the keep rule has them, so that `cluster health` no longer names them.
     if after == before && !table.stored().lost().contains(name) {
         return Ok(());
@@ -118,17 +132,20 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
     let record = (after != BucketSettings::default()).then(|| after.encode());
     check_total(&table, name, record.as_ref())?;
     if after.versioning.is_some() {
-        call.ranges.buckets().prepare_versions().await?;
+        call.ranges.buckets().prepare_feature(VERSIONS).await?;
+    }
+    if after.retention_max.is_some() {
+        call.ranges.buckets().prepare_feature(RIGHTS).await?;
     }
     let table = prepared(call, table).await?;
-    call.ranges.buckets().change(table.stored(), name, record).await?;
+    call.ranges.buckets().change(table.stored(), name, &after).await?;
     // So that the next put on this leader meets a new quota. Otherwise a job reads the settings within a second.
     _ = call.buckets.current(call).await;
     Ok(())
 }
 
 fn check_total(table: &BucketTable, name: &str, record: Option<&Bytes>) -> Result<(), KvError> {
-    let others = table.stored().records().iter().filter(|(other, _)| *other != name);
+    let others = table.stored().settings().filter(|(other, _)| *other != name);
     let lengths: Vec<usize> = others.map(|(_, record)| record).chain(record).map(Bytes::len).collect();
     if lengths.len() > BUCKETS_MAX || lengths.iter().sum::<usize>() > ALL_BYTES_MAX {
         return Err(KvError::Invalid(format!(

@@ -30,7 +30,7 @@ pub(super) async fn delete(call: &ClientCall, table: &BucketTable, name: &str) -
         }
         sharing.share().await.map_err(KvError::Unavailable)?;
         sharing.check_is_empty(&objects).await?;
-        sharing.change(closed.stored(), name, None).await
+        sharing.change(closed.stored(), name, &BucketSettings::default()).await
     };
     let deleted = deleting.await;
     // If this fails, a job opens the bucket, and a round tells the other groups.
@@ -64,5 +64,5 @@ async fn set_closed(
     let before = table.get(name).cloned().unwrap_or_default();
     let after =
         BucketSettings { versioning: before.versioning.map(|it| Versioning { is_closed, ..it }), ..before };
-    call.ranges.buckets().change(table.stored(), name, Some(after.encode())).await
+    call.ranges.buckets().change(table.stored(), name, &after).await
 }

@@ -206,8 +206,8 @@ impl Buckets {
             if table.stored().lost().contains(name) {
                 let message = format!(
                     "the bucket {name} has a keep rule, but has lost its settings. Its versions and locks still hold. Set its \
-                     lifecycle, quota, policy and --object-lock anew with `kvadmin bucket set {name}`, or confirm it as it \
-                     is with --keep-versions {}",
+                     lifecycle, quota, policy, --retention-max and --object-lock anew with `kvadmin bucket set {name}`, or \
+                     confirm it as it is with --keep-versions {}",
                     if settings.versioning.is_some_and(|it| it.is_suspended) { "off" } else { "forever" }
                 );
                 add("settings-lost", message);

@@ -29,7 +29,10 @@ impl BucketTable {
             );
             Some((name.clone(), settings.ok()?))
         };
-        let settings = stored.records().iter().filter_map(decode).collect();
+        let mut settings: BTreeMap<String, BucketSettings> = stored.settings().filter_map(decode).collect();
+        for (name, limit) in stored.retention_limits() {
+            settings.entry(name.into()).or_default().retention_max = Some(limit);
+        }
         let public = stored.public_token().filter(|_| allows_public).map(|token| token.hash());
         Self { stored, settings, public }
     }

@@ -44,6 +44,7 @@ use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops
 use self::range_checks::check_cost;
 pub(super) use self::reservations::KeyReservations;
 pub(super) use self::versions::read_versions_ahead;
+use super::access::{asks_for_bypass, check_history_rights, explain_refused_bypass};
 use super::buckets::has_keep_rules;
 use super::call::ClientCall;
 use super::errors::to_wire;
@@ -174,8 +175,12 @@ pub(super) async fn write_once(
     };
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
     let reservation = call.reservations.wait(turn, &keys).await;
-    let reply =
-        once_reply(&call, propose(call.clone(), write, Some(session), admitted, WriteTime::Now).await?)?;
+    let wants_bypass = asks_for_bypass(&write);
+    let effect = propose(call.clone(), write, Some(session), admitted, WriteTime::Now).await?;
+    let reply = match once_reply(&call, effect) {
+        Err(error) if wants_bypass => return Err(Box::pin(explain_refused_bypass(&call, error)).await),
+        reply => reply?,
+    };
     if !is_repeated && matches!(reply, OnceReply::Refused { op: NOT_OWNED, .. }) {
         return Err(texts::moved());
     }
@@ -262,6 +267,7 @@ async fn propose(
     admitted: u64,
     write_time: WriteTime,
 ) -> Result<EntryEffect, KvError> {
+    check_history_rights(&call, &write).await?;
     let mut orders = Vec::new();
     if write.changes.iter().any(KeyChange::concerns_versions) {
         orders = Box::pin(versions::orders_of(&call, &mut write)).await?;

@@ -17,7 +17,7 @@ use kv_vlog::Op;
 
 use super::lost_versions::{LossRemedy, admit_lost};
 use crate::raft::features::MENDING;
-use crate::service::access::may_bypass_governance;
+use crate::service::access::{may_bypass_governance, refuse_objects_only};
 use crate::service::call::ClientCall;
 use crate::service::lost_keys::is_among_lost;
 use crate::service::versions::{engine_lock, engine_retention, engine_stamp};
@@ -156,7 +156,12 @@ async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, tags: &[u8]) -> R
     let span = kv_api::ranges::KeySpan::of_key(&key);
     let reading = call.read_store(move |store| find_version(&store.snapshot(), &key, named));
     let item = call.while_served(span, reading).await?.ok_or_else(texts::no_such_version)?;
-    *id = VersionStamp::of(&item).id;
+    let stamp = VersionStamp::of(&item);
+    if stamp.replaced_at.is_some() {
+        // No undo brings tags back, and a lifecycle rule may select by them.
+        refuse_objects_only(call, "change the tags of an old version").await?;
+    }
+    *id = stamp.id;
     let before = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
     let attributes = ObjectLabels { tags, ..ObjectLabels::of(&before) }.store_in(before).encode();
     Attributes::decode(&attributes).map_err(|why| KvError::Invalid(format!("with these tags, {why}")))?;

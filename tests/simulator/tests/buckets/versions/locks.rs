@@ -40,6 +40,11 @@ fn governance_yields_only_to_a_user_who_may_bypass_it_and_asks() {
                 .await
                 .fails(403, "AccessDenied");
         }
+        let remove = format!("DELETE /shop/a?versionId={governed}");
+        assert!(
+            plain.send(&remove, &BYPASS, "").await.text().contains("user plain lacks the right to bypass")
+        );
+        assert!(!plain.ask(&remove).await.text().contains("lacks the right"));
         let objects = [&held, &governed, &strict]
             .map(|id| format!("<Object><Key>a</Key><VersionId>{id}</VersionId></Object>"));
         let delete_all = async || {

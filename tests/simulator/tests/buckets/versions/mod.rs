@@ -9,6 +9,7 @@ mod native;
 mod past;
 mod repaired;
 mod restores;
+mod rights;
 mod s3;
 mod shared_parts;
 

@@ -5,7 +5,7 @@ use kv_client::VersionCalls;
 
 use super::objects::store;
 use crate::product::content::Size;
-use crate::product::doors::{Answer, Door, end_of};
+use crate::product::doors::{Answer, Door, Doors, end_of};
 use crate::product::rules::{Rule, ensure};
 use crate::product::script::Step;
 use crate::product::site::Site;
@@ -13,7 +13,7 @@ use crate::product::state::{RETENTIONS, VAULT, Version, Versioning};
 use crate::product::world::World;
 
 /// The doors that know locks.
-const DOORS: [Door; 2] = [Door::Client, Door::S3];
+pub const DOORS: [Door; 2] = [Door::Client, Door::S3];
 
 pub fn put_locked(world: &mut World, step: &mut Step) -> Option<()> {
     (step.bucket == VAULT).then_some(())?;
@@ -95,18 +95,21 @@ fn yields(version: &Version, bypasses_governance: bool) -> bool {
 
 fn try_edit(site: &Site, door: Door, key: &str, version: &Version, edit: VersionEdit, is_allowed: bool) {
     site.journal.note(format!("{door:?} asks {key} {version} for {edit:?}"));
-    let doors = site.doors();
-    let answer = match door {
-        Door::S3 => edit_over_s3(site, &format!("/{key}?versionId={}", version.shown_id()), &edit),
-        _ => doors
-            .call(VersionCalls::new(&doors.client).edit(key.to_owned().into(), version.id, edit))
-            .map(drop),
-    };
+    let answer = edit_version(site.doors(), door, key, version, edit);
     let rule = if is_allowed { Rule::Agreement } else { Rule::Locks };
     ensure!(rule, answer.is_ok() == is_allowed, "an edit of {key} {version} gets {answer:?}");
 }
 
-fn edit_over_s3(site: &Site, target: &str, edit: &VersionEdit) -> Answer {
+pub fn edit_version(doors: &Doors, door: Door, key: &str, version: &Version, edit: VersionEdit) -> Answer {
+    match door {
+        Door::S3 => edit_over_s3(doors, &format!("/{key}?versionId={}", version.shown_id()), &edit),
+        _ => doors
+            .call(VersionCalls::new(&doors.client).edit(key.to_owned().into(), version.id, edit))
+            .map(drop),
+    }
+}
+
+fn edit_over_s3(doors: &Doors, target: &str, edit: &VersionEdit) -> Answer {
     let (request, body, bypasses) = match *edit {
         VersionEdit::Remove { bypasses_governance } => {
             (format!("DELETE {target}"), String::new(), bypasses_governance)
@@ -133,5 +136,5 @@ fn edit_over_s3(site: &Site, target: &str, edit: &VersionEdit) -> Answer {
         _ => unreachable!("no step makes {edit:?}"),
     };
     let headers = Vec::from_iter(bypasses.then_some(("x-amz-bypass-governance-retention", "true")));
-    site.doors().s3(&request, &headers, body)
+    doors.s3(&request, &headers, body)
 }

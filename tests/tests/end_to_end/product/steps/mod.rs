@@ -15,6 +15,7 @@ mod objects;
 mod prune;
 mod repair;
 mod restore;
+mod rights;
 mod undo;
 
 pub use self::backups::Backup;
@@ -48,6 +49,8 @@ pub static KINDS: &[StepKind] = &[
     kind("remove-version", locks::remove_version),
     kind("remove-latest", locks::remove_latest),
     kind("purge", locks::purge),
+    kind("restrict", rights::restrict),
+    kind("misuse", rights::misuse),
     kind("enable", buckets::enable),
     kind("suspend", buckets::suspend),
     kind("quota", buckets::quota),

@@ -105,6 +105,7 @@ fn repair_tables(world: &mut World, step: &Step, damage: impl Fn(&[PathBuf])) ->
         named.push(change.key.to_owned());
     });
     site.model.doubted.extend(named);
+    site.model.application = None;
     check_keep_rules(world, step);
     world.site.check_everything();
     Some(())

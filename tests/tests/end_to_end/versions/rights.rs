@@ -1,0 +1,95 @@
+//! The commands that protect versions from a stolen token.
+
+use serde_json::json;
+
+use super::Shop;
+
+/// Returns the warnings of a command that succeeds.
+#[track_caller]
+fn warnings(shop: &Shop, line: &str) -> String {
+    let ended = shop.run(line);
+    assert!(ended.is_success(), "{line}: {ended:?}");
+    Vec::from_iter(ended.stderr.lines().filter(|line| line.starts_with("warning"))).join("\n")
+}
+
+/// Catches: an operator who believes that versions are safe while a user can still destroy them.
+#[tokio::test]
+async fn commands_name_each_gap_until_it_is_closed() {
+    let shop = Shop::without_versions();
+    let add = "user add app --role write --prefix shop/img/ --objects-only --out {dir}/app.token";
+    assert!(warnings(&shop, add).contains("shop keeps no versions"));
+    for user in ["old --role write", "reader --role read", "other --role write --prefix shop2/"] {
+        shop.json(&format!("user add {user}"));
+    }
+    assert!(warnings(&shop, "bucket set shop --keep-versions 30d").contains("versions of shop: old. To"));
+    assert!(warnings(&shop, "user set old --objects-only").contains("may write all keys"));
+    assert_eq!(warnings(&shop, "bucket set shop --keep-versions 30d"), "");
+    let check = "user set app --objects-only";
+    assert_eq!(warnings(&shop, check), "");
+    shop.json("bucket set shop --keep-versions off");
+    assert!(warnings(&shop, check).contains("suspended"));
+
+    assert!(warnings(&shop, "bucket set shop --keep-versions 30d --object-lock").contains("--retention-max"));
+    assert!(warnings(&shop, check).contains("--retention-max"));
+    assert_eq!(warnings(&shop, "bucket set shop --object-lock --retention-max 1y"), "");
+    let rules = [
+        ("<Prefix>img/</Prefix>", "<NewerNoncurrentVersions>2</NewerNoncurrentVersions>"),
+        ("<Tag><Key>k</Key><Value>v</Value></Tag>", "<NoncurrentDays>1</NoncurrentDays>"),
+        ("<Prefix>logs/</Prefix>", "<NewerNoncurrentVersions>7</NewerNoncurrentVersions>"),
+    ]
+    .map(|(filter, action)| {
+        format!(
+            "<Rule><Status>Enabled</Status><Filter>{filter}</Filter><NoncurrentVersionExpiration>{action}\
+             </NoncurrentVersionExpiration></Rule>"
+        )
+    });
+    let lifecycle = format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat());
+    kv_tests::s3::S3Client::new(&shop.node.listen).send("PUT /shop?lifecycle", &[], lifecycle).await.ok();
+    let found = warnings(&shop, check);
+    assert!(found.contains("newest 2") && found.contains("by tags") && found.lines().count() == 2, "{found}");
+
+    for line in ["put shop/img/a 1", "put shop/img/a 2"] {
+        shop.json(line);
+    }
+    shop.run("bucket prune shop --prefix img/ --yes --token-file {dir}/app.token")
+        .fails_with_code(5, &["objects-only"]);
+    shop.shows("user list", &["write, objects-only"]);
+}
+
+#[test]
+fn user_set_changes_only_what_it_names() {
+    let shop = Shop::without_versions();
+    shop.json("user add app --s3 --role write --prefix a/ --bypass-governance");
+    shop.run("user set app --objects-only").fails_with_code(2, &["--no-bypass-governance"]);
+    shop.run("user set app --role admin").fails_with_code(2, &["S3 user cannot"]);
+    shop.run("user set nobody --role read").fails_with_code(4, &["no user nobody"]);
+    shop.json("user set app --objects-only --no-bypass-governance");
+    let changed = shop.json("user set app --role read --all-keys");
+    let expected =
+        json!({"name": "app", "role": "read", "prefixes": [], "access_key": "app", "objects_only": true});
+    assert_eq!(changed, expected);
+    shop.json("user add root --role admin --out {dir}/root.token");
+    for demotion in ["--role write", "--prefix a/"] {
+        shop.run(&format!("user set root {demotion}")).fails_with_code(5, &["last administrator", "--yes"]);
+    }
+    assert_eq!(shop.json("user set root --role write --yes --token-file {dir}/root.token")["role"], "write");
+}
+
+/// Catches: object lock that a default retention turns on for ever; an option that drops the other setting.
+#[test]
+fn bucket_set_keeps_the_default_retention_within_the_limit() {
+    let shop = Shop::without_versions();
+    let retentions = |options: &str| {
+        let shown = shop.json(&format!("bucket set shop {options}"));
+        json!([shown["default_retention"], shown["retention_max_seconds"]])
+    };
+    assert_eq!(retentions("--retention-max 12h --keep-versions 30d"), json!([null, 43_200]));
+    shop.run("bucket set shop --default-retention compliance:1y").fails_with_code(2, &["--object-lock"]);
+    shop.run("bucket set shop --object-lock --default-retention compliance:1y")
+        .fails_with_code(5, &["12 hours"]);
+    let both = json!(["compliance for 366 days", 366 * 86_400]);
+    assert_eq!(retentions("--object-lock --default-retention compliance:1y --retention-max 1y"), both);
+    assert_eq!(retentions("--object-lock --quota 1GiB"), both);
+    shop.shows("bucket show shop", &["at most 366 days"]);
+    assert_eq!(retentions("--no-default-retention --no-retention-max"), json!([null, null]));
+}
