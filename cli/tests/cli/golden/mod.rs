@@ -84,6 +84,8 @@ const NODE: &[&str] = &[
     "user add app --role write --prefix app/ --prefix tmp/",
     "user add root --role admin --out NEW",
     "user list",
+    "user set ann --role write --prefix app/",
+    "user set root --role read",
     "user rotate ann",
     "user rotate ann --out NEW",
     "user remove ann",

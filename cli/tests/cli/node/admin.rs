@@ -33,8 +33,7 @@ impl State {
             | Request::AddBypassingUser { .. }
             | Request::BypassingUsers {}
             | Request::AddObjectsOnlyUser { .. }
-            | Request::ObjectsOnlyUsers {}
-            | Request::ChangeUser { .. } => {
+            | Request::ObjectsOnlyUsers {} => {
                 return None;
             }
             Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),
@@ -155,6 +154,14 @@ impl State {
                 Response::RotateUser(Ok(
                     user.map(|user| kv_api::users::OwnUser { user, has_secret_key: true })
                 ))
+            }
+            Request::ChangeUser { name, change } => {
+                let user = self.users.iter().find(|user| user.name == name).cloned().map(|mut user| {
+                    user.role = change.role.unwrap_or(user.role);
+                    user.prefixes = change.prefixes;
+                    kv_api::users::OwnUser { user, has_secret_key: false }
+                });
+                Response::ChangeUser(Ok(user))
             }
             Request::RemoveUser { name } => {
                 Response::RemoveUser(Ok(self.users.iter().any(|user| user.name == name)))

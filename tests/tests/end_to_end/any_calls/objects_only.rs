@@ -48,6 +48,7 @@ async fn no_request_of_an_objects_only_user_destroys_a_version() {
     for key in KEYS {
         client.put(key, "before versioning").await.unwrap();
     }
+    client.put("v/", "value of the marker").await.unwrap();
     let limit = BucketChange::RetentionMax(Some(RetentionLimit { seconds: DAY_SECONDS }));
     let edit = vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None), limit].into();
     for bucket in BUCKETS {
@@ -89,7 +90,7 @@ async fn no_request_of_an_objects_only_user_destroys_a_version() {
                     && (new.facts.lock.has_legal_hold || !old.facts.lock.has_legal_hold)
                     && (old.facts.is_current() || new.stored.attributes == old.stored.attributes)
             };
-            assert!(after.iter().any(remains), "{old:?} is not in {after:#?}");
+            assert!(after.iter().any(remains), "{old:?} is lost or changed");
         }
         // The calls name only dates in 1970, and after 2100.
         assert!(
@@ -99,7 +100,7 @@ async fn no_request_of_an_objects_only_user_destroys_a_version() {
         assert_eq!(settings().await, first_settings);
     }
     assert!(
-        all_versions(&client).await.len() > 2 * KEYS.len(),
+        all_versions(&client).await.len() > 2 * KEYS.len() + 1,
         "no write has succeeded:\n{}",
         search.lock().tally
     );

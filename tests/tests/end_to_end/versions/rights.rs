@@ -9,7 +9,7 @@ use super::Shop;
 fn warnings(shop: &Shop, line: &str) -> String {
     let ended = shop.run(line);
     assert!(ended.is_success(), "{line}: {ended:?}");
-    Vec::from_iter(ended.stderr.lines().filter(|line| line.starts_with("warning"))).join("\n")
+    Vec::from_iter(ended.stderr.lines().filter(|line| line.contains("warning: "))).join("\n")
 }
 
 /// Catches: an operator who believes that versions are safe while a user can still destroy them.
@@ -60,8 +60,8 @@ async fn commands_name_each_gap_until_it_is_closed() {
 fn user_set_changes_only_what_it_names() {
     let shop = Shop::without_versions();
     shop.json("user add app --s3 --role write --prefix a/ --bypass-governance");
-    shop.run("user set app --objects-only").fails_with_code(2, &["--no-bypass-governance"]);
-    shop.run("user set app --role admin").fails_with_code(2, &["S3 user cannot"]);
+    shop.run("user set app --objects-only").fails_with_code(1, &["--no-bypass-governance"]);
+    shop.run("user set app --role admin").fails_with_code(1, &["S3 user cannot"]);
     shop.run("user set nobody --role read").fails_with_code(4, &["no user nobody"]);
     shop.json("user set app --objects-only --no-bypass-governance");
     let changed = shop.json("user set app --role read --all-keys");

@@ -2,9 +2,12 @@
 //! of retentions. They depend on the content of a request, so the leader checks them in its handler.
 //!
 //! Under a keep rule, the engine turns each put, touch, addition and delete into a new version, and refuses a time to live. So
-//! only the edit of a version, or a change of the settings, can destroy one.
+//! only the edit of a version, or a change of the settings, can destroy one. The exceptions are the marker of the bucket, and
+//! keys that are too long: they keep no versions.
 
-use kv_api::buckets::BucketSettings;
+use std::collections::BTreeSet;
+
+use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::versions::{ObjectRetention, VersionEdit};
@@ -43,7 +46,9 @@ pub(in crate::service) async fn check_history_rights(
     call: &ClientCall,
     write: &AtomicWrite,
 ) -> Result<(), KvError> {
-    let needs_check = |change: &KeyChange| change.concerns_versions() || leaves_no_version(change);
+    let needs_check = |change: &KeyChange| {
+        change.concerns_versions() || leaves_no_version(change) || is_marker(change.key())
+    };
     if call.is_admin() || !write.changes.iter().any(needs_check) {
         return Ok(());
     }
@@ -59,6 +64,7 @@ pub(in crate::service) async fn check_history_rights(
         if let Some(action) = action {
             refuse_objects_only(call, action).await?;
         }
+        check_markers(call, write, &rules).await?;
         check_retentions(call, write).await
     })
     .await
@@ -67,6 +73,23 @@ pub(in crate::service) async fn check_history_rights(
 /// Returns true for the delete of a key from before its keep rule that fits under no hidden key.
 fn leaves_no_version(change: &KeyChange) -> bool {
     matches!(change, KeyChange::Delete { key } if key.len() > KEPT_KEY_BYTES_MAX)
+}
+
+fn is_marker(key: &[u8]) -> bool {
+    key.ends_with(b"/") && split_key(key).is_some_and(|(_, name)| name.is_empty())
+}
+
+/// Protects a value that a native client has stored in the marker of a bucket with versioning. An empty marker may change:
+/// tools write it, the delete of a prefix includes it, and the settings keep its bucket in existence.
+async fn check_markers(call: &ClientCall, write: &AtomicWrite, rules: &KeepRules) -> Result<(), KvError> {
+    let keys = write.changes.iter().map(KeyChange::key);
+    for key in BTreeSet::from_iter(keys.filter(|key| rules.by_prefix().contains_key(*key)).cloned()) {
+        let marker = call.read_store(move |store| store.find(&key)).await?;
+        if marker.is_some_and(|item| item.slot.value_bytes() > 0) {
+            refuse_objects_only(call, "change the value of the key BUCKET/, which keeps no versions").await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the action for a message if the change removes a version or its protection.

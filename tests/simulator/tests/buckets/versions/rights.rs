@@ -13,7 +13,7 @@ use kvnode::raft::features::RIGHTS;
 
 use super::*;
 use crate::buckets::groups::divided_shop;
-use crate::buckets::{read_policy, rule, tagging, writer};
+use crate::buckets::{read_policy, rule, tagging};
 use crate::users::user;
 
 const MONTH: BucketChange = BucketChange::RetentionMax(Some(RetentionLimit { seconds: 30 * DAY_SECONDS }));
@@ -267,7 +267,13 @@ fn limits_hold_in_each_group_and_outlast_the_restore_of_the_first() {
         set_versioning(&store.s3(1), "Enabled").await.ok();
         change(&store.client(), BucketChange::ObjectLock(None)).await;
         let [first, second] = [1, 2].map(|group| store.group(group).ids()[0]);
-        let app = writer(store.group(1), first, "app", "shop/").await;
+        let token = store
+            .client()
+            .admin()
+            .add_s3_user(&user("app", UserRole::Write, "shop/"))
+            .await
+            .unwrap()
+            .reveal();
         store.cluster(1).terminate(first).await;
         let copy = store.cluster(1).disk(first).backup();
         store.cluster(1).launch(first).await;
@@ -275,22 +281,23 @@ fn limits_hold_in_each_group_and_outlast_the_restore_of_the_first() {
         store.client().admin().change_user("app", &limit).await.unwrap();
         change(&store.client(), MONTH).await;
         store.group(2).wait_for_feature(second, RIGHTS).await;
-        let check = async || {
+        let check = async |app: &S3Client| {
             for name in ["near", "far/a"] {
-                let id = put(&app, name, "1").await;
+                let id = put(app, name, "1").await;
                 app.ask(&format!("DELETE /shop/{name}?versionId={id}")).await.fails(403, "AccessDenied");
                 app.send(&format!("PUT /shop/{name}"), &FOR_EVER, "").await.fails(403, "AccessDenied");
             }
         };
-        check().await;
-        store.cluster(1).restore(&[copy]).await;
-        let addresses = Default::default();
-        store.change(RangeCommand::Attach { addresses, lost: Default::default(), accepts_loss: false }).await;
-        check().await;
-        store.group(1).wait_for_feature(first, RIGHTS).await;
+        check(&store.s3(1).as_user("app", &token)).await;
+        store.cluster(1).restore_as_new(&copy).await;
+        let admin = store.client().admin();
+        let attach = RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false };
+        admin.change_ranges(attach).await.unwrap();
+        check(&store.s3(1).as_user("app", &token)).await;
+        store.group(1).wait_for_feature(store.group(1).ids()[0], RIGHTS).await;
 
         let third = world.nodes(1).start().await;
-        store.change(RangeCommand::AddGroup(3, third.addresses().remove(0))).await;
+        admin.change_ranges(RangeCommand::AddGroup(3, third.addresses().remove(0))).await.unwrap();
         third.wait_for_feature(third.ids()[0], RIGHTS).await;
     });
 }
