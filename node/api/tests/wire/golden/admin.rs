@@ -13,9 +13,9 @@ pub fn samples() -> Vec<Sample> {
         .chain(error_replies())
         .chain(super::ranges::of_admin())
         .chain(super::versions::of_admin())
-        .chain(super::rights::of_admin())
         .chain(of_single_keys_and_segments())
         .chain(of_backup_records())
+        .chain(super::rights::of_admin())
         .collect()
 }
 
