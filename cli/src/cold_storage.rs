@@ -34,6 +34,18 @@ pub fn open(cold: &ColdUrl) -> Result<Option<Arc<dyn Objects>>, Failure> {
 /// # Errors
 /// See [`open`].
 pub fn for_new_directory(cold: &ColdUrl) -> Result<ColdOptions, Failure> {
+    if let Some(directory) = cold.url.as_ref().and_then(kv_objects::StorageUrl::directory) {
+        let is_root = rustix::process::geteuid().is_root();
+        // The node, which runs as that owner, could not read private files of root.
+        if let Some(owner) = crate::local::owner(directory).filter(|owner| is_root && *owner != 0) {
+            let path = directory.display();
+            message(&format!(
+                "the new cold files will belong to root: afterwards, run chown -R {owner} {path} and chmod o= {path}"
+            ));
+        } else {
+            kv_objects::keep_new_files_private();
+        }
+    }
     Ok(ColdOptions {
         objects: open(cold)?,
         home: rand::random(),

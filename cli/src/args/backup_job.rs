@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
 
-use super::cluster::rate;
+use super::cluster::{BackupKeyFile, rate};
 use super::keys::positive_duration;
 
 /// Options of `backup run`.
@@ -14,6 +14,8 @@ pub struct BackupJob {
     /// A directory, or a URL such as s3://bucket/path, gs://bucket/path or az://container/path.
     #[arg(env = "KVADMIN_BACKUP_TARGET", hide_env_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub url: String,
+    #[command(flatten)]
+    key: BackupKeyFile,
     /// Time between two runs. After 1.5 times as long without a verified backup, the cluster reports it as late.
     #[arg(long, env = "KVADMIN_BACKUP_EVERY", value_name = "TIME", default_value = "1d", value_parser = positive_duration)]
     pub every: Duration,
@@ -36,4 +38,14 @@ pub struct BackupJob {
     /// than damage, that is in an hour at most.
     #[arg(long)]
     pub wait: bool,
+}
+
+impl BackupJob {
+    /// Returns the keys of the backups, if they have some.
+    ///
+    /// # Errors
+    /// The key file cannot be used.
+    pub fn keys(&self) -> Result<Option<kv_objects::KeyRing>, crate::exit::Failure> {
+        self.key.keys()
+    }
 }

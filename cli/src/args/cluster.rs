@@ -434,6 +434,13 @@ pub struct Keep {
 pub struct Target {
     /// A directory, or a URL such as s3://bucket/path, gs://bucket/path or az://container/path.
     pub url: String,
+    #[command(flatten)]
+    key: BackupKeyFile,
+}
+
+/// The option that names the keys of backups.
+#[derive(Debug, Args)]
+pub struct BackupKeyFile {
     /// File from `kvadmin key new` whose keys encrypt and decrypt the backups. `list` and `prune` do not read it.
     #[arg(
         long,
@@ -451,6 +458,13 @@ impl Target {
     /// # Errors
     /// The key file cannot be used.
     pub fn keys(&self) -> Result<Option<kv_objects::KeyRing>, crate::exit::Failure> {
+        self.key.keys()
+    }
+}
+
+impl BackupKeyFile {
+    /// See [`Target::keys`].
+    pub(super) fn keys(&self) -> Result<Option<kv_objects::KeyRing>, crate::exit::Failure> {
         crate::key_file::keys_in(self.key_file.as_deref().filter(|path| !path.as_os_str().is_empty()))
     }
 }

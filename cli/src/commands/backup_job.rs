@@ -3,7 +3,7 @@
 //! Invariant: the job prunes only after each file of the new backup has passed a verification, in this run or an earlier
 //! one. So damage never displaces an intact backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kv_api::backups::{BackupOutcome, TARGET_ID_DIGITS};
@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::backup::{create, prune, retention, verify};
 use crate::args::{BackupJob, Keep};
+use crate::backup::Catalogue;
 use crate::backup::records::RecordedTarget;
 use crate::backup::target::Target;
 use crate::context::Context;
@@ -52,11 +53,19 @@ async fn run_steps(job: &BackupJob, context: &mut Context) -> Result<Exit, Failu
     let recorded = RecordedTarget::at(&job.url)?;
     let last_verified = recorded.expect_every(job.every, context).await;
     let is_first = false;
-    let (catalogue, _) = create(&job.url, job.rate, is_first, context).await?;
+    let keys = job.keys()?;
+    let (catalogue, outcome) = create(&job.url, keys.clone(), job.rate, is_first, context).await?;
     context.out.finish()?;
-    let target = Target::open(&job.url)?;
-    let intact = folders_of(&target, last_verified).await;
-    let exit = verify(&target, Some(catalogue.backup.clone()), &intact, context).await?;
+    let target = Target::open(&job.url)?.with_keys(keys);
+    let verified = match last_verified {
+        // Without its catalogue, all files are verified.
+        Some(backup) => target.catalogue(&backup).await.unwrap_or_default(),
+        None => Catalogue::default(),
+    };
+    let intact = same_folders(&verified, &catalogue);
+    let found = verify(&target, Some(catalogue.backup.clone()), &intact, context).await?;
+    // The verification skips old files, and so may miss what the node knows.
+    let exit = if outcome == BackupOutcome::Damaged { Exit::Corruption } else { found };
     match exit {
         Exit::Ok => recorded.record(&catalogue, BackupOutcome::Verified, context).await,
         Exit::Corruption => recorded.record(&catalogue, BackupOutcome::Damaged, context).await,
@@ -67,18 +76,32 @@ async fn run_steps(job: &BackupJob, context: &mut Context) -> Result<Exit, Failu
         return Ok(exit);
     }
     if exit != Exit::Ok {
-        message("no backup was deleted, because the new one has not passed its verification");
+        message("no backup was deleted, because the new one may have damage");
         return Ok(exit);
     }
+    require_all_keys(&target).await?;
     let dry_run = false;
     prune(&target, retention(&Keep { keep, keep_daily, keep_weekly, keep_monthly }), dry_run, context).await
 }
 
-/// Returns the folders of the files of a backup. Without its catalogue, there are none, so that all files are verified.
-async fn folders_of(target: &Target, backup: Option<String>) -> BTreeSet<String> {
-    let Some(backup) = backup else { return BTreeSet::new() };
-    let catalogue = target.catalogue(&backup).await.unwrap_or_default();
-    catalogue.all_files().map(|file| file.folder.clone()).collect()
+/// Returns the folders of the files that both backups have. A part that was copied again may have other bytes.
+fn same_folders(verified: &Catalogue, new: &Catalogue) -> BTreeSet<String> {
+    let parts: BTreeMap<_, _> = verified.all_files().map(|file| (&file.folder, &file.parts)).collect();
+    let same = new.all_files().filter(|file| parts.get(&file.folder) == Some(&&file.parts));
+    same.map(|file| file.folder.clone()).collect()
+}
+
+/// Fails if the job cannot read a backup. With a wrong key file, it would delete all that the right one can restore.
+async fn require_all_keys(target: &Target) -> Result<(), Failure> {
+    for backup in target.backups().await? {
+        // The prune reports a damaged catalogue itself.
+        if let Err(failure) = target.try_catalogue(&backup).await?
+            && failure.exit != Exit::Corruption
+        {
+            return Err(failure.and("; nothing was deleted: `kvadmin backup prune` needs no key"));
+        }
+    }
+    Ok(())
 }
 
 /// Removes the record of a target, which is given as a location or as an id.
@@ -92,4 +115,24 @@ pub(super) async fn forget(target: &str, context: &mut Context) -> Result<Exit, 
     let text = "the cluster has forgotten this target; the backups in it stay";
     context.out.result(&json!({ "forgotten": true }), text)?;
     Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::StoredFile;
+
+    /// Catches: a part that counts as verified, although it was deleted, and copied again from a file that has decayed since.
+    #[test]
+    fn part_with_other_bytes_is_verified_again() {
+        let backup = |checksum: &str| {
+            let files = [("kept", "1"), ("copied", checksum)].map(|(folder, part)| StoredFile {
+                folder: folder.into(),
+                parts: vec![part.into()],
+                ..StoredFile::default()
+            });
+            Catalogue { files: files.into(), ..Catalogue::default() }
+        };
+        assert_eq!(same_folders(&backup("2"), &backup("3")), BTreeSet::from(["kept".to_owned()]));
+    }
 }

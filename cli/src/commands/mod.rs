@@ -118,9 +118,8 @@ fn open_stopped(command: &Command, global: &args::Global) -> Result<Option<Stopp
 }
 
 async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failure> {
-    // These write all data, with the secret keys of S3 users, to backups or cold files. An export follows the umask.
-    if matches!(command, Command::Backup(_) | Command::Restore(_) | Command::Repair(_) | Command::Recover(_))
-    {
+    // Backups have the secret keys of S3 users.
+    if matches!(command, Command::Backup(_)) {
         kv_objects::keep_new_files_private();
     }
     context.stopped = open_stopped(&command, &context.global)?;

@@ -41,6 +41,10 @@ fn backups(target: &Path) -> Vec<String> {
     files::names(&target.join("backups"))
 }
 
+fn has_text(target: &Path, text: &str) -> bool {
+    files::tree(target).values().flatten().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+}
+
 fn notes(node: &Node) -> String {
     node.kvadmin(["cluster", "health"]).expect_code(0)
 }
@@ -110,6 +114,55 @@ fn job_verifies_what_is_new_and_prunes_only_after_that() {
     assert_eq!(backups(&target).len(), 1);
 }
 
+/// Catches: a job that ignores its key, or reads all encrypted files each night; a missing key that counts as damage; a wrong
+/// key file that displaces the backups of the right one.
+#[test]
+fn shipped_job_encrypts_and_prunes_nothing_without_its_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let target = dir.path().join("backups");
+    let node = Node::start(&dir.path().join("data"));
+    for name in ["right", "wrong"] {
+        node.kvadmin(["key", "new", &path(name)]).expect_code(0);
+    }
+    node.kvadmin(["put", "planted", "planted"]).expect_code(0);
+    node.kvadmin(["flush"]).expect_code(0);
+    let job = |key_file: &str| {
+        let variables = [("KVADMIN_KEY_FILE", key_file), ("KVADMIN_BACKUP_KEEP", "1")];
+        run(unit(&node, &target).args(["-o", "json"]).envs(variables))
+    };
+    let first = job(&path("right")).json_with_code(0);
+    assert_eq!(first["verify"]["bytes"], first["create"]["bytes"]);
+    assert!(!has_text(&target, "planted"));
+    let second = job(&path("right")).json_with_code(0);
+    assert!(second["verify"]["bytes"].as_u64() < second["create"]["bytes"].as_u64(), "{second}");
+
+    let before = backups(&target);
+    job("").expect_code(1);
+    job(&path("missing")).expect_code(2);
+    assert_eq!(backups(&target), before);
+    let wrong = job(&path("wrong"));
+    assert!(wrong.stderr.contains("nothing was deleted"), "{wrong:?}");
+    wrong.expect_code(1);
+    assert!(backups(&target).starts_with(&before));
+}
+
+/// Catches: a backup that the group of its directory can no longer read; one that ignores a stricter umask.
+#[test]
+fn group_keeps_what_the_umask_gives_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    for (umask, mode) in [("022", 0o640), ("077", 0o600)] {
+        let target = dir.path().join(umask);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"umask "$1" && exec "$2" backup create "$3""#, "sh", umask]);
+        run(shell.arg(&programs().kvadmin).arg(&target).env("KVADMIN_ENDPOINTS", &node.listen))
+            .expect_code(0);
+        let catalogue = target.join("backups").join(&backups(&target)[0]);
+        assert_eq!(RealVfs.permissions(&catalogue).unwrap(), mode);
+    }
+}
+
 /// Catches: silence about a job whose target has never worked; a late backup that stops a rolling restart; an alert that
 /// cannot be ended.
 #[test]
@@ -145,6 +198,15 @@ fn backup_of_a_node_with_known_damage_names_the_keys() {
     assert_eq!(created.json_with_code(0)["damaged_nodes"][0]["keys"]["values"].as_array().unwrap().len(), 1);
     let notices = node.kvadmin(["-o", "json", "cluster", "health"]);
     assert!(notices.prints("no backup to ") && notices.prints("does not count"), "{notices:?}");
+
+    node.kvadmin(["key", "new", &path("key")]).expect_code(0);
+    let encrypted = dir.path().join("encrypted");
+    for count in [1, 2] {
+        let job = ["backup", "run", &path("encrypted"), "--keep", "1", "--key-file", &path("key")];
+        assert!(node.kvadmin(job).stderr.contains("damaged key: photo"));
+        assert_eq!(backups(&encrypted).len(), count);
+    }
+    assert!(!has_text(&encrypted, "photo"));
 }
 
 /// Catches: the secret keys of S3 users in a file that each local user can read.
@@ -174,7 +236,7 @@ fn copies_in_existing_folders_are_private() {
         let found = files::tree(&folder);
         assert!(!found.is_empty(), "{}", folder.display());
         for file in found.keys().map(|file| folder.join(file)) {
-            assert_eq!(RealVfs.permissions(&file).unwrap() & 0o077, 0, "{}", file.display());
+            assert_eq!(RealVfs.permissions(&file).unwrap() & 0o007, 0, "{}", file.display());
         }
     }
 }

@@ -27,10 +27,11 @@ pub use location::{InvalidStorage, StorageUrl};
 pub use object_store::PutPayload;
 pub use storage::{ObjectStorage, StoredObject};
 
-/// Gives only their owner access to the files and folders that this process creates from now on.
+/// Closes the files and folders that this process creates from now on to other users. The group keeps what the umask gives it.
 ///
 /// The library that writes objects to a directory takes their modes from the umask, and has no other setting for them.
 pub fn keep_new_files_private() {
     use rustix::fs::Mode;
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let before = rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    rustix::process::umask(before | Mode::RWXO);
 }
