@@ -59,8 +59,8 @@ impl DirectoryAccess {
                 "the users cannot be read: if there are any, give each node require_tokens = true"
             }
             Self::Closed => {
-                "this store is closed: its node requires tokens, and accepts further nodes and groups only with TLS or \
-                 insecure_peers = true"
+                "this store is closed: its node requires tokens. Without ranges, it accepts further nodes and groups only \
+                 with TLS or insecure_peers = true"
             }
         };
         Some(format!("{state}. Earlier tokens stay valid; {WAY_IN}"))

@@ -61,10 +61,11 @@ impl Loaded {
     }
 
     /// Returns the settings as a TOML file, with the effect and the source of each in comments. Loading this file
-    /// gives the same settings, except for `s3.secret_key`, and except that it sets `require_tokens` explicitly.
+    /// gives the same settings, except for `s3.secret_key`.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut out = String::from("# Effective settings, and the source of each.\n");
+        let data_decides = !self.settings.require_tokens && !self.settings.stays_open;
         let mut last_section = "";
         for spec in all() {
             let (section, name) = spec.section_and_name();
@@ -75,6 +76,10 @@ impl Loaded {
             let origin = printable(&self.origins.of(spec.key).label());
             let _ = writeln!(out, "\n# {}", spec.effect());
             let _ = match spec.show(&self.settings) {
+                // In a settings file, this line would open a closed store.
+                Some(value) if spec.key == "require_tokens" && data_decides => {
+                    writeln!(out, "#{name} = {value}  # {origin}")
+                }
                 Some(value) => writeln!(out, "{name} = {value}  # {origin}"),
                 None if spec.kind == SettingKind::Secret && self.settings.s3.secret_key.is_some() => {
                     writeln!(out, "# {name} is set, and never shown  # {origin}")

@@ -191,7 +191,18 @@ fn a_printed_configuration_gives_the_same_settings_again() {
     ] {
         let first = loaded("", env, flags);
         let second = loaded(&first.to_toml(), &[], &[]);
-        assert_eq!(Settings { stays_open: true, ..first.settings }, second.settings);
+        assert_eq!(first.settings, second.settings);
+    }
+}
+
+/// Catches: a printed file that opens a closed store, or that loses the choice of the operator.
+#[test]
+fn a_printed_configuration_opens_a_store_only_if_the_operator_did() {
+    for (file, stays_open) in
+        [("", false), ("require_tokens = true", false), ("require_tokens = false", true)]
+    {
+        let printed = loaded(file, &[], &[]).to_toml();
+        assert_eq!(loaded(&printed, &[], &[]).settings.stays_open, stays_open, "{file}");
     }
 }
 

@@ -53,7 +53,7 @@ impl Closure {
         if self.closes(settings, is_single) {
             match self {
                 Self::Recorded => {
-                    tracing::warn!("this store is closed, so the node requires tokens; {WAY_IN}")
+                    tracing::warn!("this store is closed, so the node requires tokens; {WAY_IN}");
                 }
                 Self::Unreadable(why) => tracing::warn!(
                     "the users cannot be read, so this store counts as closed: {why}. Run `kvadmin repair`, or open it \

@@ -175,8 +175,9 @@ impl RunningNode {
                 });
             }
         };
-        let rules = access_rules(settings, raft.members().len(), &closure);
-        if let (Err(why), Some(_)) = (rules.check_accepts_peers(), Ownership::of(&store)) {
+        let has_ranges = Ownership::of(&store).is_some();
+        let rules = access_rules(settings, raft.members().len(), has_ranges, &closure);
+        if has_ranges && let Err(why) = rules.check_accepts_peers() {
             raft.shutdown().await;
             stop_store(store).await;
             return Err(ExitError::config(format!("this store has ranges: {why}")));

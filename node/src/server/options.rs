@@ -73,11 +73,18 @@ pub(super) fn cold_options(settings: &ColdSettings, objects: Arc<dyn Objects>, h
 }
 
 /// Returns the callers that a node accepts. `members`: number of the members that the data directory names.
-pub(super) fn access_rules(settings: &Settings, members: usize, closure: &Closure) -> AccessRules {
+pub(super) fn access_rules(
+    settings: &Settings,
+    members: usize,
+    has_ranges: bool,
+    closure: &Closure,
+) -> AccessRules {
     let tls = &settings.tls;
     let has_key = settings.s3.access_key.is_some();
     let listed = settings.initial_cluster.as_ref().map_or(0, |cluster| cluster.members().len());
-    let is_single = members.max(listed) <= 1 && settings.join.is_none();
+    // A group gets the record of a key from the other groups. Its only node must still start, and answer them.
+    let is_group_without_key = has_ranges && !matches!(closure, Closure::TokenFile);
+    let is_single = members.max(listed) <= 1 && settings.join.is_none() && !is_group_without_key;
     let is_closed = closure.closes(settings, is_single);
     let is_protected = has_key || is_closed;
     let is_exposed = is_protected && !tls.is_on() && !settings.insecure_peers;
@@ -119,5 +126,23 @@ pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
         value_bytes_max: limits.wire().value_bytes_max,
         in_flight_bytes_max: limits.in_flight_bytes_max,
         connections_max: limits.connections_max,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a further group that no longer starts once it has received the users of a closed store.
+    #[test]
+    fn only_node_of_a_closed_group_accepts_the_other_groups() {
+        let refuses = |has_ranges: bool, closure: &Closure| {
+            let rules = access_rules(&Settings::default(), 1, has_ranges, closure);
+            assert!(rules.is_closed);
+            rules.refuses_peers
+        };
+        assert!(!refuses(true, &Closure::Recorded));
+        assert!(refuses(false, &Closure::Recorded));
+        assert!(refuses(true, &Closure::TokenFile));
     }
 }

@@ -32,7 +32,8 @@ fn print_config(environment: &[(String, String)]) -> Vec<Setting> {
         // Other lines explain the setting after them.
         let Some((setting, origin)) = line.rsplit_once("  # ") else { continue };
         let (name, value) = match setting.split_once(" = ") {
-            Some((name, value)) => (name, Some(value.trim_matches('"').to_owned())),
+            // The default of `require_tokens` is behind a `#`.
+            Some((name, value)) => (name.trim_start_matches('#'), Some(value.trim_matches('"').to_owned())),
             None => (setting.strip_prefix("# ").unwrap().strip_suffix(" is not set").unwrap(), None),
         };
         settings.push(Setting { key: format!("{section}{name}"), value, origin: origin.to_owned() });
