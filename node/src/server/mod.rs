@@ -1,8 +1,8 @@
 //! Starts and stops a node: data directory, engine, Raft and listeners.
 
 mod admin_token;
-mod cold_storage;
 mod closure;
+mod cold_storage;
 mod first_start;
 mod node;
 mod options;

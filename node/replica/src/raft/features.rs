@@ -44,8 +44,17 @@ pub const FEATURES: &[Feature] = &[
 
 /// Features that only their first use switches on.
 #[doc(hidden)]
-pub const ON_DEMAND: &[Feature] =
-    &[RANGES, BUCKETS, LOST_KEYS, VERSIONS, PROVISIONING, SHARED_PARTS, LIFECYCLE_PROGRESS, BACKUP_RECORDS, RIGHTS];
+pub const ON_DEMAND: &[Feature] = &[
+    RANGES,
+    BUCKETS,
+    LOST_KEYS,
+    VERSIONS,
+    PROVISIONING,
+    SHARED_PARTS,
+    LIFECYCLE_PROGRESS,
+    BACKUP_RECORDS,
+    RIGHTS,
+];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
 pub const LOG_CHECKSUM: Feature = Feature { name: "checksum", title: "the comparison of logs" };
