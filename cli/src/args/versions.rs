@@ -26,6 +26,9 @@ pub struct Undo {
     /// List all changes, and make none.
     #[arg(long, conflicts_with = "yes")]
     pub dry_run: bool,
+    /// Also replace values that already have the right checksum. The thief of a token can forge checksums.
+    #[arg(long)]
+    pub ignore_checksums: bool,
 }
 
 /// A time on the command line.

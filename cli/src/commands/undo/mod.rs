@@ -117,8 +117,14 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
             "warning: {gap}. A key whose version of that time is missing gets an older one, or is deleted"
         ));
     }
-    let undoer =
-        Undoer { client, prefix: prefix.into(), to, begun, budget: Budget::new(PARALLEL, BYTES_MAX) };
+    let undoer = Undoer {
+        client,
+        prefix: prefix.into(),
+        to,
+        begun,
+        ignores_checksums: args.ignore_checksums,
+        budget: Budget::new(PARALLEL, BYTES_MAX),
+    };
     let (mut tally, shown) = undoer.preview(args.dry_run, context.progress(), &mut context.out).await?;
     let mut failures = KeyFailures::default();
     let mut text = format!("going back to {} changes {}", views::seconds(to), tally.text());
@@ -208,20 +214,22 @@ struct Undoer {
     to: u64,
     /// Last second before the first pass.
     begun: u64,
+    ignores_checksums: bool,
     budget: Budget,
 }
 
 impl Undoer {
     fn command(&self, to: u64) -> String {
         format!(
-            "kvadmin undo '{}' --to {}",
+            "kvadmin undo '{}' --to {}{}",
             keys::as_argument(&self.prefix).replace('\'', r"\x27"),
-            views::seconds(to)
+            views::seconds(to),
+            if self.ignores_checksums { " --ignore-checksums" } else { "" }
         )
     }
 
     fn steps(&self, progress: Option<&ProgressLine>) -> impl Stream<Item = Result<UndoStep, Error>> {
-        let mut planner = UndoPlanner::new(self.to, self.begun);
+        let mut planner = UndoPlanner::new(self.to, self.begun, self.ignores_checksums);
         let versions =
             list_versions(&self.client, self.prefix.clone(), VersionSubset::ChangedAfter(self.to), progress);
         // After an error, the end of the list must not decide that the last key had no older version.

@@ -44,6 +44,8 @@ impl UndoStep {
 pub(super) struct UndoPlanner {
     to: u64,
     begun: u64,
+    /// True if no value counts as a copy of an older one. Its writer sets the checksum, and no node verifies that.
+    ignores_checksums: bool,
     /// The latest version of the key that is not decided yet.
     latest: Option<ObjectVersion>,
     /// Id of the last version in the list.
@@ -51,8 +53,8 @@ pub(super) struct UndoPlanner {
 }
 
 impl UndoPlanner {
-    pub(super) fn new(to: u64, begun: u64) -> Self {
-        Self { to, begun, latest: None, last_id: 0 }
+    pub(super) fn new(to: u64, begun: u64, ignores_checksums: bool) -> Self {
+        Self { to, begun, ignores_checksums, latest: None, last_id: 0 }
     }
 
     /// Takes the next version, or the end of the list. Returns the steps for the key before it, and for its own.
@@ -79,7 +81,9 @@ impl UndoPlanner {
     fn decide(&mut self, then: Option<ObjectVersion>) -> Option<UndoStep> {
         let latest = self.latest.take()?;
         let wanted = then.filter(|version| !version.facts.is_marker);
-        let is_done = wanted.as_ref().map_or(!latest.facts.is_current(), |wanted| is_copy(&latest, wanted));
+        let is_done = wanted
+            .as_ref()
+            .map_or(!latest.facts.is_current(), |wanted| !self.ignores_checksums && is_copy(&latest, wanted));
         // An old value has the revision of the write that has replaced it.
         let is_outdated = wanted.as_ref().is_some_and(|it| {
             (it.is_latest || it.stored.revision != self.last_id)
@@ -134,6 +138,7 @@ pub(super) fn gaps(settings: &BucketSettings, prefix: &[u8], to: u64, now: u64) 
 
 #[cfg(test)]
 mod tests {
+    use kv_api::attributes::Attributes;
     use kv_api::buckets::Versioning;
     use kv_api::listing::ListedKey;
     use kv_api::versions::VersionFacts;
@@ -156,7 +161,7 @@ mod tests {
             let facts = VersionFacts { id, is_marker: *time < 0, ..VersionFacts::default() };
             Some(ObjectVersion { stored, facts, is_latest: *time == times[0] })
         });
-        let mut planner = UndoPlanner::new(10, 20);
+        let mut planner = UndoPlanner::new(10, 20, false);
         let steps = versions.chain([None]).flat_map(|version| planner.add(version));
         steps.map(|step| (step.wanted.map(|wanted| wanted.facts.id), step.is_overtaken)).collect()
     }
@@ -172,6 +177,32 @@ mod tests {
             [("b/k", &[10, 9][..]), ("b/k", &[-12, 11]), ("b/k", &[-12, -9, 8]), ("b/", &[11])]
         {
             assert_eq!(planned(key, times), [], "{times:?}");
+        }
+    }
+
+    /// Catches: other content that stays, because its writer has given it the length and the checksum of the original.
+    #[test]
+    fn forged_checksum_is_reverted_if_checksums_are_ignored() {
+        let version = |id: u64| {
+            let stored = ListedKey {
+                key: "b/k".into(),
+                is_folder: false,
+                revision: id,
+                value_bytes: 1,
+                expires_at: None,
+                written_at: Some(id),
+                attributes: Attributes::new().with_digests(vec![0, 7].into()).encode(),
+            };
+            Some(ObjectVersion {
+                stored,
+                facts: VersionFacts { id, ..VersionFacts::default() },
+                is_latest: id == 11,
+            })
+        };
+        for (ignores_checksums, count) in [(false, 0), (true, 1)] {
+            let mut planner = UndoPlanner::new(10, 20, ignores_checksums);
+            let steps = [version(11), version(9), None].into_iter().flat_map(|it| planner.add(it));
+            assert_eq!(Vec::from_iter(steps.map(|step| step.name())), vec!["revert"; count]);
         }
     }
 
