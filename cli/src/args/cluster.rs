@@ -465,7 +465,14 @@ impl Target {
 impl BackupKeyFile {
     /// See [`Target::keys`].
     pub(super) fn keys(&self) -> Result<Option<kv_objects::KeyRing>, crate::exit::Failure> {
-        crate::key_file::keys_in(self.key_file.as_deref().filter(|path| !path.as_os_str().is_empty()))
+        let named = self.key_file.as_deref().filter(|path| !path.as_os_str().is_empty());
+        let is_variable_empty = std::env::var_os("KVADMIN_KEY_FILE").is_some_and(|value| value.is_empty());
+        // `--key-file "$UNSET"` in a script must not write a plain backup.
+        if self.key_file.is_some() && named.is_none() && !is_variable_empty {
+            let why = "--key-file is empty: name a key file, or leave the option out for plain backups";
+            return Err(crate::exit::Failure::new(crate::exit::Exit::Usage, why));
+        }
+        crate::key_file::keys_in(named)
     }
 }
 

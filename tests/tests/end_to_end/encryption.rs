@@ -125,6 +125,15 @@ fn new_key_goes_to_the_top_of_a_private_file() {
     assert!(!refused.is_success() && refused.stderr.contains("cold.key_file"), "{refused:?}");
 }
 
+/// Catches: a plain backup from a script whose variable for the key file is not set.
+#[test]
+fn empty_name_of_a_key_file_is_refused() {
+    let vault = Vault::new();
+    for line in ["backup create @store --init --key-file=", "backup verify @store --key-file="] {
+        assert!(vault.offline(line).fails_with_code(2, &["--key-file"]).contains("is empty"));
+    }
+}
+
 /// Catches: a plain byte or name in the target; a second backup that copies everything; an old key that stops working.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_show_nothing_stay_incremental_and_are_restored() {
