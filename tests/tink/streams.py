@@ -19,7 +19,7 @@ LENGTHS = [0, 1, 16_328, 16_329, 33_000]
 
 
 def cipher(key_file):
-    lines = (line.strip() for line in Path(key_file).read_text().splitlines())
+    lines = (line.strip() for line in Path(key_file).read_text("utf-8-sig").splitlines())
     secret = bytes.fromhex(next(line for line in lines if line and not line.startswith("#")))
     # HKDF-SHA256 without a salt.
     for_streams = hmac.digest(hmac.digest(b"", secret, "sha256"), b"kvnode streams\x01", "sha256")

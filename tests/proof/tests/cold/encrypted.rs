@@ -48,6 +48,14 @@ fn assert_needs_key<T: std::fmt::Debug>(answer: Result<T, ObjectError>, digit: &
     assert!(error.kind == ObjectErrorKind::Denied && is_named, "{error}");
 }
 
+/// Catches: a key file that is refused after an editor has saved it, or after a key was added to such a file.
+#[test]
+fn key_file_may_have_byte_order_marks() {
+    let saved = format!("\u{feff}{}\r\n\u{feff}{}\r\n", "1".repeat(64), "A".repeat(64));
+    let saved = KeyRing::parse(saved.as_bytes()).unwrap();
+    assert!(keys("1a").unwrap().all().all(|key| saved.has(key.id())));
+}
+
 /// Catches: a change of the format or of the derived keys, after which stored data cannot be read.
 #[test]
 fn streams_that_tink_has_written_are_read() {

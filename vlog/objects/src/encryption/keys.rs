@@ -84,7 +84,10 @@ impl KeyRing {
     /// # Errors
     /// A line is no key, or there is none. The text names only the number of the line.
     pub fn parse(contents: &[u8]) -> Result<Self, String> {
-        let lines = (1..).zip(contents.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii));
+        let lines = contents.split(|byte| *byte == b'\n');
+        // An editor's byte order mark moves down with its line when a key is added.
+        let lines = lines.map(|line| line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line).trim_ascii());
+        let lines = (1..).zip(lines);
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(b"#"));
         let mut keys = lines.map(|(number, line): (usize, _)| {
             EncryptionKey::parse(line).ok_or_else(|| {
