@@ -140,6 +140,20 @@ fn a_wrong_configuration_is_named_by_file_line_and_key() {
 }
 
 #[test]
+fn the_check_reads_the_key_file_of_cold_files() {
+    let dir = temporary();
+    let check = || {
+        let variables = [("KVNODE_COLD_URL", dir.path()), ("KVNODE_COLD_KEY_FILE", Path::new("cold.key"))];
+        kvnode(&dir).envs(variables).arg("--check-config").output().unwrap()
+    };
+    let missing = check();
+    assert_eq!(missing.status.code(), Some(2));
+    assert!(stderr(&missing).starts_with("kvnode: cold.key_file: "), "{}", stderr(&missing));
+    std::fs::write(dir.path().join("cold.key"), "1".repeat(64)).unwrap();
+    assert_eq!(check().status.code(), Some(0));
+}
+
+#[test]
 fn a_wrong_variable_is_named() {
     let output = kvnode(&temporary()).env("KVNODE_LISTN", "x").output().unwrap();
     assert_eq!(output.status.code(), Some(2));

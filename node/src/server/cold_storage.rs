@@ -21,8 +21,7 @@ pub(super) fn open(
         ),
         (None, None) => return Ok(None),
     };
-    let keys = settings.cold.key_file.as_deref().map(read_keys).transpose();
-    let keys = keys.map_err(|why| ExitError::config(format!("cold.key_file: {why}")))?;
+    let keys = configured_keys(settings)?;
     match &keys {
         Some(keys) => tracing::info!("new cold files are encrypted with the key {}", keys.first().id()),
         None if settings.s3.disks_are_encrypted => tracing::warn!(
@@ -32,6 +31,22 @@ pub(super) fn open(
         None => {}
     }
     Ok(Some(Arc::new(EncryptedObjects::new(stored, keys))))
+}
+
+/// Checks the key file of the cold files, as a start does.
+///
+/// # Errors
+/// The file cannot be read, or is no key file.
+pub fn check_cold_keys(settings: &Settings) -> Result<(), ExitError> {
+    if settings.cold.url.is_some() {
+        configured_keys(settings)?;
+    }
+    Ok(())
+}
+
+fn configured_keys(settings: &Settings) -> Result<Option<KeyRing>, ExitError> {
+    let keys = settings.cold.key_file.as_deref().map(read_keys).transpose();
+    keys.map_err(|why| ExitError::config(format!("cold.key_file: {why}")))
 }
 
 fn read_keys(file: &Path) -> Result<KeyRing, String> {

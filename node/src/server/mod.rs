@@ -26,6 +26,8 @@ pub use kv_replica::service::add_node_metrics;
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
+#[doc(hidden)]
+pub use cold_storage::check_cold_keys;
 pub use node::{NodeEnvironment, RunningNode};
 
 use crate::allocator;
