@@ -75,8 +75,10 @@ async fn statistics_match_the_contents_and_the_disk() {
         assert!(found.bytes == value(7, 2), "round {round}");
     }
     let read = stats(&node);
+    // At its start, the node has looked up whether its store is closed.
+    let gets = number_at(&read, "/reads/gets") - number_at(&flushed, "/reads/gets");
     // The second read got the value from the cache.
-    assert_eq!((number_at(&read, "/reads/gets"), number_at(&read, "/reads/values")), (2, 1));
+    assert_eq!((gets, number_at(&read, "/reads/values")), (2, 1));
     assert_eq!((number_at(&read, "/value_cache/hits"), number_at(&read, "/value_cache/misses")), (1, 1));
 
     let report = node.kvadmin(["-o", "json", "compact", "--prefix", "key"]).json_with_code(0);
