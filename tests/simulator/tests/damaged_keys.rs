@@ -1,10 +1,14 @@
 //! A running node names the keys that it cannot read.
 
+use std::time::Duration;
+
 use kv_api::admin::{DamagedKeys, DamagedVersion};
 use kv_api::versions::parse_id;
-use kv_client::{Admin, Batch, UserRole};
-use kv_simulator::{SimulatedCluster, simulate};
+use kv_client::{Admin, Batch, Client, UserRole};
+use kv_simulator::{SimulatedCluster, SlowPool, simulate};
 use kv_tests::{next_node, noise, wait};
+use kvnode::WorkStage;
+use tokio::time::sleep;
 
 use crate::s3::node_with_bucket;
 use crate::users::user;
@@ -136,5 +140,39 @@ fn lost_block_is_named_by_its_interval_until_it_is_healed() {
         world.net().heal();
         let none = DamagedKeys { is_complete: true, ..DamagedKeys::default() };
         wait().until(async || admin.damaged_keys().await.unwrap(), |named| *named == none).await;
+    });
+}
+
+/// Catches: a follower that gives up, because it asks for a result that the others have applied, but not yet noted.
+#[test]
+fn follower_with_a_damaged_counter_waits_for_the_result_of_the_others() {
+    simulate(async |world| {
+        let mut cluster = without_caches(world.nodes(3)).start().await;
+        let leader = cluster.leader().await;
+        let damaged = next_node(leader);
+        let client = cluster.client_of(leader);
+        let counter_on =
+            async |client: Client| client.stale().get("counter").await.ok().flatten().map(|it| it.bytes);
+        client.add("counter", 1).await.unwrap();
+        for id in cluster.ids() {
+            wait().until(async || counter_on(cluster.client_of(id)).await, Option::is_some).await;
+            client.admin().on(cluster.address(id)).flush().await.unwrap();
+        }
+        cluster.disk(damaged).damage_newest_table();
+
+        cluster.isolate(damaged);
+        let others = [(); 2].map(|()| SlowPool::hold("apply_slowly", WorkStage::Finished));
+        let asking = async {
+            for held in &others {
+                held.reached().await;
+            }
+            world.net().heal();
+            sleep(Duration::from_secs(3)).await;
+            drop(others);
+        };
+        let (added, ()) = tokio::join!(client.add("counter", 1), asking);
+        added.unwrap();
+        let on_damaged = async || counter_on(cluster.client_of(damaged)).await;
+        wait().until(on_damaged, |found| found.as_deref() == Some(b"2")).await;
     });
 }

@@ -319,6 +319,11 @@ impl Core {
         if self.store().applied().is_some_and(|applied| applied.index >= index) {
             return Ok(());
         }
+        self.wait_for_state_machine(index).await
+    }
+
+    /// Returns once the state machine has finished the entry `index`. The store shows its effect a little earlier.
+    pub(super) async fn wait_for_state_machine(&self, index: u64) -> Result<(), KvError> {
         let wait = self.raft.wait(Some(READ_DEADLINE));
         let applied = self.health.watchdog().answer(wait.applied_index_at_least(Some(index), "a read")).await;
         applied.map_err(KvError::Unavailable)?.map(drop).map_err(|error| match error {

@@ -456,10 +456,19 @@ impl Peer for PeerService {
     }
 
     async fn outcome(self, _: Context, envelope: Envelope, index: u64) -> Answer<Option<Bytes>> {
-        let reading = async {
-            self.parts.core.wait_applied(index).await.map_err(|error| error.to_string())?;
+        let core = &self.parts.core;
+        let remembered = || {
             let without_rows = || self.parts.outcomes.of(index).map(|evaluation| evaluation.encode().into());
-            Ok(kv_lsm::keeping::EntryResult::remembered(self.parts.core.store(), index).or_else(without_rows))
+            kv_lsm::keeping::EntryResult::remembered(core.store(), index).or_else(without_rows)
+        };
+        let reading = async {
+            core.wait_applied(index).await.map_err(|error| error.to_string())?;
+            if let Some(result) = remembered() {
+                return Ok(Some(result));
+            }
+            // The state machine notes a result after the store has applied it. If nobody has one, the sender exits.
+            core.wait_for_state_machine(index).await.map_err(|error| error.to_string())?;
+            Ok(remembered())
         };
         self.answer(envelope, reading).await
     }
