@@ -18,7 +18,7 @@ from tink.proto import common_pb2, tink_pb2
 LENGTHS = [0, 1, 16_328, 16_329, 33_000]
 
 
-def cipher(key_file):
+def cipher(key_file: str | Path) -> streaming_aead.StreamingAead:
     lines = (line.strip() for line in Path(key_file).read_text("utf-8-sig").splitlines())
     secret = bytes.fromhex(next(line for line in lines if line and not line.startswith("#")))
     # HKDF-SHA256 without a salt.
@@ -37,7 +37,7 @@ def cipher(key_file):
     return keyset.primitive(streaming_aead.StreamingAead)
 
 
-def record():
+def record() -> None:
     folder = Path(__file__).parent
     for length in LENGTHS:
         name = f"{length}.stream"
