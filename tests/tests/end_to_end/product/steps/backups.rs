@@ -42,10 +42,12 @@ fn create(world: &mut World, target: String) -> Option<()> {
     let init = if world.backups.iter().any(|backup| backup.target == target) { "" } else { "--init" };
     let name = text(&site.must(&format!("backup create {target} {init} --every 1d"))["backup"]);
     let source = format!("{target} --at {name}");
+    let directory = target.split(" --key-file").next()?;
+    let recorded = format!("the last backup to {directory} ");
     for machine in site.machines.all() {
         wait().block_until(
             || recorded_backups(site, machine),
-            |notes| matches!(&notes[..], [note] if note.starts_with("the last")),
+            |notes| notes.iter().filter(|note| note.starts_with(&recorded)).count() == 1,
         );
     }
     world.backups.push(Backup { name, target, source, model: site.model.clone(), is_used: false });
