@@ -26,7 +26,8 @@ use crate::views::count;
 /// The directory holds no data, is in use, or was written by a newer program; the list of keys cannot be written.
 pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
-    let (dir, objects) = (given_or_default(&args.at)?, cold_storage::open(&args.cold)?);
+    let dir = given_or_default(&args.at)?;
+    let objects = cold_storage::open(&args.cold)?;
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
     let create_list = |path: &_| KeyListFile::create(path, dir, context.out.is_json());
     let mut key_list = args.lost_keys.as_deref().map(create_list).transpose()?;

@@ -1,7 +1,8 @@
 //! The audit log of a node: refusals, and the requests that change rights, settings, versions or locks.
 //!
-//! The part of a node that has the client's connection writes the lines, because only it knows the address: the guard for the
-//! wire protocol, and the gateway for HTTP and S3. Each line costs a part of its sender's budget (`budgets`).
+//! The part of a node that has the client's connection writes the lines, because only it knows the address. That is the guard
+//! for the wire protocol, and the gateway for HTTP and S3.
+//! Each line costs a part of its sender's budget (`budgets`).
 
 mod budgets;
 
@@ -52,7 +53,8 @@ impl Auditor {
     /// Logs a denied request.
     pub fn refusal(&self, request: &str, key: Option<&[u8]>, reason: &dyn Display) {
         if self.admit(AuditTopic::Refusal) {
-            let (user, address) = (self.user_name(), &*self.address);
+            let user = self.user_name();
+            let address = &*self.address;
             let key = key.map(|key| bounded(&key.escape_ascii()));
             let reason = bounded(reason);
             tracing::warn!(target: LOG, user, address, request, key, reason, "access denied");
@@ -161,7 +163,8 @@ impl Drop for AuditLine {
         if let Some(result) = result
             && auditor.admit(*topic)
         {
-            let (user, address) = (auditor.user_name(), &*auditor.address);
+            let user = auditor.user_name();
+            let address = &*auditor.address;
             tracing::info!(target: LOG, user, address, bucket, request, result, "{}", topic.message());
         }
     }

@@ -269,8 +269,8 @@ fn between(from: &Bytes, to: &Option<Bytes>) -> Keys<'static> {
 }
 
 impl Keys<'_> {
-    /// Returns the key that the audit log names if the request is refused: the first one outside of the prefixes, or else
-    /// the first one whose versions it changes, or else its first one. A range is named by its start.
+    /// Returns the key that the audit log names if the request is refused. That is the first one outside of the prefixes,
+    /// or else the first one whose versions it changes, or else its first one. A range is named by its start.
     pub(super) fn named(&self, prefixes: &[Bytes]) -> Option<Bytes> {
         fn foreign<'a>(prefixes: &[Bytes], mut keys: impl Iterator<Item = &'a Bytes>) -> Option<&'a Bytes> {
             keys.find(|key| !prefixes.is_empty() && !prefixes.iter().any(|prefix| key.starts_with(prefix)))
