@@ -15,9 +15,10 @@ const BUFFER_BYTES_MAX: usize = 2 << 20;
 const FREE_BUFFERS_MAX: usize = 256;
 /// Total length of the unused buffers that an idle process keeps, in bytes.
 const IDLE_BYTES_MAX: usize = 16 << 20;
-/// Maximum total length of all unused buffers, in bytes. Below it, the limit is [`IDLE_BYTES_MAX`] plus the bytes in use:
-/// the more readers there are, the more their demand varies.
+/// Maximum total length of all unused buffers, in bytes.
 const FREE_BUFFER_BYTES_MAX: usize = 64 << 20;
+/// Bytes of reads after which the remembered peak of the demand is one byte lower.
+const PEAK_DECAY_BYTES: usize = 16;
 
 /// Unused buffers, shared by the whole process.
 static FREE_BUFFERS: Mutex<FreeBuffers> = Mutex::new(FreeBuffers::new());
@@ -29,17 +30,20 @@ struct FreeBuffers {
     bytes: usize,
     /// Total length of the reads whose buffers have not come back yet.
     used_bytes: usize,
+    /// Recent maximum of `used_bytes`.
+    peak_bytes: usize,
 }
 
 impl FreeBuffers {
     const fn new() -> Self {
-        Self { buffers: VecDeque::new(), bytes: 0, used_bytes: 0 }
+        Self { buffers: VecDeque::new(), bytes: 0, used_bytes: 0, peak_bytes: 0 }
     }
 
     /// Takes a buffer of at least `len` bytes, and at most an eighth more. Prefers the one that was used
     /// last, because it is more likely in the processor's cache. `None`: the caller allocates one.
     fn take(&mut self, len: usize) -> Option<Vec<u8>> {
         self.used_bytes += len;
+        self.peak_bytes = self.peak_bytes.saturating_sub(len / PEAK_DECAY_BYTES).max(self.used_bytes);
         let at = self.buffers.iter().rposition(|free| (len..=len + len / 8).contains(&free.len()))?;
         let found = self.buffers.remove(at)?;
         self.bytes -= found.len();
@@ -49,7 +53,9 @@ impl FreeBuffers {
     /// Adds the buffer of a read of `len` bytes. Returns those that exceed the limits.
     fn add(&mut self, buffer: Vec<u8>, len: usize) -> Vec<Vec<u8>> {
         self.used_bytes = self.used_bytes.saturating_sub(len);
-        let bytes_max = FREE_BUFFER_BYTES_MAX.min(IDLE_BYTES_MAX + self.used_bytes);
+        // Readers that pause come back, unless all have gone. Cached values are in use too, but cause no peaks.
+        let expected_back = self.peak_bytes.saturating_sub(self.used_bytes).min(self.used_bytes);
+        let bytes_max = FREE_BUFFER_BYTES_MAX.min(IDLE_BYTES_MAX + expected_back);
         self.bytes += buffer.len();
         self.buffers.push_back(buffer);
         let mut excess = Vec::new();
@@ -165,6 +171,25 @@ mod tests {
             }
             assert_eq!((free.bytes, free.used_bytes), (IDLE_BYTES_MAX, 0));
         }
+    }
+
+    /// Catches: a light load that keeps as many unused buffers as the cache has values, or as its largest burst had.
+    #[test]
+    fn a_light_load_beside_a_full_cache_keeps_few_buffers() {
+        const PIECE: usize = 1 << 20;
+        let mut free = FreeBuffers::new();
+        let read_at_once = |free: &mut FreeBuffers, reads: usize, len: usize| {
+            let buffers: Vec<_> =
+                (0..reads).map(|_| free.take(len).unwrap_or_else(|| vec![0; len])).collect();
+            buffers.into_iter().for_each(|buffer| drop(free.add(buffer, len)));
+        };
+        let _cached: Vec<_> = (0..64).map(|_| free.take(PIECE)).collect();
+        read_at_once(&mut free, 40, PIECE);
+        assert_eq!(free.bytes, 40 * PIECE);
+        for _ in 0..1_000 {
+            read_at_once(&mut free, 1, PIECE);
+        }
+        assert!(free.bytes <= IDLE_BYTES_MAX + PIECE, "{}", free.bytes);
     }
 
     #[test]
