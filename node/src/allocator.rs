@@ -14,10 +14,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mimalloc::MiMalloc;
 
-// SAFETY: these are the signatures of mimalloc.h. Both functions check the number of the option.
+// SAFETY: these are the signatures of mimalloc.h. The functions for options check their numbers.
 unsafe extern "C" {
     safe fn mi_option_get(option: c_int) -> c_long;
     safe fn mi_option_set(option: c_int, value: c_long);
+    safe fn mi_collect(force: bool);
 }
 
 /// Distance between two *marks* in the address space. A prime, so that marks are spread evenly over aligned blocks.
@@ -93,6 +94,12 @@ pub fn return_memory_sooner() {
     if mi_option_get(PURGE_DELAY_MS) == 1_000 {
         mi_option_set(PURGE_DELAY_MS, 100);
     }
+}
+
+/// Returns the empty pages of the calling thread to the system. By itself, mimalloc does so only after a million small
+/// allocations or so, which may take a quiet thread days.
+pub(crate) fn return_memory_of_thread() {
+    mi_collect(true);
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub mod allocator;
 pub mod config;
 pub mod datadir;
 pub mod http;
+mod idle_threads;
 pub mod log;
 pub mod process;
 #[doc(hidden)]

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
+use crate::idle_threads;
+
 /// Minimum number of runtime threads. With a single thread, a signal would wait while a request handler
 /// computes.
 const WORKER_THREADS_MIN: usize = 2;
@@ -26,6 +28,7 @@ pub fn start() -> io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(processors.max(WORKER_THREADS_MIN))
         .thread_keep_alive(IDLE_TIME_MAX)
+        .on_thread_park(|| _ = idle_threads::return_memory_if_due())
         .enable_all()
         .build()
 }

@@ -16,7 +16,7 @@ use kv_gateway::Gateway;
 use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
 use kv_replica::{FixedLimits, fatal};
-use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, ThreadExecutor, Vfs};
+use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, Vfs};
 use kv_vlog::{OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +27,7 @@ use super::options::{access_rules, cold_options, engine_options, gateway_options
 use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
+use crate::idle_threads::ThriftyExecutor;
 use crate::process::{self, ExitError};
 use crate::raft::features::{FEATURES, Feature, SESSIONS};
 use crate::raft::{Join, NodeConfig, RaftNode, peer};
@@ -57,7 +58,7 @@ impl NodeEnvironment {
     /// write or a panic in a vital task ends the process.
     #[must_use]
     pub fn real(vfs: Arc<dyn Vfs>) -> Self {
-        let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThreadExecutor));
+        let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThriftyExecutor));
         Self {
             environment: Environment { vfs, clock, executor },
             dialer: Arc::new(TcpDialer),
