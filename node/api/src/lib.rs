@@ -36,6 +36,8 @@ pub mod overview;
 pub mod presign;
 #[doc(hidden)]
 pub mod ranges;
+#[doc(hidden)]
+pub mod refill;
 pub mod stats;
 pub mod transport;
 pub mod units;

@@ -8,6 +8,7 @@
 
 pub(crate) mod contents;
 pub(crate) mod losses;
+pub(crate) mod refill;
 pub(crate) mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -33,6 +34,7 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::contents::{Contents, PIN_MAX};
+use self::refill::Refill;
 use self::requests::{Healing, REQUESTS_MAX, RoundRequest, RoundRequests};
 use crate::members::state::Members;
 use crate::raft::peer::wire::{VersionRange, WireEntry};
@@ -359,11 +361,17 @@ pub(crate) struct Repairer {
     counts: RepairCounts,
     /// Held while files of values are written anew.
     rewriting: Mutex<()>,
+    refill: Refill,
 }
 
 impl Repairer {
     pub(crate) fn new(core: Arc<Core>, members: Arc<Members>) -> Self {
-        Self { core, members, counts: RepairCounts::default(), rewriting: Mutex::default() }
+        let refill = Refill::default();
+        Self { core, members, counts: RepairCounts::default(), rewriting: Mutex::default(), refill }
+    }
+
+    pub(crate) fn refill(&self) -> &Refill {
+        &self.refill
     }
 
     /// Fetches the values that reads could not read, and repairs damaged tables.
