@@ -4,7 +4,6 @@
 import argparse
 import contextlib
 import hashlib
-import http.client
 import itertools
 import re
 import signal
@@ -59,14 +58,6 @@ class GrowingStore(KvnodeS3):
     def add_group(self) -> None:
         port = self.start_group()
         self.call(*self.kvadmin("group", "add", len(self.mounts), f"{HOST}:{port}", "--spread"))
-
-    def page(self, port: int, path: str) -> str:
-        with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=10)) as connection:
-            connection.request("GET", path)
-            answer = connection.getresponse()
-            if answer.status != 200:
-                raise Failure(f"{path}: {answer.status}")
-            return answer.read().decode()
 
     def use(self) -> float | None:
         """Returns the share of the usable bytes that has been written; None until each group has reported them."""

@@ -27,26 +27,38 @@ class Kvnode(System):
         for number, port in enumerate(self.ports, 1):
             node = ("--node-id", number, "--data-dir", self.path(number), "--initial-cluster", members)
             addresses = ("--listen", f"{HOST}:{port}", "--http", f"{HOST}:{self.metrics_ports[number - 1]}")
-            self.spawn(kvnode, *node, *addresses, **settings)
+            self.spawn(kvnode, *node, *addresses, *self.node_flags(number), **settings)
         until("election", self.call, *self.kvadmin("--timeout", 2, "put", "ready", "yes"))
         status = json.loads(until("status", self.call, *self.kvadmin("cluster", "status")))
         # The leader comes last.
         self.ports.append(self.ports.pop(int(status["leader_id"]) - 1))
+
+    def node_flags(self, number: int) -> list[object]:
+        """Returns further flags for the node with this id."""
+        return []
 
     def kvadmin(self, *arguments: object, output: str = "json") -> list[object]:
         """Returns a command line of kvadmin."""
         endpoints = ",".join(f"{HOST}:{port}" for port in reversed(self.ports))
         return [program("kvadmin", self.folders.programs), "--endpoints", endpoints, "-o", output, *arguments]
 
+    def page(self, port: int, path: str) -> str:
+        with contextlib.closing(http.client.HTTPConnection(HOST, port, timeout=START_SECONDS)) as connection:
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            if answer.status != 200:
+                raise Failure(f"{path}: {answer.status}")
+            return answer.read().decode()
+
+    def metric(self, name: str, node: int = 0) -> int:
+        page = self.page(self.metrics_ports[node], "/metrics")
+        if not (found := re.search(rf"^{name}\b\S* (\S+)", page, re.M)):
+            raise Failure(f"/metrics has no {name}")
+        return int(float(found[1]))
+
     def gc_written_bytes(self) -> int:
         """Returns the bytes that GC has written on the first node since its start."""
-        connection = http.client.HTTPConnection(HOST, self.metrics_ports[0], timeout=START_SECONDS)
-        with contextlib.closing(connection):
-            connection.request("GET", "/metrics")
-            page = connection.getresponse().read().decode()
-        if not (found := re.search(r"^kvnode_gc_written_bytes_total\S* (\S+)", page, re.M)):
-            raise Failure("/metrics has no kvnode_gc_written_bytes_total")
-        return int(float(found[1]))
+        return self.metric("kvnode_gc_written_bytes_total")
 
     def list_request(self, name: str) -> tuple[str, str]:
         return f"/{name}/", "list"

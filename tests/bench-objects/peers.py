@@ -62,7 +62,11 @@ class Minio(System):
 
     def start(self) -> None:
         self.ports, password = [self.port() for _ in range(self.nodes)], secrets.token_hex(16)
-        drives = [(f"http://{HOST}:{port}" if self.nodes > 1 else "") + str(self.path(port)) for port in self.ports]
+        drives = [
+            (f"http://{HOST}:{port}" if self.nodes > 1 else "") + str(folder)
+            for port in self.ports
+            for folder in self.drive_folders(port)
+        ]
         server = (program("minio", self.folders.peers), *self.flags, "server", "--quiet")
         for port in self.ports:
             self.spawn(
@@ -98,6 +102,10 @@ class Minio(System):
         self.configure_bucket()
         self.key = None
 
+    def drive_folders(self, port: int) -> list[Path]:
+        """Returns the drives of the node with this port."""
+        return [self.path(port)]
+
     def configure_bucket(self) -> None:
         """Runs once the bucket exists, while requests are still signed."""
 
@@ -105,7 +113,7 @@ class Minio(System):
         # A node reports health before it has found all drives. It would write fewer shards, and miss those of others.
         name = f"ready-{secrets.token_hex(4)}"
         self.generate(Requests("put", name, 4 * KIB, ops_max=1, port=port))
-        if not all(self.path(drive, "bench", name).exists() for drive in self.ports):
+        if not all((drive / "bench" / name).exists() for node in self.ports for drive in self.drive_folders(node)):
             raise Failure("a drive is offline")
 
     def put_bucket(self, query: str, body: str, port: int | None = None) -> None:
@@ -140,7 +148,7 @@ class Garage(System):
             rpc = f"{HOST}:{self.port()}"
             self.path(f"{number}.toml").write_text(f"""
                 metadata_dir = "{self.path(number, "meta")}"
-                data_dir = "{self.path(number, "data")}"
+                data_dir = {self.data_dir(number)}
                 db_engine = "lmdb"
                 metadata_fsync = {self.syncs}
                 data_fsync = {self.syncs}
@@ -169,6 +177,10 @@ class Garage(System):
         admin("bucket", "create", "bench")
         admin("key", "import", "--yes", *self.key[:2])
         admin("bucket", "allow", "--read", "--write", "bench", "--key", self.key[0])
+
+    def data_dir(self, number: int) -> str:
+        """Returns this setting of a node in TOML."""
+        return f'"{self.path(number, "data")}"'
 
 
 class GarageNoSync(Garage):

@@ -1,4 +1,4 @@
-"""A small S3 client for nodes on this machine that have no users."""
+"""A small S3 client for servers on this machine."""
 
 import hashlib
 import hmac
@@ -11,6 +11,8 @@ from xml.etree import ElementTree
 HOST = "127.0.0.1"
 # A node closes idle connections.
 IDLE_SECONDS_MAX = 10
+# Access key, secret and region for a node that has no users.
+ANONYMOUS = ("anonymous", "anonymous", "us-east-1")
 
 
 @dataclass
@@ -27,7 +29,10 @@ class Answer:
 
 
 class Connection:
-    def __init__(self, port: int) -> None:
+    """Without a key, requests are not signed."""
+
+    def __init__(self, port: int, key: tuple[str, str, str] | None = ANONYMOUS) -> None:
+        self._key = key
         self._host = f"{HOST}:{port}"
         self._connection = http.client.HTTPConnection(HOST, port, timeout=60)
         self._used = 0.0
@@ -50,16 +55,22 @@ class Connection:
             answer.status = 500
         return answer
 
+    def close(self) -> None:
+        self._connection.close()
+
     def _signed_headers(self, method: str, path: str, parameters: str) -> dict[str, str]:
+        if self._key is None:
+            return {}
+        access, secret, region = self._key
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         headers = {"host": self._host, "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
         names = ";".join(headers)
-        scope = f"{now[:8]}/us-east-1/s3/aws4_request"
+        scope = f"{now[:8]}/{region}/s3/aws4_request"
         lines = [f"{name}:{text}" for name, text in headers.items()]
         request = "\n".join([method, path, parameters, *lines, "", names, "UNSIGNED-PAYLOAD"])
         signed = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
-        key = b"AWS4anonymous"
+        key = f"AWS4{secret}".encode()
         for part in [*scope.split("/"), signed]:
             key = hmac.digest(key, part.encode(), "sha256")
-        credential = f"Credential=anonymous/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+        credential = f"Credential={access}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
         return headers | {"authorization": f"AWS4-HMAC-SHA256 {credential}"}
