@@ -21,6 +21,9 @@ pub const CHANGES: &str = "CHANGES";
 /// The file that marks a copy whose revisions must skip ahead at its first start. It has no [`FileName`].
 #[doc(hidden)]
 pub const FORK: &str = "FORK";
+/// The file that lists the value disks of the directory. It has no [`FileName`].
+#[doc(hidden)]
+pub const DISKS: &str = "DISKS";
 /// The file with the token of a node's administrator. It has no [`FileName`].
 #[doc(hidden)]
 pub const ADMIN_TOKEN: &str = "node-admin.token";
@@ -195,7 +198,7 @@ pub fn former_spare_name(number: u64) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn is_own(name: &str) -> bool {
-    name == FORK || is_admin_token(name) || is_history(name) || parse(name).is_some()
+    name == FORK || is_admin_token(name) || is_disk_list(name) || is_history(name) || parse(name).is_some()
 }
 
 /// Returns true for [`ADMIN_TOKEN`], also while it is written.
@@ -205,6 +208,13 @@ pub fn is_admin_token(name: &str) -> bool {
     name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(name) == ADMIN_TOKEN
 }
 
+/// Returns true for [`DISKS`], also while it is written.
+#[doc(hidden)]
+#[must_use]
+pub fn is_disk_list(name: &str) -> bool {
+    name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(name) == DISKS
+}
+
 /// Returns true if this entry of a data directory belongs to another program. A store has no subdirectories.
 #[doc(hidden)]
 #[must_use]
@@ -212,8 +222,9 @@ pub fn is_foreign(entry: &DirEntry) -> bool {
     entry.is_dir || !is_own(&entry.name)
 }
 
-/// Returns the meaning of a name, or `None` for `FORK`, `node-admin.token`, the history, and names that this program never uses. Other spellings of a
-/// number, such as `12.sst`, also give `None`: otherwise two names could mean the same file.
+/// Returns the meaning of a name, or `None` for `FORK`, `DISKS`, `node-admin.token`, the history, and names that this
+/// program never uses. Other spellings of a number, such as `12.sst`, also give `None`: otherwise two names could mean
+/// the same file.
 #[must_use]
 pub fn parse(name: &str) -> Option<FileName> {
     if let Some(inner) = name.strip_suffix(TEMPORARY_SUFFIX) {

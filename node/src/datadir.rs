@@ -261,7 +261,7 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             continue;
         }
         listing.has_ours |= entry.name != names::LOCK;
-        if names::is_history(&entry.name) {
+        if names::is_history(&entry.name) || names::is_disk_list(&entry.name) {
             continue;
         }
         match names::parse(&entry.name) {

@@ -178,6 +178,13 @@ pub trait Vfs: Send + Sync + Debug + 'static {
         Ok(true)
     }
 
+    /// Returns a number that all paths of one file system share; `None` if it is not known. Unlike
+    /// [`Vfs::same_file_system`], it touches only one disk, so it does not hang with another one.
+    #[doc(hidden)]
+    fn device(&self, _path: &Path) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
+
     /// Returns the kind of the file system that has the existing file or directory `path`.
     fn file_system(&self, _path: &Path) -> FileSystem {
         FileSystem::Other

@@ -51,6 +51,8 @@ pub use testing::disk::Op;
 pub use testing::fault::{FaultVfs, OpKind};
 pub use testing::mem::{MemVfs, PendingOperation};
 pub use testing::mem_objects::{MemObjects, ObjectFaults, ObjectService};
+#[doc(hidden)]
+pub use testing::mount::MountVfs;
 pub use testing::stepped::SteppedExecutor;
 pub use wrappers::{CountingVfs, RemovalVfs, Tally};
 

@@ -247,6 +247,10 @@ impl Vfs for RealVfs {
         Ok(device(a)? == device(b)? && mount(a) == mount(b))
     }
 
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
+        fs::metadata(path).map(|meta| Some(meta.dev())).map_err(|e| in_context("stat", path, e))
+    }
+
     fn file_system(&self, path: &Path) -> FileSystem {
         match journal_task(path) {
             Some(task) if task.trim() == "<none>" => FileSystem::Ext4WithoutJournal,

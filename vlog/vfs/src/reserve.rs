@@ -303,7 +303,7 @@ impl Vfs for ReserveVfs {
     }
 
     forward!(open_read remove hard_link link_count create_dir_all list exists permissions identity sync_dir
-        remove_dir modified_ms lock_to_read resolve same_file_system file_system read_all);
+        remove_dir modified_ms lock_to_read resolve same_file_system file_system device read_all);
 }
 
 struct ReserveFile {

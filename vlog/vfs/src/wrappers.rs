@@ -42,6 +42,7 @@ macro_rules! forward {
     (free_files) => { forward!(fn free_files(dir: &Path) -> io::Result<Option<u64>>); };
     (resolve) => { forward!(fn resolve(path: &Path) -> io::Result<PathBuf>); };
     (same_file_system) => { forward!(fn same_file_system(a: &Path, b: &Path) -> io::Result<bool>); };
+    (device) => { forward!(fn device(path: &Path) -> io::Result<Option<u64>>); };
     (file_system) => { forward!(fn file_system(path: &Path) -> FileSystem); };
     (read_all) => { forward!(fn read_all(path: &Path, limit: u64) -> io::Result<Vec<u8>>); };
     (mark_deferrable) => { forward!(fn mark_deferrable()); };
@@ -118,7 +119,7 @@ impl Vfs for CountingVfs {
 
     forward!(open_read rename remove remove_dir hard_link link_count create_dir_all list exists permissions
         identity modified_ms sync_dir lock lock_to_read space free_files resolve same_file_system file_system
-        read_all);
+        device read_all);
 }
 
 #[derive(Debug)]
@@ -192,7 +193,7 @@ impl Vfs for RemovalVfs {
 
     forward!(create open open_read rename remove_dir hard_link link_count create_dir_all list exists permissions
         identity modified_ms sync_dir lock lock_to_read space free_files resolve same_file_system file_system
-        read_all);
+        device read_all);
 }
 
 #[cfg(test)]

@@ -415,7 +415,7 @@ impl Drop for BlockedSync {
 }
 
 impl Vfs for FaultVfs {
-    forward!(remove_dir resolve file_system free_files modified_ms);
+    forward!(remove_dir resolve file_system device free_files modified_ms);
 
     fn create(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
         self.faults.check(OpKind::Create, "create", path)?;

@@ -405,6 +405,10 @@ impl Vfs for MemVfs {
         })
     }
 
+    fn device(&self, _path: &Path) -> io::Result<Option<u64>> {
+        Ok(Some(Arc::as_ptr(&self.shared).addr() as u64))
+    }
+
     fn file_system(&self, _path: &Path) -> FileSystem {
         self.shared.disk.lock().file_system
     }
