@@ -46,11 +46,11 @@ pub struct ColdHome {
 }
 
 /// Returns the number that a name spells with exactly `digits` hexadecimal digits.
-fn parse_number(name: &str, digits: usize) -> Option<u128> {
+pub(super) fn parse_number(name: &str, digits: usize) -> Option<u128> {
     u128::from_str_radix(name, 16).ok().filter(|number| format!("{number:0digits$x}") == name)
 }
 
-fn holds_folder(home: u64) -> String {
+pub(super) fn holds_folder(home: u64) -> String {
     format!("{}/holds", home_name(home))
 }
 

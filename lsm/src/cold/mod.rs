@@ -17,6 +17,7 @@ pub(crate) mod access;
 mod cache;
 mod commands;
 mod decide;
+mod disks;
 pub(crate) mod fetch;
 pub(crate) mod files;
 mod full_disk;
@@ -44,6 +45,8 @@ pub use access::ColdFailure;
 pub use commands::ColdRecall;
 #[doc(hidden)]
 pub use decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
+#[doc(hidden)]
+pub use disks::{DiskSet, DiskSetOptions, DiskState, DiskStatus, Presence};
 #[doc(hidden)]
 pub use files::ColdCounters;
 #[doc(hidden)]

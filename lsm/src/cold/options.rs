@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use kv_vfs::Objects;
 
+use super::disks::DiskSet;
+
 /// One day.
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -38,6 +40,12 @@ pub struct ColdOptions {
     /// Time from the release of an object to its deletion. Protects copies of the directory that have no hold. Must be
     /// longer than `tidy_interval`, so that clones notice each other. Default 7 days.
     pub deletion_delay: Duration,
+    /// The value disks, if `objects` is their set: see [`ColdOptions::on_disks`].
+    #[doc(hidden)]
+    pub disks: Option<Arc<DiskSet>>,
+    /// Time for which objects must be missing before a node fetches their values again. Default 30 minutes.
+    #[doc(hidden)]
+    pub refill_after: Duration,
 }
 
 impl Default for ColdOptions {
@@ -53,11 +61,28 @@ impl Default for ColdOptions {
             bytes_per_second_max: 64 << 20,
             tidy_interval: DAY,
             deletion_delay: 7 * DAY,
+            disks: None,
+            refill_after: Duration::from_secs(30 * 60),
         }
     }
 }
 
 impl ColdOptions {
+    /// Returns the defaults for value disks: no minimum age, and no rate limit. The cache and the deletion delay do not apply.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_disks(set: Arc<DiskSet>) -> Self {
+        Self {
+            objects: Some(set.clone()),
+            home: set.options().home,
+            seed: set.options().seed,
+            age_min: Duration::ZERO,
+            bytes_per_second_max: 0,
+            disks: Some(set),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn validate(&self) -> Result<(), String> {
         if self.disk_percent > 100 {
             return Err("cold.disk_percent must be 100 at most".into());

@@ -1,0 +1,166 @@
+//! Short files that all disks have, such as holds. So a hold outlives each single disk. A listing is the union of all disks.
+//!
+//! A disk that was absent when a hold was released brings it back. That keeps objects, and loses none.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kv_manifest::names::TEMPORARY_SUFFIX;
+use kv_vfs::{Patience, planted_bug};
+
+use super::disk::{LOCK, RETIRED, ValueDisk, if_exists};
+use super::group::DiskGroup;
+use super::read;
+use super::status::DiskState;
+use super::threads::DiskWork;
+use super::upload::{DiskUpload, UploadName};
+use crate::cold::homes::holds_folder;
+
+/// Limit for the length of a hold that is copied, in bytes.
+const HOLD_BYTES_MAX: u64 = 65 << 20;
+
+/// Lengths of files by name; `None` for a folder.
+pub(super) type FolderListing = BTreeMap<String, Option<u64>>;
+
+/// Writes a file to all disks that take objects and have its home. Succeeds if one has it; the keepers copy a hold to the rest.
+pub(super) fn put(group: &DiskGroup, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let _holds = group.holds_lock.lock();
+    let home = name.split_once('/').map_or("", |(home, _)| home);
+    let mut result = Err(io::Error::other("no value disk that has this home can be written"));
+    for disk in &group.disks {
+        let home_dir = disk.path.join(home);
+        let is_target = disk.facts().target().is_some();
+        let has_home = || disk.run(DiskWork::Probe, move |access| access.vfs().exists(&home_dir));
+        let written = match is_target.then(has_home) {
+            Some(Ok(true)) => write(group, disk, name, bytes),
+            Some(Err(error)) => Err(disk.named(error)),
+            None | Some(Ok(false)) => continue,
+        };
+        if written.is_ok() && planted_bug::is("hold on one disk only") {
+            return Ok(());
+        }
+        result = result.or(written);
+    }
+    group.are_holds_due.store(true, Ordering::SeqCst);
+    result
+}
+
+fn write(group: &DiskGroup, disk: &Arc<ValueDisk>, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let upload = DiskUpload::new(group, disk);
+    upload.create(bytes.len() as u64)?;
+    upload.write(bytes.into())?;
+    upload.publish(UploadName::Other(name.into()))
+}
+
+/// Deletes a file on all disks that are there.
+pub(super) fn delete(group: &DiskGroup, name: &str) -> io::Result<()> {
+    let _holds = group.holds_lock.lock();
+    let mut result = Ok(());
+    for disk in group.present() {
+        let path = disk.path.join(name);
+        let deleted = disk.write(move |access| match if_exists(access.vfs().remove(&path))? {
+            Some(()) => access.vfs().sync_dir(path.parent().unwrap_or(&path)),
+            None => Ok(()),
+        });
+        // A disk that has vanished meanwhile counts as absent.
+        if disk.facts().may_be_there() {
+            result = result.and(deleted.map_err(|error| disk.named(error)));
+        }
+    }
+    result
+}
+
+/// Lists a folder on all disks that are there. Fails if one does not answer, because it may have the only copy of a hold.
+pub(super) fn list(group: &DiskGroup, folder: &str) -> io::Result<FolderListing> {
+    let mut all = FolderListing::new();
+    for disk in group.present() {
+        for (name, bytes) in list_on(disk, folder)? {
+            let longest = all.entry(name).or_default();
+            *longest = bytes.max(*longest);
+        }
+    }
+    Ok(all)
+}
+
+fn list_on(disk: &Arc<ValueDisk>, folder: &str) -> io::Result<FolderListing> {
+    let is_home = !folder.is_empty() && !folder.contains('/');
+    let work = if is_home { DiskWork::Listing } else { DiskWork::Read(Patience::Background) };
+    let path = disk.path.join(folder);
+    let entries = read::require_probed(disk).and_then(|()| {
+        disk.run(work, move |access| match access.vfs().list(&path) {
+            // The store must learn that a disk is absent before it trusts a listing without its holds.
+            Err(_) if !access.confirm_home() => Ok(Vec::new()),
+            listed => Ok(if_exists(listed)?.unwrap_or_default()),
+        })
+    });
+    let entries = entries.map_err(|error| disk.named(error))?.into_iter();
+    let shown = entries
+        .filter(|entry| ![LOCK, RETIRED].contains(&&*entry.name) && !entry.name.ends_with(TEMPORARY_SUFFIX));
+    Ok(shown.map(|entry| (entry.name, (!entry.is_dir).then_some(entry.len))).collect())
+}
+
+/// Copies the holds of the own home to the disks that lack them, if any may. After an error, the next probe tries again.
+pub(super) fn spread_if_due(group: &DiskGroup) {
+    // A keeper does not wait for the disk for which another thread waits.
+    let Some(_holds) = group.holds_lock.try_lock() else { return };
+    if group.are_holds_due.swap(false, Ordering::SeqCst) && spread(group).is_err() {
+        group.are_holds_due.store(true, Ordering::SeqCst);
+    }
+}
+
+/// Makes sure that another disk has each hold of a retiring one, unless no other disk is left.
+pub(super) fn hand_over(group: &DiskGroup, retiring: &Arc<ValueDisk>) -> io::Result<()> {
+    let _holds = group.holds_lock.lock();
+    let others = || group.disks.iter().filter(|disk| !Arc::ptr_eq(disk, retiring));
+    if others().all(|disk| matches!(disk.state(), (DiskState::Retired | DiskState::Retiring, _))) {
+        return Ok(());
+    }
+    let folder = holds_folder(group.options.home);
+    let spread = spread(group);
+    let mut only_here = list_on(retiring, &folder)?;
+    for other in others().filter(|disk| matches!(disk.state(), (DiskState::InUse, _))) {
+        let there = list_on(other, &folder)?;
+        only_here.retain(|name, _| !there.contains_key(name));
+    }
+    let Some(name) = only_here.keys().next() else { return Ok(()) };
+    let why = spread.err().map_or("no other disk is in use".into(), |error| error.to_string());
+    Err(io::Error::other(format!("the hold {name} cannot be copied: {why}; add a disk, or release the hold")))
+}
+
+/// Copies all that it can, and returns the first error.
+fn spread(group: &DiskGroup) -> io::Result<()> {
+    let folder = holds_folder(group.options.home);
+    let mut result = Ok(());
+    let mut listings = Vec::new();
+    for disk in group.present() {
+        match list_on(disk, &folder) {
+            Ok(listing) => listings.push((disk, listing)),
+            Err(error) => result = result.and(Err(error)),
+        }
+    }
+    let holds: BTreeMap<&String, u64> = listings
+        .iter()
+        .flat_map(|(_, listing)| listing)
+        .filter_map(|(hold, bytes)| Some((hold, (*bytes)?)))
+        .collect();
+    for (hold, bytes) in holds {
+        let name = format!("{folder}/{hold}");
+        let lacking = listings
+            .iter()
+            .filter(|(disk, listing)| !listing.contains_key(hold) && disk.facts().target().is_some());
+        for (disk, _) in lacking {
+            result = result.and(copy(group, &name, bytes, disk));
+        }
+    }
+    result
+}
+
+fn copy(group: &DiskGroup, name: &str, length: u64, to: &Arc<ValueDisk>) -> io::Result<()> {
+    let bytes = read::get(group, name, 0..HOLD_BYTES_MAX, Patience::Background)?;
+    let whole = bytes.filter(|bytes| bytes.len() as u64 == length);
+    let whole =
+        whole.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, format!("{name} cannot be read")))?;
+    write(group, to, name, &whole)
+}

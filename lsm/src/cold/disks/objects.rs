@@ -1,0 +1,245 @@
+//! The calls of an object store, on a set of disks. Objects of the own home have one copy; all other files are like holds.
+
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::sync::Arc;
+
+use kv_vfs::{
+    BLOCK, OBJECT_PART_BYTES, ObjectEntry, ObjectError, ObjectErrorKind, ObjectUpload, Objects, Patience,
+};
+
+use super::disk::{ValueDisk, if_exists};
+use super::group::DiskGroup;
+use super::holds::FolderListing;
+use super::status::DiskState;
+use super::threads::DiskWork;
+use super::upload::{DiskUpload, UploadName};
+use super::{DiskSet, holds, placement, read};
+
+/// End of each error.
+const ADVICE: &str = "see `kvadmin disk list`";
+
+impl Objects for DiskSet {
+    fn url(&self) -> String {
+        "value_dirs".into()
+    }
+
+    fn get(&self, name: &str, range: Range<u64>, patience: Patience) -> Result<Vec<u8>, ObjectError> {
+        found(&self.group, "get", name, read::get(&self.group, name, range, patience))
+    }
+
+    fn put(&self, name: &str, bytes: &[u8]) -> Result<(), ObjectError> {
+        if self.group.own_object(name).is_some() {
+            let mut upload = self.upload_of(name, bytes.len() as u64)?;
+            upload.write_part(bytes.into())?;
+            return upload.finish();
+        }
+        let written = require_writable(&self.group).and_then(|()| holds::put(&self.group, name, bytes));
+        written.map_err(|error| failed("put", name, &error))
+    }
+
+    fn upload(&self, name: &str) -> Result<Box<dyn ObjectUpload>, ObjectError> {
+        let unknown_bytes = 0;
+        self.upload_of(name, unknown_bytes)
+    }
+
+    fn size(&self, name: &str) -> Result<u64, ObjectError> {
+        found(&self.group, "get", name, read::size(&self.group, name))
+    }
+
+    /// Answers for the own home from memory, so it lacks the objects of a disk that is not listed yet.
+    fn list(&self, folder: &str) -> Result<Vec<ObjectEntry>, ObjectError> {
+        let listing = if folder == self.group.home_name {
+            own_objects(&self.group)
+        } else {
+            holds::list(&self.group, folder).map_err(|error| failed("list", folder, &error))?
+        };
+        Ok(listing.into_iter().map(|(name, bytes)| ObjectEntry { name, bytes }).collect())
+    }
+
+    fn copy(&self, from: &str, to: &str) -> Result<(), ObjectError> {
+        let linked = writable_object(&self.group, to).and_then(|object| link(&self.group, from, object));
+        if linked.map_err(|error| failed("copy", from, &error))? {
+            return Ok(());
+        }
+        let bytes = self.size(from)?;
+        let mut upload = self.upload_of(to, bytes)?;
+        for start in (0..bytes).step_by(OBJECT_PART_BYTES) {
+            let end = bytes.min(start + OBJECT_PART_BYTES as u64);
+            let part = self.get(from, start..end, Patience::Background)?;
+            if part.len() as u64 != end - start {
+                return Err(failed("copy", from, &io::Error::other("the object has unreadable sectors")));
+            }
+            upload.write_part(part)?;
+        }
+        upload.finish()
+    }
+
+    /// A copy on an absent disk stays. It is listed when the disk returns, and the store deletes objects that it does not know.
+    fn delete(&self, name: &str) -> Result<(), ObjectError> {
+        let group = &self.group;
+        let deleted = require_writable(group).and_then(|()| match group.own_object(name) {
+            Some(object) => delete_object(group, object),
+            None => holds::delete(group, name),
+        });
+        deleted.map_err(|error| failed("delete", name, &error))
+    }
+
+    fn interrupt(&self) {
+        self.group.disks.iter().for_each(|disk| disk.threads.interrupt());
+    }
+}
+
+fn failed(operation: &str, name: &str, error: &io::Error) -> ObjectError {
+    let is_denied = error.kind() == ErrorKind::PermissionDenied;
+    ObjectError {
+        kind: if is_denied { ObjectErrorKind::Denied } else { ObjectErrorKind::Unreachable },
+        request: format!("{operation} {name}"),
+        cause: format!("{error}; {ADVICE}"),
+    }
+}
+
+/// Returns the answer of a search. If no disk has the name, the error names the absent ones.
+fn found<T>(
+    group: &DiskGroup,
+    operation: &str,
+    name: &str,
+    answer: io::Result<Option<T>>,
+) -> Result<T, ObjectError> {
+    answer.map_err(|error| failed(operation, name, &error))?.ok_or_else(|| {
+        let absent = group.disks.iter().filter(|disk| matches!(disk.state(), (DiskState::Absent, _)));
+        let absent: String = absent.map(|disk| format!(", and {} is absent", disk.path.display())).collect();
+        ObjectError {
+            kind: ObjectErrorKind::NotFound,
+            request: format!("{operation} {name}"),
+            cause: format!("no value disk has it{absent}; {ADVICE}"),
+        }
+    })
+}
+
+fn require_writable(group: &DiskGroup) -> io::Result<()> {
+    if group.options.is_read_only {
+        return Err(io::Error::new(ErrorKind::PermissionDenied, "the value disks were opened read-only"));
+    }
+    Ok(())
+}
+
+/// Returns the number of an object that the set may write.
+fn writable_object(group: &DiskGroup, name: &str) -> io::Result<u128> {
+    require_writable(group)?;
+    let foreign =
+        || io::Error::new(ErrorKind::PermissionDenied, format!("{name} is no object of the own home"));
+    group.own_object(name).ok_or_else(foreign)
+}
+
+fn own_objects(group: &DiskGroup) -> FolderListing {
+    let mut objects = Vec::new();
+    let search = group.search_lock.read();
+    for disk in &group.disks {
+        if let Some(attached) = &disk.facts().attached {
+            objects.extend(attached.objects().iter().map(|(object, bytes)| (*object, *bytes)));
+        }
+    }
+    drop(search);
+    // Of several copies, the longest one comes last, and stays.
+    objects.sort_unstable();
+    objects.into_iter().map(|(object, bytes)| (format!("{object:032x}"), Some(bytes))).collect()
+}
+
+/// Links a file into the own home, on the disk that has it. Returns false if that is possible on no disk.
+fn link(group: &DiskGroup, from: &str, object: u128) -> io::Result<bool> {
+    for disk in group.disks.iter().filter(|disk| disk.facts().target().is_some()) {
+        let upload = DiskUpload::new(group, disk);
+        // After an error, the caller copies the bytes instead, or finds the cause again.
+        if upload.link(from).is_ok_and(|is_linked| is_linked) {
+            return upload.publish(UploadName::Object(object)).map(|()| true);
+        }
+    }
+    Ok(false)
+}
+
+/// Deletes all copies. Searches again after each one, because a retirement may have made another.
+fn delete_object(group: &DiskGroup, object: u128) -> io::Result<()> {
+    let mut done: Vec<&Arc<ValueDisk>> = Vec::new();
+    loop {
+        let search = group.search_lock.read();
+        let next = group.disks.iter().find(|disk| {
+            let facts = disk.facts();
+            let may_have =
+                facts.bytes_of(object).is_some() || (facts.attached.is_some() && facts.is_unlisted());
+            may_have && !done.iter().any(|other| Arc::ptr_eq(other, disk))
+        });
+        drop(search);
+        let Some(disk) = next else { return Ok(()) };
+        remove_object(disk, object)?;
+        done.push(disk);
+    }
+}
+
+/// Deletes the copy on one disk. If the disk refuses that, it has failed, and its next listing shows the object again.
+pub(super) fn remove_object(disk: &Arc<ValueDisk>, object: u128) -> io::Result<()> {
+    let removed = disk.run(DiskWork::Slow, move |access| {
+        let Some(has_failed) = access.change(|facts| facts.failure.is_some()) else { return Ok(()) };
+        // First, so that no reader keeps the file open, or takes it for lost.
+        access.set_object(object, None);
+        let vfs = access.vfs();
+        let removed = match if_exists(vfs.remove(&access.object_path(object))) {
+            // Some file systems free the space only then.
+            Ok(Some(())) if !has_failed => vfs.sync_dir(&access.disk.home_dir),
+            removed => removed.map(drop),
+        };
+        // Again, for a listing that has begun in between.
+        access.set_object(object, None);
+        if let Err(error) = removed {
+            access.note_write_error(&error);
+        }
+        access.refresh_space();
+        Ok(())
+    });
+    removed.map_err(|error| disk.named(error))
+}
+
+/// Begins the upload of an object in the own home.
+pub(super) fn begin_upload(group: &DiskGroup, name: &str, bytes: u64) -> Result<PlacedUpload, ObjectError> {
+    let begin = || {
+        let object = writable_object(group, name)?;
+        let upload = placement::begin_upload(group, object, bytes)?;
+        Ok(PlacedUpload { name: name.into(), object, upload, is_open: true, has_failed: false })
+    };
+    begin().map_err(|error: io::Error| failed("upload", name, &error))
+}
+
+/// The upload of an object, on the disk that was chosen for it.
+#[derive(Debug)]
+pub(super) struct PlacedUpload {
+    name: String,
+    object: u128,
+    upload: DiskUpload,
+    /// False after a part that ends within a block, which must be the last one.
+    is_open: bool,
+    /// True after an error. If only the wait has failed, the disk does not know of it.
+    has_failed: bool,
+}
+
+impl ObjectUpload for PlacedUpload {
+    fn write_part(&mut self, part: Vec<u8>) -> Result<(), ObjectError> {
+        let was_open = std::mem::replace(&mut self.is_open, part.len().is_multiple_of(BLOCK));
+        let written = if was_open && !self.has_failed {
+            self.upload.write(part)
+        } else {
+            Err(io::Error::other("a part follows a short or a failed one"))
+        };
+        self.has_failed = written.is_err();
+        written.map_err(|error| failed("upload", &self.name, &error))
+    }
+
+    fn finish(self: Box<Self>) -> Result<(), ObjectError> {
+        let Self { name, object, upload, has_failed, .. } = *self;
+        let published = if has_failed {
+            Err(io::Error::other("a part has failed"))
+        } else {
+            upload.publish(UploadName::Object(object))
+        };
+        published.map_err(|error| failed("upload", &name, &error))
+    }
+}
