@@ -213,6 +213,10 @@ pub fn raise_open_files() -> Option<u64> {
 
 /// Number of further open files with object storage: connections, and files of the cache.
 const COLD_FILES: u64 = 224;
+/// Number of objects that stay open on all value disks together.
+const OPEN_OBJECTS: u64 = 256;
+/// Number of further open files for each value disk: one for each of its 8 threads, its lock, and the files of a move.
+const FILES_PER_VALUE_DISK: u64 = 12;
 
 /// Lowers the settings so that all open files fit into `limit`. Returns true if this lowers the number of
 /// client connections. Fewer open tables and segments need no warning: a read opens a closed one again.
@@ -223,7 +227,11 @@ pub fn fit_open_files(settings: &mut Settings, limit: u64) -> bool {
     engine.open_tables_max = engine.open_tables_max.min(share);
     engine.open_segments_max = engine.open_segments_max.min(share);
     let engine_files = engine.open_tables_max + engine.open_segments_max + OTHER_FILES;
-    let cold_files = if settings.cold.url.is_some() { COLD_FILES } else { 0 };
+    let cold_files = match settings.value_dirs.len() as u64 {
+        0 if settings.cold.url.is_some() => COLD_FILES,
+        0 => 0,
+        disks => OPEN_OBJECTS + disks * FILES_PER_VALUE_DISK,
+    };
     let free = limit.saturating_sub(engine_files + cold_files);
     let files_for = |clients: u32| {
         ConnectionLimits::of(clients as usize).sum() as u64 + u64::from(http_connections_max(clients))

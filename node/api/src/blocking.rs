@@ -27,13 +27,19 @@ pub fn run_blocking_as<T: Send + 'static>(
     TypedFuture::new(run_erased(name, Box::new(move || Box::new(work()))))
 }
 
+/// Returns true if the runtime of the caller has a single thread, as in a simulation. No work may use another one then.
+#[must_use]
+pub fn is_single_threaded() -> bool {
+    Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
+}
+
 #[inline(never)]
 fn run_erased(
     name: &'static str,
     work: Box<dyn FnOnce() -> AnyValue + Send>,
 ) -> BoxFuture<'static, Result<AnyValue, JoinError>> {
     Box::pin(async move {
-        if Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread {
+        if !is_single_threaded() {
             return tokio::task::spawn_blocking(work).await;
         }
         if let Some(delay) = DELAY.get()(name, WorkStage::Queued) {

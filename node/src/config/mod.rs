@@ -117,6 +117,7 @@ fn merge_layers(
     for assignment in assignments {
         assignment.apply(&mut settings, &mut origins)?;
     }
+    settings.apply_defaults_of_value_disks(&|key| *origins.of(key) == Origin::Default);
     // Remove quotes and blanks around the path, and replace `~`, unless the path as typed holds a store.
     let resolved = user_text::directory(&settings.data_dir, home.as_deref(), user_text::holds_store);
     let (data_dir, warning) = resolved.map_err(|why| ConfigError::Value {

@@ -120,6 +120,10 @@ section! {
     /// Directory for all data of the node, created if missing. A relative path starts at the working
     /// directory.
     data_dir: PathBuf = PathBuf::from("kvnode-data"), SettingKind::Directory, flag "data-dir";
+    /// List of directories on further disks, to which complete files of values move: see `docs/disks.md`. In the
+    /// environment, commas separate them. With this setting, `cold.age_ms` and `cold.bytes_per_second_max` default to 0, and
+    /// `engine.segment_bytes_max` to 512 MiB.
+    value_dirs: Vec<PathBuf> = Vec::new(), SettingKind::Directory;
     /// Address for clients and other nodes. Port 0 chooses a free port.
     listen: Address = Address::local(7400), SettingKind::Address, flag "listen";
     /// Address at which clients and other nodes reach this node, if it differs from `listen`.
@@ -168,7 +172,7 @@ section! {
         engine: EngineSettings,
         /// Replication with Raft.
         raft: RaftSettings,
-        /// Cold values in object storage.
+        /// Cold values in object storage, or on value disks.
         cold: ColdSettings,
     }
 }
@@ -376,7 +380,7 @@ section! {
 }
 
 section! {
-    /// Cold values in object storage: see `docs/cold.md`.
+    /// Cold values in object storage, or on value disks: see `docs/cold.md` and `docs/disks.md`.
     ColdSettings at "cold.", |settings| &settings.cold, |settings| &mut settings.cold;
 
     /// Object storage for files whose values are rarely read: `s3://bucket/path`, `gs://`, `az://`, or the absolute path
@@ -392,10 +396,18 @@ section! {
     /// Keeps files of shorter values on the disk, because each read of a cold value costs a request. A file moves if its mean
     /// value has this size, or if half of its live bytes are in values of this size or more.
     value_bytes_min: u64 = 16 * KIB, SettingKind::bytes(0, GIB);
-    /// Disk space for cold values that were read. 0: a tenth of the disk.
+    /// Disk space for cold values that were read. 0: a tenth of the disk. Value disks have no cache.
     cache_bytes: u64 = 0, SettingKind::bytes(0, 1 << 50);
     /// Maximum rate of uploads, in bytes per second. It is reached only on a nearly full disk. 0: unlimited.
     bytes_per_second_max: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
+    /// Time for which an unused object stays in `cold.url`. A copy of the data directory is usable for as long. Value disks
+    /// delete such an object at once.
+    deletion_delay_ms: u64 = 7 * 86_400_000, SettingKind::millis(1_000, 3_650 * 86_400_000);
+    /// Time for which files are missing before the node fetches their values from other nodes. `kvadmin disk add`,
+    /// `disk retire` and `scrub run` end the wait.
+    refill_after_ms: u64 = 30 * 60_000, SettingKind::millis(0, 3_650 * 86_400_000);
+    /// Time after which a value disk that does not answer counts as absent.
+    disk_absent_after_ms: u64 = 60_000, SettingKind::millis(1_000, 86_400_000);
 }
 
 /// Returns all settings in the order of their declaration: first those without a section.
@@ -410,6 +422,24 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
         ColdSettings::SPECS,
     ];
     Settings::SPECS.iter().chain(sections.into_iter().flatten())
+}
+
+impl Settings {
+    /// Gives some settings the defaults for value disks, if there are any. `is_default` tells which keys are not set.
+    pub(super) fn apply_defaults_of_value_disks(&mut self, is_default: &dyn Fn(&str) -> bool) {
+        if self.value_dirs.is_empty() {
+            return;
+        }
+        for (key, value, default) in [
+            ("cold.age_ms", &mut self.cold.age_ms, 0),
+            ("cold.bytes_per_second_max", &mut self.cold.bytes_per_second_max, 0),
+            ("engine.segment_bytes_max", &mut self.engine.segment_bytes_max, 512 * MIB),
+        ] {
+            if is_default(key) {
+                *value = default;
+            }
+        }
+    }
 }
 
 impl TlsSettings {

@@ -521,6 +521,18 @@ fn a_directory_for_cold_files_is_absolute_and_outside_of_the_data() {
     }
 }
 
+/// Catches: a list whose environment form differs from the file; a default of object storage on value disks.
+#[test]
+fn value_disks_change_only_the_defaults() {
+    let by_file = loaded("value_dirs = ['/mnt/d1/', '/mnt/d2']\ncold.age_ms = 7", &[], &[]);
+    let variables = [("KVNODE_VALUE_DIRS", "\"/mnt/d1, /mnt/d2\""), ("KVNODE_COLD_AGE_MS", "7")];
+    assert_eq!(loaded("", &variables, &[]).settings, by_file.settings);
+    assert_eq!(loaded(&by_file.to_toml(), &[], &[]).settings, by_file.settings);
+    let Settings { cold, engine, .. } = by_file.settings;
+    assert_eq!((cold.age_ms, cold.bytes_per_second_max, engine.segment_bytes_max), (7, 0, 512 << 20));
+    assert_eq!(loaded("value_dirs = []", &[], &[]).settings, Settings::default());
+}
+
 #[test]
 fn names_end_in_their_unit() {
     for spec in all() {

@@ -73,8 +73,8 @@ pub(super) fn several_disks(dir: &Path) -> Option<String> {
     let (inside, _) = dir.to_str()?.split_once('{')?.1.split_once('}')?;
     (inside.contains("..") || inside.contains(',')).then(|| {
         format!(
-            "the data directory is one folder with the name {dir:?}: a node uses a single directory, so combine several \
-             disks with RAID or LVM (docs/sizing.md)"
+            "the data directory is one folder with the name {dir:?}: a node has a single data directory, so list further \
+             disks in value_dirs (docs/disks.md)"
         )
     })
 }

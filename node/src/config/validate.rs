@@ -1,7 +1,12 @@
 //! Checks of ranges, and of settings that must fit together.
 
+use std::path::{Component, Path};
+
 use super::address::Address;
 use super::settings::{Settings, all};
+
+/// Maximum number of value disks. Each has threads and open files of its own.
+const VALUE_DIRS_MAX: usize = 128;
 
 /// Violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +38,7 @@ impl Settings {
         self.check_engine()?;
         self.check_raft()?;
         self.check_cold()?;
+        self.check_value_dirs()?;
         self.check_s3_key()?;
         self.check_join()
     }
@@ -59,6 +65,49 @@ impl Settings {
         require(!kv_vfs::is_inside(&kv_vfs::RealVfs, directory, &self.data_dir), "cold.url", || {
             "is in the data directory: name a directory on another disk".into()
         })
+    }
+
+    /// Compares only the names of the value disks: a look at a disk that hangs would stop the start.
+    fn check_value_dirs(&self) -> Check {
+        let key = "value_dirs";
+        if self.value_dirs.is_empty() {
+            return Ok(());
+        }
+        require(self.value_dirs.len() <= VALUE_DIRS_MAX, key, || {
+            format!("has {} directories, but a node may have at most {VALUE_DIRS_MAX}", self.value_dirs.len())
+        })?;
+        require(self.cold.url.is_none(), key, || {
+            "cannot be given together with cold.url: if that is a directory, move its path into value_dirs; else run \
+             `kvadmin cold recall --all` first"
+                .into()
+        })?;
+        require(self.cold.key_file.is_none(), key, || {
+            "cannot be given together with cold.key_file: recall encrypted files with `kvadmin cold recall --all` \
+             first, and encrypt the disks with LUKS"
+                .into()
+        })?;
+        let data_dirs =
+            [std::path::absolute(&self.data_dir), kv_vfs::resolved(&kv_vfs::RealVfs, &self.data_dir)];
+        let overlap = |a: &Path, b: &Path| a.starts_with(b) || b.starts_with(a);
+        for (position, dir) in self.value_dirs.iter().enumerate() {
+            let is_direct = dir.is_absolute() && dir.components().all(|part| part != Component::ParentDir);
+            require(is_direct, key, || format!("{dir:?} must be an absolute path without `..`"))?;
+            let text = dir.to_string_lossy();
+            require(!text.contains(char::is_control), key, || format!("{dir:?} has a control character"))?;
+            require(!text.contains(['{', '*']), key, || {
+                format!("{dir:?} looks like a pattern: write the path of each disk")
+            })?;
+            require(!data_dirs.iter().flatten().any(|data_dir| overlap(dir, data_dir)), key, || {
+                format!("{dir:?} is in the data directory, or contains it: name a directory on another disk")
+            })?;
+            for earlier in self.value_dirs.iter().take(position) {
+                require(dir != earlier, key, || format!("has {dir:?} twice: name each disk once"))?;
+                require(!overlap(dir, earlier), key, || {
+                    format!("one of {earlier:?} and {dir:?} is in the other: name one directory on each disk")
+                })?;
+            }
+        }
+        Ok(())
     }
 
     fn check_addresses(&self) -> Check {

@@ -1,7 +1,7 @@
 //! Types and ranges of settings, and the conversion of raw values.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use kv_api::units::{parse_size, show_size};
 use kv_objects::StorageUrl;
 
 use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
+use super::user_text::unquoted;
 
 /// Type and range of a setting. Ranges are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -305,6 +306,28 @@ impl SettingValue for Option<PathBuf> {
 
     fn show(&self, _kind: SettingKind) -> Option<String> {
         self.as_ref().map(|path| quoted(path.to_string_lossy()))
+    }
+}
+
+/// A TOML array, or a text with commas between the paths.
+impl SettingValue for Vec<PathBuf> {
+    fn set(&mut self, _kind: SettingKind, raw: Raw) -> Result<(), String> {
+        let paths = match raw {
+            Raw::List(paths) => paths,
+            other => {
+                let list = text("a list of paths", other)?;
+                let paths = unquoted(&list).split(',').map(str::trim);
+                paths.filter(|path| !path.is_empty()).map(str::to_owned).collect()
+            }
+        };
+        // The node records these paths, so `/mnt/d1/` must stay the same disk as `/mnt/d1`.
+        *self = paths.iter().map(|path| Path::new(path).components().collect()).collect();
+        Ok(())
+    }
+
+    fn show(&self, _kind: SettingKind) -> Option<String> {
+        let paths: Vec<String> = self.iter().map(|path| quoted(path.to_string_lossy())).collect();
+        (!paths.is_empty()).then(|| format!("[{}]", paths.join(", ")))
     }
 }
 

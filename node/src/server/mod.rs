@@ -6,6 +6,7 @@ mod cold_storage;
 mod first_start;
 mod node;
 mod options;
+mod value_disks;
 
 use std::io;
 use std::net::SocketAddr;

@@ -13,6 +13,7 @@ use kv_api::transport::{
     Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
 };
 use kv_gateway::Gateway;
+use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
 use kv_replica::{FixedLimits, fatal};
@@ -23,7 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::closure::Closure;
 use super::first_start::FirstStart;
-use super::options::{access_rules, cold_options, engine_options, gateway_options};
+use super::options::{access_rules, cold_options, engine_options, gateway_options, object_storage_options};
+use super::value_disks::ConfiguredDisks;
 use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
@@ -121,13 +123,15 @@ impl RunningNode {
         acceptor: impl Acceptor,
     ) -> Result<Self, ExitError> {
         rename_spare_files(&*world.environment.vfs, dir.path());
+        let disks = ConfiguredDisks::new(&world.environment, dir.path(), settings);
         let (files, reserve_file) = with_reserve(&world.environment.vfs, dir.path(), settings);
         let environment = Environment { vfs: files.clone(), ..world.environment };
         let world = NodeEnvironment { environment, ..world };
         // The number of the directory is also its folder in object storage, which the store needs. Otherwise, open the
         // store first: a damaged directory must stay as it is.
-        let early = if world.objects.is_some() { Some(identify(&files, &dir).await?) } else { None };
-        let store = open_store(&world, &dir, settings, early.map_or(0, |(number, _)| number)).await?;
+        let has_home = world.objects.is_some() || !settings.value_dirs.is_empty();
+        let early = if has_home { Some(identify(&files, &dir).await?) } else { None };
+        let store = open_store(&world, &dir, settings, disks, early.map_or(0, |(number, _)| number)).await?;
         let preparing = async {
             let identified = if let Some(early) = early { early } else { identify(&files, &dir).await? };
             Ok((identified, FirstStart::prepare(settings, files.clone()).await?))
@@ -385,6 +389,7 @@ async fn open_store(
     world: &NodeEnvironment,
     dir: &DataDir,
     settings: &Settings,
+    disks: ConfiguredDisks,
     home: u64,
 ) -> Result<Arc<Store>, ExitError> {
     let environment = world.environment.clone();
@@ -395,21 +400,24 @@ async fn open_store(
     let cannot_write: OnFatal = Arc::new(move |why: &str| on_fatal(&fatal::cannot_write(why)));
     let path = dir.path().to_path_buf();
     let mut options = engine_options(settings, &world.limits, cannot_write);
-    if let Some(objects) = &world.objects {
-        options.cold = cold_options(&settings.cold, objects.clone(), home);
-    }
+    let object_storage =
+        world.objects.clone().map(|objects| object_storage_options(&settings.cold, objects, home));
+    let cold_settings = settings.cold.clone();
     if world.features.contains(&SESSIONS) {
         options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
     }
-    let opened = run_blocking(move || Store::open(&environment, &path, options, Some(identity_if_new)))
-        .await
-        .map_err(|error| {
-            ExitError::refused(format!(
-                "cannot recover the data directory: internal task failed: \
+    let open = move || {
+        if let Some(defaults) = disks.open(home)?.map(ColdOptions::on_disks).or(object_storage) {
+            options.cold = cold_options(&cold_settings, defaults);
+        }
+        Store::open(&environment, &path, options, Some(identity_if_new)).map_err(|error| to_failure(&error))
+    };
+    let store = run_blocking(open).await.map_err(|error| {
+        ExitError::refused(format!(
+            "cannot recover the data directory: internal task failed: \
              {error}. Start the node again; if it fails again, run `kvadmin check --data-dir DIR`"
-            ))
-        })?;
-    let store = opened.map_err(|error| to_failure(&error))?;
+        ))
+    })??;
     let node_id = store.state().identity.node_id;
     if node_id == 0 {
         return Err(ExitError::refused(format!(

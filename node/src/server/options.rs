@@ -58,17 +58,35 @@ pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal
     }
 }
 
-pub(super) fn cold_options(settings: &ColdSettings, objects: Arc<dyn Objects>, home: u64) -> ColdOptions {
+/// Returns the options that only object storage has.
+pub(super) fn object_storage_options(
+    settings: &ColdSettings,
+    objects: Arc<dyn Objects>,
+    home: u64,
+) -> ColdOptions {
+    let defaults = ColdOptions::default();
+    let deletion_delay = Duration::from_millis(settings.deletion_delay_ms);
     ColdOptions {
         objects: Some(objects),
         home,
         seed: rand::random(),
+        cache_bytes: settings.cache_bytes,
+        deletion_delay,
+        // Clones of a machine must notice each other within the delay.
+        tidy_interval: defaults.tidy_interval.min(deletion_delay / 2),
+        ..defaults
+    }
+}
+
+/// Adds the settings that object storage and value disks have in common to the options of either.
+pub(super) fn cold_options(settings: &ColdSettings, of_storage: ColdOptions) -> ColdOptions {
+    ColdOptions {
         disk_percent: settings.disk_percent,
         age_min: Duration::from_millis(settings.age_ms),
         value_bytes_min: settings.value_bytes_min,
-        cache_bytes: settings.cache_bytes,
         bytes_per_second_max: settings.bytes_per_second_max,
-        ..ColdOptions::default()
+        refill_after: Duration::from_millis(settings.refill_after_ms),
+        ..of_storage
     }
 }
 
