@@ -31,6 +31,12 @@ pub fn run(action: &KeyFileAction, context: &mut Context) -> Result<Exit, Failur
 }
 
 fn add_key(file: &Path, context: &mut Context) -> Result<(), Failure> {
+    if matches!(local::is_directory(file), Ok(true)) {
+        let why = format!("is a directory: name a file, such as {}", file.join("backup.key").display());
+        return Err(Failure::error(why).of(file.display()));
+    }
+    // Two commands would otherwise read the same keys, and the second one would drop the new key of the first one.
+    let _lock = local::lock_directory_of(file).map_err(|error| Failure::from(error).of(file.display()))?;
     let older = if local::is_file(file) { Some(key_file::read(file)?.0) } else { None };
     let line = EncryptionKey::new_line()?;
     let contents = [line.as_bytes(), older.as_deref().unwrap_or_default()].concat();

@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 
 pub use new_files::{
     AtomicFile, NewFile, SecretFile, UnfinishedDirectory, create_all, delete_unfinished, is_temporary,
+    lock_directory_of,
 };
 
 /// Kind of a directory entry.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use kv_vfs::{RealVfs, Vfs as _};
 
@@ -160,6 +160,25 @@ fn follow_links(path: &Path) -> io::Result<PathBuf> {
         }
     }
     Err(io::Error::other("too many links"))
+}
+
+/// Locks the directory of a file until the result is dropped. A lock on the file itself would end with its replacement.
+///
+/// # Errors
+/// The directory cannot be opened, or another process keeps the lock for 10 s.
+pub fn lock_directory_of(file: &Path) -> io::Result<File> {
+    const WAIT_MAX: Duration = Duration::from_secs(10);
+    let file = std::path::absolute(follow_links(file)?)?;
+    let directory = File::open(file.parent().unwrap_or(&file))?;
+    let begun = Instant::now();
+    // Any other error means that the file system cannot lock a directory, as with NFS.
+    while matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) {
+        if begun.elapsed() > WAIT_MAX {
+            return Err(io::Error::other("another process has locked its directory: try again later"));
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(directory)
 }
 
 /// A file to create.
