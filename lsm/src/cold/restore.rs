@@ -40,8 +40,8 @@ impl ColdRestore {
         Ok(Self { cold, manifest, options })
     }
 
-    /// Moves the restored file with this name if the disk is nearly full, and the file may move. Returns true if it has
-    /// moved.
+    /// Moves the restored file with this name if the disk is nearly full, and the file may move. With value disks, it
+    /// also moves if the disk is fuller than a running store would leave it. Returns true if it has moved.
     ///
     /// # Errors
     /// The file is damaged; a failure of the object store or of the disk.
@@ -50,12 +50,15 @@ impl ColdRestore {
         let Some(FileName::Segment(file)) = names::parse(name) else { return Ok(false) };
         let space = cold.files.vfs.space(&cold.files.dir)?;
         let is_nearly_full = space.available < options.nearly_full_bytes(manifest.live_bytes(), space);
+        let is_over_limit =
+            space.available < space.total / 100 * 100_u64.saturating_sub(options.cold.disk_percent);
+        let must_move = is_nearly_full || is_over_limit && options.cold.disks.is_some();
         let segment = manifest.with_state(|state| {
             let owner =
                 state.owner_of(file).filter(|owner| eligibility(state, owner) == Eligibility::Complete);
             owner.map(|owner| segment_input(&cold.files.dir, state, owner))
         });
-        let Some(segment) = segment.filter(|_| is_nearly_full && !cold.files.is_cold(file)) else {
+        let Some(segment) = segment.filter(|_| must_move && !cold.files.is_cold(file)) else {
             return Ok(false);
         };
         let transferred = TransferredFile::of(cold, manifest, &segment)?;

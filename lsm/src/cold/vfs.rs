@@ -11,9 +11,10 @@ use kv_manifest::ColdCatalog;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, RecordRead,
-    Space, Vfs, forward,
+    Space, Vfs, data_lost, forward,
 };
 
+use super::access::if_found;
 use super::files::{ColdFile, ColdFiles};
 use super::homes::find_object;
 use super::stub::Stub;
@@ -195,11 +196,41 @@ impl OpenColdFile {
         Err(io::Error::new(ErrorKind::PermissionDenied, format!("{} is a cold file", self.path.display())))
     }
 
+    /// Reads from the value disk of a directory that is not open; returns `None` for any other read. Gets exactly these bytes, as
+    /// from a local file. The checksums of chunks would make a flipped bit cost the neighbours of its value, too.
+    fn read_plain_file(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
+        let files = &self.files;
+        let Some(stub) = self.file.stub.as_ref().ok().filter(|_| files.always_waits) else { return Ok(None) };
+        let length = stub.bytes.saturating_sub(offset).min(buf.len() as u64);
+        if length == 0 || stub.offset_of(&(offset..offset + length)).is_some() {
+            return Ok(None);
+        }
+        let name = stub.object_name();
+        let Some(opened) = files.access.configured()?.open_file(&name) else { return Ok(None) };
+        // A repair must not count these values as lost.
+        let opened = if_found(opened)
+            .inspect_err(|error| files.read_failure.set(Some(error), files.clock.unix_ms()))?;
+        let lost = |why: &str| {
+            data_lost(format!(
+                "{}, offset {offset}: its object {name} {why}",
+                names::segment_name(self.file.number)
+            ))
+        };
+        let (wanted, _) = buf.split_at_mut(length as usize);
+        match opened.ok_or_else(|| lost(IS_MISSING))?.read_exact_at(wanted, offset) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(lost("is too short")),
+            read => read.map(|()| Some(wanted.len())),
+        }
+    }
+
     fn read(&self, buf: &mut [u8], offset: u64, record: Option<&RecordRead<'_>>) -> io::Result<usize> {
         let is_recalled = || self.file.is_recalled.load(Ordering::Acquire);
         if !is_recalled() {
             let read = match &self.source {
-                Source::Stub(stub) => self.files.read(&self.file, &**stub, buf, offset, record),
+                Source::Stub(stub) => match self.read_plain_file(buf, offset).transpose() {
+                    Some(read) => read,
+                    None => self.files.read(&self.file, &**stub, buf, offset, record),
+                },
                 Source::Object(name) => self.files.read_salvaged(&self.file, name, buf, offset),
             };
             // A recall may have deleted the object during the read.

@@ -8,6 +8,7 @@ use kv_manifest::{ManifestState, names};
 use kv_vfs::{Clock, Objects, SystemClock, Vfs};
 
 use super::{DirectoryCheck, gc_report};
+use crate::cold::DiskSet;
 use crate::cold::files::ColdFiles;
 use crate::cold::report::{ColdVerdict, LiveFacts, verdicts};
 use crate::cold::stub::Stub;
@@ -68,6 +69,13 @@ impl DirectoryCheck<'_> {
             self.vfs = readable(&self.vfs, &self.dir, objects)?;
         }
         Ok(())
+    }
+
+    /// Checks the file `DISKS`, if there is one.
+    pub(super) fn check_disk_list(&mut self) -> Result<(), StoreError> {
+        DiskSet::recorded_paths(&*self.vfs, &self.dir)
+            .map(drop)
+            .or_else(|error| self.report_damage(names::DISKS, error))
     }
 
     fn check_stub(&self, state: &ManifestState, file: u64, object: u128) -> Result<(), StoreError> {

@@ -244,7 +244,8 @@ impl DirectoryCheck<'_> {
         if !self.skipped.is_empty() {
             let files = self.skipped.len();
             self.report.note(format!(
-                "{skipped_values} values in {files} cold files were skipped, only the stubs were checked: --cold reads them"
+                "{skipped_values} values in {files} cold files were skipped, only the stubs were checked: {}",
+                self.skip_reason
             ));
         }
         self.report.content_hash = (are_all_readable && skipped_values == 0).then(|| hash.finish());

@@ -15,6 +15,7 @@
 mod alone;
 mod cold;
 mod contents;
+mod disks;
 mod ends;
 pub(crate) mod files;
 mod replayed;
@@ -34,6 +35,8 @@ use kv_vlog::{Position, SegmentDescriptor, VlogError};
 pub use cold::cold_report;
 pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
+#[doc(hidden)]
+pub use disks::StoppedDisks;
 pub use ends::change_set_after;
 pub use files::{missing_change_sets, table_identity};
 pub use replayed::{OfflinePieces, ReplayedDirectory, SessionsSummary, ownership_detail};
@@ -92,6 +95,21 @@ pub fn check_with_objects(
     objects: Option<Arc<dyn Objects>>,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<CheckReport, StoreError> {
+    check_except(vfs, dir, objects, &BTreeSet::new(), progress)
+}
+
+/// Does the same as [`check_with_objects`], but checks only the stubs of the `absent` cold files.
+///
+/// # Errors
+/// Those of [`check_with_objects`].
+#[doc(hidden)]
+pub fn check_except(
+    vfs: &Arc<dyn Vfs>,
+    dir: &Path,
+    objects: Option<Arc<dyn Objects>>,
+    absent: &BTreeSet<u64>,
+    progress: &dyn Fn(CheckProgress),
+) -> Result<CheckReport, StoreError> {
     let files = kv_vfs::ReopeningVfs::new(vfs.clone());
     let mut check = DirectoryCheck {
         vfs: files.clone(),
@@ -99,7 +117,8 @@ pub fn check_with_objects(
         on_progress: progress,
         progress: CheckProgress::default(),
         suspect: BTreeSet::new(),
-        skipped: BTreeSet::new(),
+        skipped: absent.clone(),
+        skip_reason: if objects.is_some() { "their disk is absent" } else { "--cold reads them" },
         report: CheckReport::default(),
     };
     // Reading the manifest needs no clock.
@@ -111,6 +130,7 @@ pub fn check_with_objects(
         }
     }
     check.check_directory_identity()?;
+    check.check_disk_list()?;
     files.check()?;
     check.report.finish();
     Ok(check.report)
@@ -177,6 +197,8 @@ struct DirectoryCheck<'a> {
     suspect: BTreeSet<String>,
     /// Cold files whose values are not read.
     skipped: BTreeSet<u64>,
+    /// End of the note about these files.
+    skip_reason: &'static str,
     report: CheckReport,
 }
 

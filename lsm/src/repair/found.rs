@@ -74,7 +74,7 @@ pub(super) struct Inventory {
     pub stopped_at: Option<u64>,
     /// Index of the last entry that any file shows to have been applied, whether the manifest names the file or not.
     pub applied_at_least: Option<u64>,
-    /// True if there are cold files, which `segments` lacks.
+    /// True if `segments` lacks cold files, because they are not read.
     pub skips_cold: bool,
     /// `None`: the loss of users does not close the new store.
     pub closing: Option<ClosingEvidence>,
@@ -88,11 +88,12 @@ struct TableFile {
 }
 
 impl Inventory {
-    /// Opens all files of a directory, and adds their problems to the report. `may_skip_cold`: leaves out cold files.
+    /// Opens all files of a directory, and adds their problems to the report. With `skipped`, leaves out these cold
+    /// files, or all if there is no object store. Their values count as intact.
     pub(super) fn take(
         cold: &Arc<ColdFiles>,
         dir: &Path,
-        may_skip_cold: bool,
+        skipped: Option<&BTreeSet<u64>>,
         report: &mut RepairReport,
     ) -> Result<Self, StoreError> {
         let vfs = &cold.as_vfs();
@@ -119,15 +120,16 @@ impl Inventory {
         // The manifest of another directory names objects with the values of that directory.
         let (state, origin) = (&manifest.state, origin_of_files(&manifest.state, &tables, &segments));
         let catalog = if origin == origin_in_manifest(state) { &state.cold } else { &ColdCatalog::default() };
-        let skips_cold = may_skip_cold && (!cold.is_empty() || catalog.files().next().is_some());
+        let skips_cold = skipped.is_some() && (!cold.is_empty() || catalog.files().next().is_some());
         if !skips_cold {
             for (number, damage) in cold.salvage(catalog, is_current(&manifest, origin, &segments))? {
                 let problem = problem_of(&names::stub_name(number), damage)?;
                 report.add_problem(problem.file, problem.offset, problem.why);
             }
-            for file in cold.all() {
-                segments.extend(open_segment(&**vfs, dir, file.number, report)?);
-            }
+        }
+        let is_read = |file: &u64| skipped.is_none_or(|skipped| cold.is_enabled() && !skipped.contains(file));
+        for number in cold.all().iter().map(|file| file.number).filter(is_read) {
+            segments.extend(open_segment(&**vfs, dir, number, report)?);
         }
         segments.sort_by_key(|(number, _)| *number);
         // The tables of an unfinished transfer are ahead of the log, and lack most keys. They are no source of versions.

@@ -45,7 +45,7 @@ use std::sync::Arc;
 
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{Manifest, ManifestError};
-use kv_vfs::Vfs;
+use kv_vfs::{Objects, Vfs};
 use kv_vlog::{LogTime, Vote};
 
 use crate::cold::files::ColdFiles;
@@ -103,18 +103,35 @@ pub fn repair(
     options: RepairOptions,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
+    repair_from(environment, dir, options.store.cold.objects.clone(), into, options, progress)
+}
+
+/// Does the same as [`repair`], but reads the cold files of `dir` from `objects`. The new store may use another object store.
+///
+/// # Errors
+/// Those of [`repair`].
+#[doc(hidden)]
+pub fn repair_from(
+    environment: &Environment,
+    dir: &Path,
+    objects: Option<Arc<dyn Objects>>,
+    into: &Path,
+    options: RepairOptions,
+    progress: &dyn Fn(CheckProgress),
+) -> Result<RepairReport, StoreError> {
     if kv_vfs::is_inside(&*environment.vfs, into, dir) {
         let why = format!("{} is in the damaged directory, in which nothing is written", into.display());
         return Err(StoreError::Invalid(why));
     }
     let last_entry = None;
-    copy_intact(environment, dir, into, options, last_entry, progress)
+    copy_intact(environment, dir, objects, into, options, last_entry, progress)
 }
 
-/// [`repair`], also into a subdirectory. `last_entry`: see [`LogSettings::last_entry`].
+/// [`repair_from`], also into a subdirectory. `last_entry`: see [`LogSettings::last_entry`].
 fn copy_intact(
     environment: &Environment,
     dir: &Path,
+    objects: Option<Arc<dyn Objects>>,
     into: &Path,
     options: RepairOptions,
     last_entry: Option<u64>,
@@ -124,12 +141,12 @@ fn copy_intact(
     let vfs: &Arc<dyn Vfs> = &(files.clone() as _);
     let work = working_directory(vfs, into)?;
     let mut report = RepairReport::default();
-    let cold = ColdFiles::offline(vfs, dir, options.store.cold.objects.clone())?;
+    let cold = ColdFiles::offline(vfs, dir, objects)?;
     if !cold.all().is_empty() {
         cold.access.configured()?;
     }
-    let may_skip_cold = false;
-    let inventory = Inventory::take(&cold, dir, may_skip_cold, &mut report)?;
+    let skipped = None;
+    let inventory = Inventory::take(&cold, dir, skipped, &mut report)?;
     if inventory.is_empty() {
         return Err(ManifestError::Missing { dir: dir.into() }.into());
     }

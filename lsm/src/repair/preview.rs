@@ -1,5 +1,6 @@
 //! Finds what a repair would lose: runs all steps of a repair, but creates no store.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -32,7 +33,7 @@ pub struct RepairPreview {
 /// doubtful keys, however many there are. Changes nothing in `dir`.
 ///
 /// `work` is a directory for temporary tables. It need not exist unless a table is damaged, or the repair takes over 64 MiB
-/// of versions from segments.
+/// of versions from segments. `absent` are cold files that `objects` cannot read now.
 ///
 /// # Errors
 /// Any error of reading and writing, but no damage.
@@ -41,6 +42,7 @@ pub fn preview(
     dir: &Path,
     work: &Path,
     objects: Option<Arc<dyn Objects>>,
+    absent: &BTreeSet<u64>,
     progress: &dyn Fn(CheckProgress),
     each_key: &mut dyn FnMut(ReportedKey<'_>),
 ) -> Result<RepairPreview, StoreError> {
@@ -48,8 +50,8 @@ pub fn preview(
     let vfs: &Arc<dyn Vfs> = &(files.clone() as _);
     let cold = ColdFiles::offline(vfs, dir, objects)?;
     let mut report = RepairReport::default();
-    let may_skip_cold = !cold.is_enabled();
-    let inventory = Inventory::take(&cold, dir, may_skip_cold, &mut report)?;
+    let skipped = (!cold.is_enabled() || !absent.is_empty()).then_some(absent);
+    let inventory = Inventory::take(&cold, dir, skipped, &mut report)?;
     let skips_cold_files = inventory.skips_cold;
     let unreadable_ranges = Lost::salvage(vfs, &inventory, &mut Scratch::new(vfs, work))?.of_known_tables();
     let settings = LogSettings {

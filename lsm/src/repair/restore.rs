@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_manifest::{Manifest, names};
-use kv_vfs::{Vfs, planted_bug};
+use kv_vfs::{Objects, Vfs, planted_bug};
 use kv_vlog::{LogTime, Position, Vote};
 
 use super::{RepairOptions, RepairReport, copy_intact};
@@ -18,6 +18,7 @@ use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::gc::GcOptions;
 use crate::keeping::{KeepRules, kept_range};
+use crate::offline::StoppedDisks;
 use crate::options::{Options, options_for_replacement};
 use crate::read::scan::ScanOrder;
 use crate::read::values::ScanRange;
@@ -118,8 +119,16 @@ fn repair_in_place(
 ) -> Result<RestoreOutcome, StoreError> {
     let RestoreOptions { node_id, last_entry, store, .. } = options;
     let repaired = dir.join(REPAIRED);
+    let objects = match &store.cold.disks {
+        // The objects of the copy are on the same disks, but in another home.
+        Some(disks) => {
+            let paths = disks.disks().into_iter().map(|disk| disk.path).collect();
+            Some(StoppedDisks::open(&environment.vfs, dir, paths)? as Arc<dyn Objects>)
+        }
+        None => store.cold.objects.clone(),
+    };
     let options = RepairOptions { node_id: Some(node_id), whole_log: Some(false), store };
-    let report = copy_intact(environment, dir, &repaired, options, last_entry, &|_| {})?;
+    let report = copy_intact(environment, dir, objects, &repaired, options, last_entry, &|_| {})?;
     replace_files(&*environment.vfs, dir, &repaired)?;
     let store = open_read_only(environment, dir)?;
     let restored = Restored { applied: store.applied(), time: store.log_time() };

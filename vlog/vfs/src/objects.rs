@@ -6,7 +6,10 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
+
+use crate::File;
 
 /// Length of each part of an upload, except the last one, in bytes.
 pub const OBJECT_PART_BYTES: usize = 8 << 20;
@@ -43,6 +46,12 @@ pub trait Objects: Send + Sync + Debug + 'static {
 
     /// Makes the calls that are running now fail at once, for a shutdown. Later calls work as usual.
     fn interrupt(&self);
+
+    /// Opens the file of an object, if the objects are plain files on this machine. Returns `None` for any other store.
+    #[doc(hidden)]
+    fn open_file(&self, _name: &str) -> Option<Result<Arc<dyn File>, ObjectError>> {
+        None
+    }
 }
 
 /// A running upload. A drop before [`ObjectUpload::finish`] cancels it, and does not wait for the store.
