@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_lsm::cold::ColdOptions;
-use kv_lsm::offline::Problem;
 use kv_manifest::{DirectoryIdentity, names};
 use kv_objects::{BlockingObjects, EncryptedObjects};
 use kv_vfs::{IoMode, Objects, RealVfs, Vfs as _};
@@ -35,16 +34,7 @@ pub fn open(cold: &ColdUrl) -> Result<Option<Arc<dyn Objects>>, Failure> {
 /// See [`open`].
 pub fn for_new_directory(cold: &ColdUrl) -> Result<ColdOptions, Failure> {
     if let Some(directory) = cold.url.as_ref().and_then(kv_objects::StorageUrl::directory) {
-        let is_root = rustix::process::geteuid().is_root();
-        // The node, which runs as that owner, could not read private files of root.
-        if let Some(owner) = crate::local::owner(directory).filter(|owner| is_root && *owner != 0) {
-            let path = directory.display();
-            message(&format!(
-                "the new cold files will belong to root: afterwards, run chown -R {owner} {path} and chmod o= {path}"
-            ));
-        } else {
-            kv_objects::keep_new_files_private();
-        }
+        protect_new_files(directory);
     }
     Ok(ColdOptions {
         objects: open(cold)?,
@@ -52,6 +42,20 @@ pub fn for_new_directory(cold: &ColdUrl) -> Result<ColdOptions, Failure> {
         seed: rand::random(),
         ..ColdOptions::default()
     })
+}
+
+/// Closes the files that this process will create in a directory to other users, or says how to do that.
+pub fn protect_new_files(directory: &Path) {
+    let is_root = rustix::process::geteuid().is_root();
+    // The node, which runs as that owner, could not read private files of root.
+    if let Some(owner) = crate::local::owner(directory).filter(|owner| is_root && *owner != 0) {
+        let path = directory.display();
+        message(&format!(
+            "the new cold files will belong to root: afterwards, run chown -R {owner} {path} and chmod o= {path}"
+        ));
+    } else {
+        kv_objects::keep_new_files_private();
+    }
 }
 
 /// Returns the variables with which a node uses this storage, each with a space after it.
@@ -66,24 +70,31 @@ pub fn node_settings(cold: &ColdUrl) -> String {
 /// # Errors
 /// The manifest cannot be read, or the file cannot be written.
 pub fn record_home(dir: &Path, home: u64) -> Result<usize, Failure> {
-    let files = OfflineDirectory::open(dir)?.state().cold.files().count();
+    let files = cold_files(dir)?;
     if files > 0 {
-        let (temporary, path) =
-            (dir.join(names::temporary_name(names::DIRECTORY_IDENTITY)), dir.join(names::DIRECTORY_IDENTITY));
-        let file = RealVfs.create(&temporary, IoMode::Buffered)?;
-        let recorded =
-            DirectoryIdentity { number: home, copy_of: None, identity: RealVfs.identity(&temporary)? };
-        file.write_at(recorded.to_string().as_bytes(), 0)?;
-        file.sync_data()?;
-        RealVfs.rename(&temporary, &path)?;
-        RealVfs.sync_dir(dir)?;
+        write_identity(dir, home)?;
     }
     Ok(files)
 }
 
-/// Names the usual cause if objects are among the damage: a wrong URL.
-pub fn advise_if_objects_are_missing(problems: &[Problem]) {
-    if problems.iter().any(Problem::is_missing_object) {
-        message("if all objects are missing, compare --cold with `cold.url` of the node");
-    }
+/// Returns the number of cold files in a data directory.
+///
+/// # Errors
+/// The manifest cannot be read.
+pub fn cold_files(dir: &Path) -> Result<usize, Failure> {
+    Ok(OfflineDirectory::open(dir)?.state().cold.files().count())
+}
+
+/// Gives a new directory the number of its home. Durable on return.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn write_identity(dir: &Path, home: u64) -> Result<(), Failure> {
+    let temporary = dir.join(names::temporary_name(names::DIRECTORY_IDENTITY));
+    let file = RealVfs.create(&temporary, IoMode::Buffered)?;
+    let recorded = DirectoryIdentity { number: home, copy_of: None, identity: RealVfs.identity(&temporary)? };
+    file.write_at(recorded.to_string().as_bytes(), 0)?;
+    file.sync_data()?;
+    RealVfs.rename(&temporary, &dir.join(names::DIRECTORY_IDENTITY))?;
+    Ok(RealVfs.sync_dir(dir)?)
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use kv_lsm::offline::OF_KEY;
 use kv_manifest::names::{self, FileName};
-use kv_vfs::{Objects, RealVfs, Vfs};
+use kv_vfs::{RealVfs, Vfs};
 use kv_vlog::{SegmentDamage, SegmentDescriptor, SegmentInspector, UploadId};
 
-use crate::args::{NamedFile, NumberOrFile, OptionalDataDir};
+use crate::args::{ColdUrl, NamedFile, NumberOrFile, OptionalDataDir};
+use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
 use crate::local;
 use crate::offline::{OfflineDirectory, directory_of, failure, not_found};
@@ -22,6 +23,7 @@ pub struct FileSet {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     directory: Option<OfflineDirectory>,
+    cold: ColdSource,
     /// The file, if the user has named one.
     only: Option<PathBuf>,
     /// [`Exit::Corruption`] if the user has named a directory, and its manifest is damaged.
@@ -54,26 +56,27 @@ impl SegmentSource {
 }
 
 impl FileSet {
-    /// Opens a directory, or a file.
+    /// Opens a directory, or a file. Without `cold`, only the stubs of cold files can be read.
     ///
     /// # Errors
     /// There is no such directory or file, or the directory has no data, or cannot be read.
-    pub fn open(path: &Path, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
+    pub fn open(path: &Path, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         match kind_of(path) {
-            _ if matches!(local::is_directory(path), Ok(true)) => Self::of_directory(path, objects),
+            _ if matches!(local::is_directory(path), Ok(true)) => Self::of_directory(path, cold),
             Some(FileName::Segment(number) | FileName::Stub(number)) => {
-                Self::of_file(parent, &names::segment_name(number), objects)
+                Self::of_file(parent, &names::segment_name(number), cold)
             }
-            Some(FileName::Table(number)) => Self::of_file(parent, &names::table_name(number), objects),
+            Some(FileName::Table(number)) => Self::of_file(parent, &names::table_name(number), cold),
             _ if local::is_file(path) => Ok(Self {
                 vfs: Arc::new(RealVfs),
                 dir: parent.into(),
                 directory: None,
+                cold: ColdSource::Unknown,
                 only: Some(path.into()),
                 exit: Exit::Ok,
             }),
-            _ => Self::of_directory(path, objects),
+            _ => Self::of_directory(path, cold),
         }
     }
 
@@ -86,7 +89,7 @@ impl FileSet {
         named: &NamedFile,
         at: &OptionalDataDir,
         name: fn(u64) -> String,
-        objects: Option<Arc<dyn Objects>>,
+        cold: Option<&ColdUrl>,
     ) -> Result<(Self, Option<u64>), Failure> {
         let (path, number) = match named {
             NamedFile::Other(path) => (path.clone(), None),
@@ -99,33 +102,42 @@ impl FileSet {
                 (if is_here { name.into() } else { directory_of(named, at)?.join(name) }, None)
             }
         };
-        Ok((Self::open(&path, objects)?, number))
+        Ok((Self::open(&path, cold)?, number))
     }
 
     /// Returns all files of a directory whose manifest was read.
     pub fn of(directory: OfflineDirectory) -> Self {
         let vfs = directory.vfs.clone();
-        Self { vfs, dir: directory.path.clone(), directory: Some(directory), only: None, exit: Exit::Ok }
+        let cold = directory.cold.clone();
+        Self {
+            vfs,
+            dir: directory.path.clone(),
+            cold,
+            directory: Some(directory),
+            only: None,
+            exit: Exit::Ok,
+        }
     }
 
-    fn of_directory(dir: &Path, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
+    fn of_directory(dir: &Path, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
         match OfflineDirectory::open_whole(dir) {
-            Ok(directory) => Ok(Self::of(directory.with_cold_files(objects)?)),
+            Ok(directory) => Ok(Self::of(directory.with_cold_files(source_of(dir, cold)?)?)),
             Err(damage) if damage.exit == Exit::Corruption => {
                 message(&format!("damaged: {damage}"));
-                Ok(Self { exit: Exit::Corruption, ..Self::without_manifest(dir, objects)? })
+                Ok(Self { exit: Exit::Corruption, ..Self::without_manifest(dir, cold)? })
             }
             Err(failure) => Err(failure),
         }
     }
 
-    fn without_manifest(dir: &Path, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
+    fn without_manifest(dir: &Path, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
         let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
-        let vfs = kv_lsm::cold::readable(&vfs, dir, objects).map_err(failure)?;
-        Ok(Self { vfs, dir: dir.into(), directory: None, only: None, exit: Exit::Ok })
+        let cold = source_of(dir, cold)?;
+        let vfs = kv_lsm::cold::readable(&vfs, dir, cold.objects()).map_err(failure)?;
+        Ok(Self { vfs, dir: dir.into(), directory: None, cold, only: None, exit: Exit::Ok })
     }
 
-    fn of_file(dir: &Path, name: &str, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
+    fn of_file(dir: &Path, name: &str, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
         let path = dir.join(name);
         let (what, number) = match names::parse(name) {
             Some(FileName::Table(number)) => ("table", number),
@@ -141,7 +153,10 @@ impl FileSet {
         };
         let why_alone = match OfflineDirectory::open(dir) {
             Ok(directory) if is_named(&directory) => {
-                return Ok(Self { only: Some(path), ..Self::of(directory.with_cold_files(objects)?) });
+                return Ok(Self {
+                    only: Some(path),
+                    ..Self::of(directory.with_cold_files(source_of(dir, cold)?)?)
+                });
             }
             Ok(directory) => not_found(what, number, &directory),
             Err(failure) => failure,
@@ -153,7 +168,7 @@ impl FileSet {
             (true, true) => message(&format!("note: {why_alone}")),
             (true, false) => {}
         }
-        Ok(Self { only: Some(path), ..Self::without_manifest(dir, objects)? })
+        Ok(Self { only: Some(path), ..Self::without_manifest(dir, cold)? })
     }
 
     /// Returns the file system, which shows cold files as segment files.
@@ -269,6 +284,17 @@ impl FileSet {
         }
     }
 
+    /// Returns true for a cold file whose object is out of reach.
+    pub fn is_skipped(&self, source: &SegmentSource) -> bool {
+        let number = kind_of(&source.path).and_then(FileName::number).unwrap_or_default();
+        self.is_cold(source) && !self.cold.reads(number)
+    }
+
+    /// Returns the source of the cold files.
+    pub fn cold(&self) -> &ColdSource {
+        &self.cold
+    }
+
     /// Opens the file of a segment.
     ///
     /// # Errors
@@ -281,6 +307,10 @@ impl FileSet {
     fn require(&self, path: &Path) -> Result<(), Failure> {
         self.directory.as_ref().map_or(Ok(()), |directory| directory.require_file(path))
     }
+}
+
+fn source_of(dir: &Path, cold: Option<&ColdUrl>) -> Result<ColdSource, Failure> {
+    cold.map_or(Ok(ColdSource::Unknown), |cold| ColdSource::of(dir, cold))
 }
 
 /// Returns the kind of file that the name at the end of a path stands for.

@@ -8,6 +8,7 @@
 mod args;
 mod backup;
 mod bucket_text;
+mod cold_source;
 mod cold_storage;
 mod commands;
 mod context;
@@ -30,6 +31,7 @@ mod stored;
 mod terminal;
 mod timeline;
 mod tree;
+mod value_disks;
 mod version_list;
 mod versions;
 mod views;

@@ -14,11 +14,11 @@ use kv_lsm::{Environment, StoreError};
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{ManifestDump, ManifestState, SalvagedManifest, SegmentMeta};
 use kv_vfs::{
-    DirEntry, DirLock, LockError, ObjectErrorKind, Objects, RealVfs, SystemClock, ThreadExecutor, Vfs,
-    resolved,
+    DirEntry, DirLock, LockError, ObjectErrorKind, RealVfs, SystemClock, ThreadExecutor, Vfs, resolved,
 };
 
 use crate::args::{NumberOrFile, OptionalDataDir};
+use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
 use crate::file_set::{SegmentSource, name_of};
 use crate::local;
@@ -38,6 +38,8 @@ pub struct OfflineDirectory {
     pub path: PathBuf,
     /// The manifest.
     pub dump: ManifestDump,
+    /// Source of its cold files.
+    pub cold: ColdSource,
     /// The last state that [`Self::has_dropped`] has read.
     later_state: RefCell<Option<ManifestState>>,
 }
@@ -57,7 +59,7 @@ impl OfflineDirectory {
                 "note: {file} ends in a change-set that is not whole, at offset {offset}: {why}"
             ));
         }
-        Ok(Self { vfs, path: path.into(), dump, later_state: RefCell::default() })
+        Ok(Self { vfs, path: path.into(), dump, cold: ColdSource::Unknown, later_state: RefCell::default() })
     }
 
     /// Returns the directory in a state that the caller has read from the file with this name. Reads nothing.
@@ -65,15 +67,25 @@ impl OfflineDirectory {
         let identity = state.identity.clone();
         let dump =
             ManifestDump { identity, file: file.into(), change_sets: Vec::new(), state, torn_tail: None };
-        Self { vfs: Arc::new(RealVfs), path: path.into(), dump, later_state: RefCell::default() }
+        Self {
+            vfs: Arc::new(RealVfs),
+            path: path.into(),
+            dump,
+            cold: ColdSource::Unknown,
+            later_state: RefCell::default(),
+        }
     }
 
-    /// Makes [`Self::vfs`] show cold files as segment files. Without `objects`, only their stubs can be read.
+    /// Makes [`Self::vfs`] show cold files as segment files. Of those that `cold` lacks, only the stubs can be read.
     ///
     /// # Errors
     /// The directory cannot be listed.
-    pub fn with_cold_files(self, objects: Option<Arc<dyn Objects>>) -> Result<Self, Failure> {
-        Ok(Self { vfs: kv_lsm::cold::readable(&self.vfs, &self.path, objects).map_err(failure)?, ..self })
+    pub fn with_cold_files(self, cold: ColdSource) -> Result<Self, Failure> {
+        Ok(Self {
+            vfs: kv_lsm::cold::readable(&self.vfs, &self.path, cold.objects()).map_err(failure)?,
+            cold,
+            ..self
+        })
     }
 
     /// Does the same as [`Self::open`], and checks that the manifest has not lost its end.

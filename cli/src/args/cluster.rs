@@ -478,7 +478,7 @@ impl BackupKeyFile {
 
 /// Options of `restore`.
 #[derive(Debug, Args)]
-#[command(group = clap::ArgGroup::new("keys").multiple(true).conflicts_with_all(["data_dir", "node_id", "cold"]))]
+#[command(group = clap::ArgGroup::new("keys").multiple(true).conflicts_with_all(["data_dir", "node_id", "cold", "value_dirs"]))]
 pub struct Restore {
     /// Where the backups are.
     #[command(flatten)]
@@ -518,6 +518,10 @@ pub struct Restore {
     /// With --cold: encrypt these files with the first key in this file. Start the node with it as `cold.key_file`.
     #[arg(long, value_name = "FILE", requires = "cold", conflicts_with = "keys")]
     pub cold_key_file: Option<PathBuf>,
+    /// Move files that do not fit on the disk to this empty directory on a value disk; repeat it for each disk. Start the node
+    /// with them as `value_dirs`.
+    #[arg(long = "value-dir", value_name = "PATH", conflicts_with = "cold")]
+    pub value_dirs: Vec<PathBuf>,
     /// The backup to restore, as `backup list` shows it. Required if there are backups of several clusters.
     /// [default: the newest]
     #[arg(long, value_name = "BACKUP")]

@@ -75,6 +75,21 @@ pub struct ColdUrl {
     pub key_file: Option<PathBuf>,
 }
 
+/// Options of the commands that copy the values of a data directory to a new one.
+#[derive(Clone, Debug, Args)]
+pub struct CopiedValues {
+    /// Object storage.
+    #[command(flatten)]
+    pub cold: ColdUrl,
+    /// Move values that do not fit in the new directory to this value disk; repeat it for each disk. It must be empty, or be a
+    /// disk of the old directory, whose files stay.
+    #[arg(long = "value-dir", value_name = "PATH")]
+    pub value_dirs: Vec<PathBuf>,
+    /// Go on without this absent value disk, and lose the values that only it has.
+    #[arg(long = "without-disk", value_name = "PATH", conflicts_with = "url")]
+    pub without_disks: Vec<PathBuf>,
+}
+
 /// Object storage of a data directory, for commands that read no cold file, and so need no key.
 #[derive(Debug, Args)]
 pub struct ColdLocation {

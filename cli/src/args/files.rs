@@ -7,7 +7,7 @@ use kv_manifest::names::{self, FileName};
 use kv_objects::StorageUrl;
 
 use super::cluster::Nodes;
-use super::cold::ColdUrl;
+use super::cold::{ColdUrl, CopiedValues};
 use super::keys::{Key, key};
 use crate::file_set::kind_of;
 
@@ -365,9 +365,9 @@ pub struct Repair {
     /// node can have replaced them. [default: for embedded stores only]
     #[arg(long)]
     pub whole_log: bool,
-    /// Object storage.
+    /// Object storage and value disks.
     #[command(flatten)]
-    pub cold: ColdUrl,
+    pub values: CopiedValues,
 }
 
 /// Steps after a majority of the nodes is permanently lost.
@@ -395,9 +395,9 @@ pub enum Recover {
         /// Number of the node. Only needed if no file in the directory contains it.
         #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
         node_id: Option<u64>,
-        /// Object storage.
+        /// Object storage and value disks.
         #[command(flatten)]
-        cold: ColdUrl,
+        values: CopiedValues,
     },
 }
 

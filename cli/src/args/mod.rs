@@ -27,7 +27,7 @@ pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
     ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, Verify,
 };
-pub use cold::{Cold, ColdLocation, ColdUrl};
+pub use cold::{Cold, ColdLocation, ColdUrl, CopiedValues};
 pub use encryption::KeyFileAction;
 pub use files::{
     Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair,
@@ -263,7 +263,7 @@ pub enum Command {
     /// Verify the whole data directory of a stopped node. Exit 6 on damage.
     ///
     /// Reads manifest, tables, segments, pointers and values. Unfinished writes of a killed process are
-    /// reported as notes, not as damage. Changes only the content of the lock file. Reads cold values only with --cold.
+    /// reported as notes, not as damage. Changes only the content of the lock file. Reads value disks, but object storage only with --cold.
     Check(Check),
     /// Write a web page that shows a data directory and its history. Exit 6 on damage.
     ///

@@ -75,7 +75,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             check(&surveys)?;
             plan(surveys, context)
         }
-        Recover::Apply { at, into, node_id, cold } => {
+        Recover::Apply { at, into, node_id, values } => {
             let (directory, into) = (at.path().to_owned(), into.clone());
             let recorded_id =
                 || OfflineDirectory::open(&directory).ok().map(|found| found.state().identity.node_id);
@@ -89,8 +89,13 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             // committed.
             let message_if_complete =
                 "all of this directory is restored; writes that were only on the lost disks are lost";
-            let options =
-                Repair { at: directory.as_path().into(), into, node_id, whole_log: true, cold: cold.clone() };
+            let options = Repair {
+                at: directory.as_path().into(),
+                into,
+                node_id,
+                whole_log: true,
+                values: values.clone(),
+            };
             repair::create_repaired(&options, message_if_complete, context)
         }
     }

@@ -1,26 +1,34 @@
 //! `repair`: copies all intact data of a damaged directory to a new one.
 
+use std::path::{Path, PathBuf};
+
 use kv_lsm::ScanRange;
-use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair};
-use kv_vfs::RealVfs;
+use kv_lsm::cold::{ColdOptions, home_name};
+use kv_lsm::offline::StoppedDisks;
+use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair_from};
+use kv_manifest::names;
+use kv_vfs::{RealVfs, Vfs as _};
 use kv_vlog::{BUCKET_PREFIX, KEPT_PREFIX};
 use serde_json::{Value, json};
 
 use crate::args::Repair;
+use crate::cold_source::ColdSource;
 use crate::context::Context;
 use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
-use crate::offline::{environment, failure, lock_to_read, new_directory};
+use crate::local::UnfinishedDirectory;
+use crate::offline::{environment, failure, lock_to_read, new_directory, require_outside_of};
 use crate::output::Base64;
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::stored::kept::{hidden_key_json, key_text};
 use crate::stored::reserved::meaning;
+use crate::value_disks::ValueDirs;
 use crate::{cold_storage, views};
 
 /// Runs the command.
 ///
 /// # Errors
-/// The directory has no data, is in use, or was written by a newer program; or the new directory exists or
+/// The directory has no data, is in use, or was written by a newer program; one of its value disks is absent; or the new directory exists or
 /// cannot be written.
 pub fn run(args: &Repair, context: &mut Context) -> Result<Exit, Failure> {
     create_repaired(args, "nothing is lost", context)
@@ -35,34 +43,114 @@ pub fn create_repaired(
     message_if_complete: &str,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    new_directory(&args.into)?;
-    let _lock = lock_to_read(&RealVfs, args.at.path(), "kvadmin repair")?;
-    let cold = cold_storage::for_new_directory(&args.cold)?;
-    let home = cold.home;
+    let into = new_directory(&args.into)?;
+    let dir = args.at.path();
+    let _lock = lock_to_read(&RealVfs, dir, "kvadmin repair")?;
+    let source = ColdSource::for_repair(dir, &args.values)?;
+    let old_homes = StoppedDisks::homes(&RealVfs, dir).map_err(failure)?;
+    let mut report = match ValueDirs::check(&args.values.value_dirs, &into, &old_homes)? {
+        Some(disks) => repair_to_disks(args, &source, &into, &disks, context)?,
+        None => {
+            let cold = cold_storage::for_new_directory(&args.values.cold)?;
+            let home = cold.home;
+            let report =
+                copy_intact(args, &source, &args.into, cold, context).map_err(|failure| match source {
+                    ColdSource::Disks(_) => failure
+                        .on_full_disk("with --value-dir PATH, values that do not fit go to value disks"),
+                    _ => failure,
+                })?;
+            cold_storage::record_home(&args.into, home)?;
+            report
+        }
+    };
+    if source.disks().is_some() {
+        if args.values.value_dirs.is_empty() {
+            report.notes.push(
+                "the new directory has all values, and no value disks: start it without value_dirs".into(),
+            );
+        }
+        report.notes.extend(old_homes.iter().map(|home| {
+            format!(
+                "the folder {} on the old value disks is unchanged: delete it when no node or checkpoint needs it",
+                home_name(*home)
+            )
+        }));
+    }
+    report.notes.extend(DirectoryAccess::of(&args.into).note());
+    context.out.result(&report_json(&report), &report_lines(&report, message_if_complete).join("\n"))?;
+    if report.is_complete() {
+        return Ok(Exit::Ok);
+    }
+    source.advise_if_objects_are_missing(&report.problems);
+    message(
+        "repair finished, but data may be missing or outdated (listed above): keep the damaged directory \
+         until you have restored it from elsewhere",
+    );
+    Ok(Exit::Corruption)
+}
+
+/// Creates the directory `into`, whose files move as `cold` says.
+fn copy_intact(
+    args: &Repair,
+    source: &ColdSource,
+    into: &Path,
+    cold: ColdOptions,
+    context: &Context,
+) -> Result<RepairReport, Failure> {
     let options = RepairOptions {
         node_id: args.node_id,
         // `None`: only an embedded store is restored with its whole log.
         whole_log: args.whole_log.then_some(true),
         store: kv_lsm::Options { cold, closes_after_loss: true, ..RepairOptions::default().store },
     };
-    let mut report = {
-        let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
-        let advance =
-            |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
-        repair(&environment(), args.at.path(), &args.into, options, &advance).map_err(failure)?
-    };
-    cold_storage::record_home(&args.into, home)?;
-    report.notes.extend(DirectoryAccess::of(&args.into).note());
-    context.out.result(&report_json(&report), &report_lines(&report, message_if_complete).join("\n"))?;
-    if report.is_complete() {
-        return Ok(Exit::Ok);
+    let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
+    let advance = |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
+    repair_from(&environment(), args.at.path(), source.objects(), into, options, &advance).map_err(failure)
+}
+
+/// Creates the directory `into` with a new home on the disks. It gets its name only when it also records them.
+fn repair_to_disks(
+    args: &Repair,
+    source: &ColdSource,
+    into: &Path,
+    disks: &ValueDirs,
+    context: &Context,
+) -> Result<RepairReport, Failure> {
+    let mut work = into.as_os_str().to_owned();
+    work.push(".tmp");
+    let work = PathBuf::from(work);
+    for path in disks.paths().iter().chain([&work]) {
+        require_outside_of(path, args.at.path())?;
     }
-    cold_storage::advise_if_objects_are_missing(&report.problems);
-    message(
-        "repair finished, but data may be missing or outdated (listed above): keep the damaged directory \
-         until you have restored it from elsewhere",
-    );
-    Ok(Exit::Corruption)
+    for path in [into, &work] {
+        if RealVfs.exists(path)? {
+            return Err(Failure::error(format!(
+                "{} is there already: name a new directory, or remove it",
+                path.display()
+            )));
+        }
+    }
+    kv_vfs::create_dir(&RealVfs, &work)?;
+    // Another repair may have created the directory at the same time.
+    let _lock = RealVfs.lock(&work.join(names::LOCK), "kvadmin repair").map_err(|error| {
+        Failure::error(format!("cannot be locked; does another repair run? {error}")).of(work.display())
+    })?;
+    let _removed_at_end = UnfinishedDirectory::new(work.clone());
+    let home = disks.create_home(&work)?;
+    let cold = home.options();
+    message(&format!(
+        "if this command is killed, delete {}, and the folder {} on each value disk",
+        work.display(),
+        home_name(cold.home)
+    ));
+    let repaired = work.join("repaired");
+    let mut report = copy_intact(args, source, &repaired, cold, context)?;
+    home.record_in(&repaired)?;
+    home.keep();
+    RealVfs.rename(&repaired, into)?;
+    RealVfs.sync_dir(into.parent().unwrap_or(into))?;
+    report.notes.push(format!("start the new directory with {}", disks.node_setting()));
+    Ok(report)
 }
 
 /// Returns a report as a JSON object.

@@ -1,5 +1,6 @@
 //! `restore`: creates a data directory for a new node from a backup.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use futures::future::LocalBoxFuture;
@@ -25,6 +26,7 @@ use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure, new_directory};
 use crate::progress::{ProgressLine, Unit, message};
+use crate::value_disks::{NewHome, ValueDirs};
 
 /// Number of files that are copied at the same time. Each needs memory for one part.
 const PARALLEL: usize = 4;
@@ -53,9 +55,17 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     if whole.key_id.is_some() && cold_url.url.is_some() && cold_url.key_file.is_none() {
         message("the backup is encrypted, but cold files are not: --cold-key-file encrypts them, too");
     }
-    let stays = catalogue.files.iter().filter(|file| args.cold.is_none() || !file.is_segment());
+    let disks = ValueDirs::check(&args.value_dirs, &dir, &BTreeSet::new())?;
+    let moves_files = args.cold.is_some() || disks.is_some();
+    let stays = catalogue.files.iter().filter(|file| !moves_files || !file.is_segment());
     let advice = match args.cold {
-        None => "with --cold URL, values that do not fit go to object storage",
+        None if moves_files => {
+            "even with --value-dir, the data directory must hold the tables, the end of the log, and one more segment file: \
+             use a larger disk"
+        }
+        None => {
+            "with --cold URL or --value-dir PATH, values that do not fit go to object storage or to value disks"
+        }
         Some(_) => {
             "even with --cold, the disk must hold the tables, the end of the log, and one more segment file: use a \
              larger disk"
@@ -73,7 +83,22 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let unfinished = UnfinishedDirectory::new(work.clone());
     let node = args.node_id.unwrap_or(catalogue.node_id);
     // A repair reads the objects of the copy, so its result gets another folder.
-    let cold_of_repaired = ColdOptions { home: rand::random(), seed: rand::random(), ..cold.clone() };
+    let create_home = || disks.as_ref().map(|disks| disks.create_home(&work)).transpose();
+    let disks_of_copy = create_home()?;
+    let disks_of_repaired = create_home()?;
+    let cold_of_repaired = disks_of_repaired.as_ref().map_or_else(
+        || ColdOptions { home: rand::random(), seed: rand::random(), ..cold.clone() },
+        NewHome::options,
+    );
+    let cold = disks_of_copy.as_ref().map_or(cold, NewHome::options);
+    if let Some(set) = &cold.disks {
+        check_space(&work, catalogue.bytes().saturating_sub(set.space().available)).map_err(|_| {
+            let bytes = catalogue.bytes();
+            Failure::error(format!(
+                "the backup has {bytes} bytes, which do not fit on these disks: add a --value-dir"
+            ))
+        })?;
+    }
     let store = Options { cold: cold_of_repaired, closes_after_loss: true, ..Options::default() };
     let home_of_copy = cold.home;
     let home_of_repaired = store.cold.home;
@@ -82,7 +107,15 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let RestoreOutcome { restored, repair, .. } =
         fill(&target, catalogue, &work, options, cold, context).await.map_err(advised)?;
     let home = if repair.is_some() { home_of_repaired } else { home_of_copy };
-    let cold_files = cold_storage::record_home(&work, home).map_err(advised)?;
+    let cold_files = match if repair.is_some() { disks_of_repaired } else { disks_of_copy } {
+        Some(on_disks) => {
+            on_disks.record_in(&work).map_err(advised)?;
+            let cold_files = cold_storage::cold_files(&work)?;
+            on_disks.keep();
+            cold_files
+        }
+        None => cold_storage::record_home(&work, home).map_err(advised)?,
+    };
     // All data is durable, so the directory gets its final name.
     if work.starts_with(&dir) {
         move_files(&work, &dir)?;
@@ -96,7 +129,11 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     let access = DirectoryAccess::of(&dir);
     let tokens = access.setting();
     let dir = dir.display();
-    let setting = if cold_files > 0 { cold_storage::node_settings(&cold_url) } else { String::new() };
+    let setting = match &disks {
+        Some(disks) => disks.node_setting() + " ",
+        None if cold_files > 0 => cold_storage::node_settings(&cold_url),
+        None => String::new(),
+    };
     let next = format!(
         "{tokens}{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT"
     );
@@ -270,7 +307,7 @@ fn in_use(work: &Path, holder: &str) -> Failure {
 }
 
 /// Copies all files to `dir`, and makes them the data of a node in a new cluster, up to the position in the catalogue.
-/// If `cold` has object storage, files that do not fit move there.
+/// If `cold` has object storage or value disks, files that do not fit move there.
 ///
 /// # Errors
 /// An object of the backup is damaged, or a file cannot be read or written.

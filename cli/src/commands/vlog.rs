@@ -8,7 +8,6 @@ use kv_api::overview::short_size;
 use kv_lsm::gc::FileGarbage;
 use kv_lsm::{SegmentInfo, StoreError, list_segments};
 use kv_manifest::names::FileName;
-use kv_objects::StorageUrl;
 use kv_vfs::{IoMode, RealVfs, is_bad_sector};
 use kv_vlog::{Record, walk_segment};
 use serde::Serialize;
@@ -18,7 +17,6 @@ use super::verify::{self, exit_after_verification, note_skipped};
 use super::vlog_gc::GcFindings;
 use super::{cold, inspect, vlog_gc};
 use crate::args::{ColdUrl, Vlog};
-use crate::cold_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::file_set::{FileSet, SegmentSource, kind_of};
@@ -126,10 +124,11 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
             }
             (Some(dir), _) => {
                 let cold = ColdUrl { url: cold.clone().flatten(), key_file: cold_key_file.clone() };
-                let files = FileSet::open(dir, cold_storage::open(&cold)?)?;
+                let files = FileSet::open(dir, Some(&cold))?;
                 files.note_unknown("whether files or their ends are missing");
-                let exit = verified(&verify_files(&files, cold.url.as_ref(), context.progress())?, context)?;
-                Ok(files.exit(exit != Exit::Ok))
+                let (report, exit_if_intact) = verify_files(&files, context.progress())?;
+                let exit = files.exit(verified(&report, context)? != Exit::Ok);
+                Ok(if exit == Exit::Ok { exit_if_intact } else { exit })
             }
             (None, _) => verified(&verify::segments(cold.is_some(), context).await?, context),
         },
@@ -352,13 +351,14 @@ fn status(info: SegmentInfo) -> SegmentStatus {
     SegmentStatus { segment, file, bytes, live_bytes, free, sealed, moved, first_index, last_index }
 }
 
-/// Reads and verifies all segments. The report lists all damage; damage alone is no error.
-fn verify_files(files: &FileSet, cold: Option<&StorageUrl>, style: Style) -> Result<VerifyReport, Failure> {
+/// Reads and verifies all segments. The report lists all damage; damage alone is no error. Also returns the exit code
+/// for a report without damage.
+fn verify_files(files: &FileSet, style: Style) -> Result<(VerifyReport, Exit), Failure> {
     let mut skipped = 0;
     let progress = ProgressLine::start(style, "verify", Unit::Bytes, None);
     let mut report = VerifyReport { segments: 0, records: 0, bytes: 0, damages: Vec::new() };
     for source in files.segments()? {
-        let is_skipped = cold.is_none() && files.is_cold(&source);
+        let is_skipped = files.is_skipped(&source);
         let found =
             if is_skipped { Ok(verify_stub(&source)) } else { verify_file(files, &source, &progress) };
         let meta = files.directory().zip(source.described.as_ref()).and_then(|(directory, described)| {
@@ -379,8 +379,10 @@ fn verify_files(files: &FileSet, cold: Option<&StorageUrl>, style: Style) -> Res
         report.damages.extend(found.damages);
     }
     drop(progress);
-    note_skipped(skipped);
-    Ok(report)
+    if files.cold().disks().is_none() {
+        note_skipped(skipped);
+    }
+    Ok((report, files.cold().report_absent(skipped)))
 }
 
 fn verify_stub(source: &SegmentSource) -> SegmentSurvey {

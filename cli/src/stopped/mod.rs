@@ -23,12 +23,13 @@ use tarpc::ServerError;
 
 use self::answers::StoppedKeys;
 use crate::args::ColdUrl;
+use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
 use crate::groups::span_text;
 use crate::offline::{environment, failure, require_existing};
 use crate::progress::message;
 use crate::views::count;
-use crate::{cold_storage, keys, local};
+use crate::{keys, local};
 
 /// A stopped store that answers like a node. Clones share it.
 #[derive(Clone)]
@@ -46,7 +47,8 @@ impl StoppedNode {
     pub fn open(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
         require_existing(dir)?;
         let environment = environment();
-        let objects = cold_storage::open(cold)?;
+        let objects = ColdSource::of(dir, cold)?.objects();
+        let has_objects = objects.is_some();
         // Unlike the other locks, this one writes no name into the file.
         let lock = environment.vfs.lock_shared(&dir.join(kv_manifest::names::LOCK), "kvadmin").map_err(
             |error| match error {
@@ -65,7 +67,7 @@ impl StoppedNode {
             store.ownership().map(|ownership| RecordedGroup::decode(ownership.detail()).ok_or_else(unknown));
         let group = group.transpose()?;
         print_notes(&store, group.as_ref());
-        let keys = Arc::new(StoppedKeys::new(store, group, cold.url.is_some()));
+        let keys = Arc::new(StoppedKeys::new(store, group, has_objects));
         if keys.store.awaits_transfer() {
             keys.omissions.add_transfer();
         }

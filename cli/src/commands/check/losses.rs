@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use kv_lsm::offline::{CheckProgress, CheckReport};
 use kv_lsm::repair::{LostRange, RepairPreview, RepairReport, ReportedKey, preview};
-use kv_vfs::{Objects, Vfs};
+use kv_vfs::Vfs;
 use serde_json::{Value, json};
 
+use crate::cold_source::ColdSource;
 use crate::commands::repair::{bounded, loss_fields, loss_lines, loss_summary, range_json, range_text};
 use crate::exit::Failure;
 use crate::local::UnfinishedDirectory;
@@ -35,7 +36,7 @@ impl DirectoryLosses {
     pub fn find(
         vfs: &Arc<dyn Vfs>,
         dir: &Path,
-        objects: Option<Arc<dyn Objects>>,
+        cold: &ColdSource,
         checked: &mut CheckReport,
         progress: &dyn Fn(CheckProgress),
         each_key: &mut dyn FnMut(ReportedKey<'_>),
@@ -45,7 +46,7 @@ impl DirectoryLosses {
         let is_created = !kv_vfs::is_inside(&**vfs, &work, dir) && vfs.create_dir_all(&work).is_ok();
         let _removed_at_end = is_created.then(|| UnfinishedDirectory::new(work.clone()));
         let mut by_file = BTreeMap::<String, u64>::new();
-        let previewed = preview(vfs, dir, &work, objects, progress, &mut |key| {
+        let previewed = preview(vfs, dir, &work, cold.objects(), cold.absent_files(), progress, &mut |key| {
             if let Some(file) = key.file {
                 *by_file.entry(file.into()).or_default() += 1;
             }
@@ -62,7 +63,10 @@ impl DirectoryLosses {
             })?;
         add_findings(checked, &report);
         if skips_cold_files {
-            let note = "values in cold files count as intact: with --cold, the losses may differ";
+            let note = match cold.disks() {
+                Some(_) => "values on absent disks count as intact: without these disks, more is lost",
+                None => "values in cold files count as intact: with --cold, the losses may differ",
+            };
             checked.notes.push(note.into());
         }
         Ok(Self { repair: report, unreadable_ranges, by_file })

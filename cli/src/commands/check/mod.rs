@@ -5,7 +5,7 @@ mod losses;
 
 use std::sync::Arc;
 
-use kv_lsm::offline::{CheckProgress, CheckReport, Problem, check_with_objects};
+use kv_lsm::offline::{CheckProgress, CheckReport, Problem, check_except};
 use kv_lsm::repair::ReportedKey;
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use self::key_list::KeyListFile;
 use self::losses::DirectoryLosses;
 use crate::args::Check;
-use crate::cold_storage;
+use crate::cold_source::ColdSource;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{failure, given_or_default, lock_to_read};
@@ -27,7 +27,7 @@ use crate::views::count;
 pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
     let dir = given_or_default(&args.at)?;
-    let objects = cold_storage::open(&args.cold)?;
+    let cold = ColdSource::of(dir, &args.cold)?;
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
     let create_list = |path: &_| KeyListFile::create(path, dir, context.out.is_json());
     let mut key_list = args.lost_keys.as_deref().map(create_list).transpose()?;
@@ -35,8 +35,8 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
         let line = ProgressLine::start(context.progress(), label, Unit::Bytes, TOTAL_FOLLOWS);
         move |step: CheckProgress| line.set_of(step.done_bytes, step.total_bytes)
     };
-    let mut report =
-        check_with_objects(&vfs, dir, objects.clone(), &start_progress("check")).map_err(failure)?;
+    let mut report = check_except(&vfs, dir, cold.objects(), cold.absent_files(), &start_progress("check"))
+        .map_err(failure)?;
     let losses = if report.problems.is_empty() {
         Some(DirectoryLosses::default())
     } else {
@@ -48,7 +48,7 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
         let found = DirectoryLosses::find(
             &vfs,
             dir,
-            objects,
+            &cold,
             &mut report,
             &start_progress("lost keys"),
             &mut add_to_list,
@@ -60,10 +60,11 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     if let Some(list) = key_list.filter(|_| losses.is_some()) {
         list.finish()?;
     }
+    let exit_if_intact = cold.report_absent(cold.absent_files().len() as u64);
     if report.problems.is_empty() {
-        return Ok(Exit::Ok);
+        return Ok(exit_if_intact);
     }
-    cold_storage::advise_if_objects_are_missing(&report.problems);
+    cold.advise_if_objects_are_missing(&report.problems);
     message(
         "the directory is damaged: leave it as it is until the data is safe on another node or in a backup",
     );

@@ -17,6 +17,7 @@ use kv_vlog::{Codec, Expiry, Op, OpValue, Record, SegmentDamage, SegmentInspecto
 use self::places::{RecordLocation, RecordLocator, missing_record};
 use self::view::LocatedVersion;
 use crate::args::Find;
+use crate::cold_source::ColdSource;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::file_set::SegmentSource;
@@ -25,7 +26,7 @@ use crate::progress::message;
 use crate::stored::group::GroupAndSessions;
 use crate::stored::values::dump;
 use crate::versions::no_such_version;
-use crate::{cold_storage, keys, views};
+use crate::{keys, views};
 
 /// Runs the command.
 ///
@@ -38,7 +39,8 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             _ => failure,
         },
     )?;
-    let directory = directory.with_cold_files(cold_storage::open(&args.cold)?)?;
+    let cold = ColdSource::of(&directory.path, &args.cold)?;
+    let directory = directory.with_cold_files(cold)?;
     let (replayed, exit_of_log) = directory.replay_up_to_damage()?;
     let exit = if exit == Exit::Ok { exit_of_log } else { exit };
     match find(&directory, &replayed, args, context).map_err(|failure| directory.unless_outdated(failure)) {

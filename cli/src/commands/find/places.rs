@@ -19,12 +19,23 @@ pub(super) struct RecordLocation {
     /// Offset in the file, or in the object of a cold file.
     pub offset: u32,
     pub object: Option<String>,
+    /// The value disk that has the object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
+}
+
+impl RecordLocation {
+    /// Returns the name of the object; on a value disk, the path of its file.
+    pub(super) fn object_path(&self) -> Option<String> {
+        let object = self.object.as_ref()?;
+        Some(self.disk.as_ref().map_or_else(|| object.clone(), |disk| format!("{disk}/{object}")))
+    }
 }
 
 impl std::fmt::Display for RecordLocation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { segment, file, offset, object } = self;
-        match object {
+        let Self { segment, file, offset, .. } = self;
+        match self.object_path() {
             Some(object) => {
                 write!(f, "segment {segment}, cold file {file}, object {object}, offset {offset}")
             }
@@ -65,7 +76,9 @@ impl<'a> RecordLocator<'a> {
         let object = stub.transpose().map_err(failure)?.map(|stub| stub.object_name());
         let file =
             if object.is_some() { names::stub_name(meta.file) } else { names::segment_name(meta.file) };
-        Ok(RecordLocation { segment: owner.identity.segment, file, offset, object })
+        let disk = directory.cold.disks().zip(object.as_ref()).and_then(|(disks, name)| disks.disk_of(name));
+        let disk = disk.map(|path| path.display().to_string());
+        Ok(RecordLocation { segment: owner.identity.segment, file, offset, object, disk })
     }
 }
 

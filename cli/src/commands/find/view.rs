@@ -72,6 +72,22 @@ impl<'a> LocatedVersion<'a> {
                 checked => checked?,
             }
         }
+        if let Some(disks) = directory.cold.disks() {
+            let records = at.iter().chain(parts.iter().map(|part| &part.at));
+            let on_no_disk = records.filter(|at| at.disk.is_none()).filter_map(|at| at.object.as_ref());
+            for object in BTreeSet::from_iter(on_no_disk) {
+                if let Some(absence) = disks.absence() {
+                    message(&format!("note: no present disk has the object {object}: {absence}"));
+                    continue;
+                }
+                let missing =
+                    Failure::new(Exit::Corruption, format!("no value disk has the object {object}"));
+                match directory.unless_outdated(missing) {
+                    missing if missing.exit == Exit::Corruption => _ = damage.insert(missing.to_string()),
+                    outdated => return Err(outdated),
+                }
+            }
+        }
         Ok(Self { key, version, at, stored: read.unwrap_or_default(), parts, damage })
     }
 
@@ -100,7 +116,7 @@ impl<'a> LocatedVersion<'a> {
         for PartRow { part, from, value_bytes, bytes, at } in &self.parts {
             let numbers = [*part, *from, *value_bytes, at.segment, at.offset.into(), (*bytes).into()];
             let file =
-                at.object.as_ref().map_or(at.file.clone(), |object| format!("{}, object {object}", at.file));
+                at.object_path().map_or(at.file.clone(), |object| format!("{}, object {object}", at.file));
             table.row(out, numbers.iter().map(u64::to_string).chain([file]).collect())?;
         }
         table.end(out)
@@ -139,6 +155,7 @@ impl<'a> LocatedVersion<'a> {
             "expires_at": version.expires.time(),
         });
         if let Some(fields) = json.as_object_mut() {
+            fields.extend(at.and_then(|at| at.disk.clone()).map(|disk| ("disk".into(), disk.into())));
             fields.extend(self.facts().json());
             fields.extend(self.meaning().map(|text| ("meaning".into(), text.into())));
         }

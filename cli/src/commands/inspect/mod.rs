@@ -24,7 +24,7 @@ use crate::progress::message;
 use crate::stored::kept::ranges_of;
 use crate::stored::uploads::UploadOwners;
 use crate::stored::values;
-use crate::{cold_storage, keys, views};
+use crate::{keys, views};
 
 /// A record with its offset and its length.
 type Placed = (u32, u32, Record);
@@ -43,11 +43,10 @@ pub fn run(
     cold: &ColdUrl,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let objects = cold_storage::open(cold)?;
     let out = &mut context.out;
     let dir = match named {
         Some(Inspected::Segment(named)) => {
-            let (files, number) = FileSet::open_named(named, at, names::segment_name, objects)?;
+            let (files, number) = FileSet::open_named(named, at, names::segment_name, Some(cold))?;
             return inspect(&files, &files.segment(number)?, options, out);
         }
         Some(Inspected::Directory(dir)) if options.key.is_some() && at.path().is_none() => dir,
@@ -59,7 +58,7 @@ pub fn run(
         }
         None => given_or_default(at)?,
     };
-    search_all(&FileSet::open(dir, objects)?, options, cold, out)
+    search_all(&FileSet::open(dir, Some(cold))?, options, out)
 }
 
 fn inspect(
@@ -85,17 +84,12 @@ fn inspect(
 }
 
 /// Lists the records of a key in all segments. Damage in one does not hide the others.
-fn search_all(
-    files: &FileSet,
-    options: &InspectFilter,
-    cold: &ColdUrl,
-    out: &mut Output,
-) -> Result<Exit, Failure> {
+fn search_all(files: &FileSet, options: &InspectFilter, out: &mut Output) -> Result<Exit, Failure> {
     files.note_unknown(UNKNOWN_ALONE);
     let key = options.key.as_ref().map_or(&[][..], |key| &key.0);
     let mut filter = RecordFilter::new(options, UploadOwners::of_key(files.directory(), key));
     let (skipped, searched): (Vec<_>, Vec<_>) =
-        files.segments()?.into_iter().partition(|source| cold.url.is_none() && files.is_cold(source));
+        files.segments()?.into_iter().partition(|source| files.is_skipped(source));
     let mut array = JsonArray::new();
     let mut has_damage = false;
     for source in &searched {
@@ -114,7 +108,8 @@ fn search_all(
             Err(failure) => return Err(failure),
         }
     }
-    if !skipped.is_empty() {
+    let exit_if_intact = files.cold().report_absent(skipped.len() as u64);
+    if !skipped.is_empty() && files.cold().disks().is_none() {
         message(&format!(
             "note: skipped {}: --cold URL reads them",
             views::count(skipped.len() as u64, "cold file")
@@ -128,7 +123,8 @@ fn search_all(
             keys::format(key)
         ));
     }
-    Ok(files.exit(has_damage))
+    let exit = files.exit(has_damage);
+    Ok(if exit == Exit::Ok { exit_if_intact } else { exit })
 }
 
 /// Returns the uploads that have keys in the matching records of a segment, as far as it can be read.
