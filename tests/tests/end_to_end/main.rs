@@ -63,6 +63,7 @@ mod tls;
 mod transactions;
 mod transit;
 mod users;
+mod value_disk_tools;
 mod versions;
 mod watch;
 mod weather;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use kv_tests::{Launch, Node};
+use kv_tests::{Launch, Node, files};
 use tempfile::TempDir;
 
 pub const SEGMENT_BYTES: u64 = 64 << 10;
@@ -24,6 +24,14 @@ const SETTINGS: [(&str, &str); 10] = [
     ("engine.recycled_bytes_max", "0"),
     ("engine.full_disk_reserve_bytes", "0"),
 ];
+
+/// Settings with which each complete file moves to a value disk at once.
+const DISK_SETTINGS: [(&str, &str); 2] = [("cold.disk_percent", "0"), ("cold.value_bytes_min", "0")];
+
+/// Returns true if the nodes of a seed have value disks. Such seeds have each shape in turn.
+pub fn has_disks(seed: u64) -> bool {
+    seed % 4 == 1
+}
 
 /// Groups and nodes with which a store begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +55,8 @@ pub struct Machine {
     pub id: u64,
     pub address: String,
     pub dir: PathBuf,
+    /// The setting `value_dirs` of its next start.
+    pub disks: Vec<PathBuf>,
     /// The flag by which it finds its group.
     flag: Option<String>,
     node: Option<Node>,
@@ -54,14 +64,14 @@ pub struct Machine {
 
 impl Machine {
     /// Returns the only member of a new cluster. Does not start it.
-    pub fn alone(id: u64, dir: PathBuf) -> Self {
-        Self { id, address: new_address(), dir, flag: None, node: None }
+    pub fn alone(id: u64, dir: PathBuf, disks: Vec<PathBuf>) -> Self {
+        Self { id, address: new_address(), dir, disks, flag: None, node: None }
     }
 
     /// Returns a new member for a running group. Does not start it.
-    pub fn joining(group: &[Self], dir: PathBuf) -> Self {
+    pub fn joining(group: &[Self], dir: PathBuf, disks: Vec<PathBuf>) -> Self {
         let id = group.iter().map(|member| member.id).max().unwrap() + 1;
-        Self { flag: Some(format!("--join={}", addresses(group).join(","))), ..Self::alone(id, dir) }
+        Self { flag: Some(format!("--join={}", addresses(group).join(","))), ..Self::alone(id, dir, disks) }
     }
 
     fn start(&mut self) {
@@ -74,6 +84,13 @@ impl Machine {
             .setting("engine.segment_bytes_max", SEGMENT_BYTES);
         for (name, value) in SETTINGS {
             launch = launch.setting(name, value);
+        }
+        if !self.disks.is_empty() {
+            let paths = Vec::from_iter(self.disks.iter().map(|disk| disk.to_str().unwrap()));
+            launch = launch.setting("value_dirs", paths.join(","));
+            for (name, value) in DISK_SETTINGS {
+                launch = launch.setting(name, value);
+            }
         }
         if let Some(flag) = &self.flag {
             launch = launch.arg(flag);
@@ -98,18 +115,21 @@ impl Machine {
 pub struct Machines {
     /// The members of the groups 1, 2, and so on.
     pub groups: Vec<Vec<Machine>>,
+    /// True if each node gets value disks.
+    pub have_disks: bool,
     dir: TempDir,
     paths: u32,
 }
 
 impl Machines {
     pub fn new() -> Self {
-        Self { groups: Vec::new(), dir: tempfile::tempdir().unwrap(), paths: 0 }
+        Self { groups: Vec::new(), have_disks: false, dir: tempfile::tempdir().unwrap(), paths: 0 }
     }
 
     /// Adds the members of an empty cluster. Does not start them.
     pub fn add_group(&mut self, nodes: u64) {
-        let mut group = Vec::from_iter((1..=nodes).map(|id| Machine::alone(id, self.new_path("node"))));
+        let mut group =
+            Vec::from_iter((1..=nodes).map(|id| Machine::alone(id, self.new_path("node"), self.new_disks())));
         let list = Vec::from_iter(group.iter().map(|member| format!("{}={}", member.id, member.address)));
         for member in group.iter_mut().filter(|_| nodes > 1) {
             member.flag = Some(format!("--initial-cluster={}", list.join(",")));
@@ -125,6 +145,18 @@ impl Machines {
     pub fn new_path(&mut self, name: &str) -> PathBuf {
         self.paths += 1;
         self.dir().join(format!("{name}{}", self.paths))
+    }
+
+    /// Creates an empty value disk.
+    pub fn new_disk(&mut self) -> PathBuf {
+        let disk = self.new_path("disk");
+        files::make_dir(&disk, 0o700);
+        disk
+    }
+
+    /// Creates the value disks of a new node, if nodes have some.
+    pub fn new_disks(&mut self) -> Vec<PathBuf> {
+        (0..if self.have_disks { 3 } else { 0 }).map(|_| self.new_disk()).collect()
     }
 
     pub fn is_sharded(&self) -> bool {
@@ -161,6 +193,11 @@ impl Machines {
         }
         text
     }
+}
+
+/// Returns the options that give a new data directory these disks.
+pub fn value_dir_options(disks: &[PathBuf]) -> String {
+    Vec::from_iter(disks.iter().map(|disk| format!("--value-dir {}", disk.display()))).join(" ")
 }
 
 pub fn addresses<'a>(machines: impl IntoIterator<Item = &'a Machine>) -> Vec<String> {

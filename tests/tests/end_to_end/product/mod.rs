@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use self::machines::Shape;
+use self::machines::{Shape, has_disks};
 use self::script::{Step, WRITER, script};
 use self::steps::KINDS;
 use self::world::{Journal, World};
@@ -108,6 +108,7 @@ fn run(seed: u64, left_out: &[&str]) -> SeedResult {
     let mut tally = Tally::new();
     // The world outlives a panic. Otherwise each node would print its whole log.
     let mut world = World::new(journal.clone());
+    world.site.machines.have_disks = has_disks(seed);
     let steps = script(seed, shape, left_out);
     let ended = catch_unwind(AssertUnwindSafe(|| play(&mut world, shape, steps, &mut tally)));
     let failure = ended.err().map(|panic| match panic.downcast::<String>() {

@@ -6,6 +6,7 @@
 use kv_fixture::dice::Dice;
 
 use super::machines::Shape::{self, Replicated, Sharded, Single};
+use super::machines::has_disks;
 use super::state::{BUCKETS, PLAIN, SHOP, VAULT};
 use super::steps::{KINDS, StepKind};
 
@@ -53,6 +54,16 @@ const STORIES: &[Story] = &[
     Story(ALL, &BUCKETS, "put-long|put compact|- backup|backup-encrypted put kill|restore-whole|restore-whole put-if"),
     Story(&[Sharded], &BUCKETS, "put move backup|backup-encrypted move|put restore-group|restore-group|restore-whole"),
     Story(&[Sharded], VERSIONED, "put move put backup|backup-encrypted remove-latest|purge kill|move restore put-if"),
+];
+
+/// A script whose nodes have value disks takes one of these in place of another story.
+#[rustfmt::skip]
+const DISK_STORIES: &[Story] = &[
+    Story(ALL, &BUCKETS, "put-separated add-disk|unmount-disk put-separated retire-disk backup|backup-encrypted|- restore-whole|kill"),
+    Story(ALL, VERSIONED, "put-separated put-separated retire-disk|unmount-disk delete|put repair|add-disk"),
+    Story(ONE_GROUP, &BUCKETS, "put-separated put-separated backup repair-without-disk restore"),
+    Story(&[Replicated], &BUCKETS, "put-separated put-long|put-separated lose-disk|replace-disk backup|- replace-disk|lose-disk|retire-disk"),
+    Story(&[Replicated], VERSIONED, "put-separated put-separated replace-disk|lose-disk join|rebuild|recover"),
 ];
 
 pub struct Step {
@@ -109,8 +120,10 @@ pub fn script(seed: u64, shape: Shape, left_out: &[&str]) -> Vec<Step> {
     for bucket in BUCKETS {
         steps.extend(NAMES.map(|name| step(dice, "put|put|put-locked", bucket, name)).into_iter().flatten());
     }
-    let suitable = Vec::from_iter(STORIES.iter().filter(|story| story.0.contains(&shape)));
-    let mut stories = Vec::from_iter((0..STORIES_PER_SCRIPT).map(|_| {
+    let with_disks = has_disks(seed).then(|| dice.below(STORIES_PER_SCRIPT as u64) as usize);
+    let mut stories = Vec::from_iter((0..STORIES_PER_SCRIPT).map(|position| {
+        let all = if with_disks == Some(position) { DISK_STORIES } else { STORIES };
+        let suitable = Vec::from_iter(all.iter().filter(|story| story.0.contains(&shape)));
         let Story(_, buckets, slots) = pick(dice, &suitable);
         (pick(dice, buckets), pick(dice, &NAMES), slots.split_whitespace())
     }));

@@ -86,9 +86,22 @@ impl Site {
 
     /// Starts `kvadmin` with the words of a line.
     pub fn spawn(&self, line: &str) -> Process {
+        self.spawn_at(&addresses(&self.machines.groups[0]).join(","), line)
+    }
+
+    /// Runs a command on one node, which has no reason to fail, and returns its document.
+    #[track_caller]
+    pub fn must_on(&self, machine: &Machine, line: &str) -> Value {
+        self.journal.note(format!("on node {}", machine.id));
+        let ended = self.finish(self.spawn_at(&machine.address, line));
+        ensure_success(&ended);
+        serde_json::from_slice(&ended.stdout).unwrap_or_default()
+    }
+
+    fn spawn_at(&self, endpoints: &str, line: &str) -> Process {
         self.journal
             .note(format!("kvadmin {line}").replace(&format!("{}/", self.machines.dir().display()), ""));
-        let mut command = kvadmin_command(&addresses(&self.machines.groups[0]).join(","));
+        let mut command = kvadmin_command(endpoints);
         command.args(["-o", "json", "--timeout", &format!("{}s", PATIENCE.as_secs())]);
         // A killed restore leaves its files.
         Process::spawn(command.env("TMPDIR", self.machines.dir()).args(line.split_whitespace()))

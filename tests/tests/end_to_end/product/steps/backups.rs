@@ -5,7 +5,7 @@ use kv_tests::wait;
 
 use super::restore::KeyRestore;
 use crate::product::doors::text;
-use crate::product::machines::Machine;
+use crate::product::machines::{Machine, value_dir_options};
 use crate::product::rules::{Rule, ensure, ensure_success};
 use crate::product::script::Step;
 use crate::product::site::Site;
@@ -142,8 +142,10 @@ fn replace_group(site: &mut Site, backup: &Backup, group: usize) {
     site.machines.groups[group].iter_mut().for_each(Machine::kill);
     let dir = site.machines.new_path("restored");
     let option = if site.machines.is_sharded() { format!("--group {}", group + 1) } else { String::new() };
-    let restored = site.must(&format!("restore {} --data-dir {} {option}", backup.source, dir.display()));
-    site.machines.groups[group] = vec![Machine::alone(restored["node_id"].as_u64().unwrap(), dir)];
+    let disks = site.machines.new_disks();
+    let into = format!("--data-dir {} {}", dir.display(), value_dir_options(&disks));
+    let restored = site.must(&format!("restore {} {into} {option}", backup.source));
+    site.machines.groups[group] = vec![Machine::alone(restored["node_id"].as_u64().unwrap(), dir, disks)];
 }
 
 /// Reunites the groups, if there are several, after one has become a new cluster.

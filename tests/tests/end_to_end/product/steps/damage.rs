@@ -6,6 +6,7 @@ use kv_api::admin::DamagedVersion;
 use kv_api::versions::{ObjectLock, format_id};
 use kv_tests::{files, wait};
 
+use super::disks::wait_for_moves;
 use super::objects::store;
 use super::restore::KeyRestore;
 use crate::product::content::Size;
@@ -149,6 +150,7 @@ pub fn purge_log(world: &mut World, step: &Step) -> usize {
     }
     for machine in &site.machines.groups[group] {
         wait().block_until(|| site.status_of(machine), |status| status.first_log > to_purge);
+        wait_for_moves(site, machine);
     }
     group
 }
@@ -158,6 +160,7 @@ pub fn collect_garbage(site: &Site, group: usize) {
         let admin = site.admin_of(machine);
         site.doors().call(admin.compact(Default::default(), None)).unwrap();
         site.doors().call(admin.gc_run()).unwrap();
+        wait_for_moves(site, machine);
     }
 }
 
@@ -167,7 +170,10 @@ pub fn flip_value(site: &Site, machine: &Machine, key: &str, version: &Version) 
     let line = format!("find {key} {option} --data-dir {}", machine.dir.display());
     // The command fails if the node deletes a file meanwhile.
     let place = wait().block_until(|| site.kvadmin(&line), |found| found.code != Some(1)).json_with_code(0);
-    let file = machine.dir.join(text(&place["file"]));
+    let file = match place["disk"].as_str() {
+        Some(disk) => Path::new(disk).join(text(&place["object"])),
+        None => machine.dir.join(text(&place["file"])),
+    };
     let value = version.content.as_ref().unwrap().value(key);
     // The header of a sector may interrupt one of these pieces.
     let record = place["offset"].as_u64().unwrap();

@@ -33,7 +33,8 @@ pub fn join(world: &mut World, step: &mut Step) -> Option<()> {
     purge_log(world, step);
     let site = &mut world.site;
     let dir = site.machines.new_path("node");
-    let new = Machine::joining(&site.machines.groups[0], dir);
+    let disks = site.machines.new_disks();
+    let new = Machine::joining(&site.machines.groups[0], dir, disks);
     let id = new.id;
     let long_bytes = site.model.long_bytes("");
     site.journal.note(format!("node {id} joins"));

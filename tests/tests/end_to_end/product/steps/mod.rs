@@ -8,6 +8,7 @@
 mod backups;
 mod buckets;
 mod damage;
+mod disks;
 mod lifecycle;
 mod locks;
 mod members;
@@ -82,9 +83,15 @@ pub static KINDS: &[StepKind] = &[
     kind("repair-value", repair::value),
     kind("repair-table", repair::table),
     kind("repair-settings", repair::settings),
+    kind("repair-without-disk", repair::without_disk),
     kind("recover", repair::recover),
     kind("kill", members::kill),
     kind("join", members::join),
     kind("rebuild", members::rebuild),
     kind("move", members::move_range),
+    kind("add-disk", disks::add),
+    kind("retire-disk", disks::retire),
+    kind("unmount-disk", disks::unmount),
+    kind("lose-disk", disks::lose),
+    kind("replace-disk", disks::replace),
 ];

@@ -13,11 +13,12 @@ use serde_json::Value;
 
 use super::backups::attach;
 use super::damage::{collect_garbage, flip_first, flip_value, pick_victim, purge_log};
+use super::disks::fullest_disk;
 use super::locks::try_removal;
 use super::objects::store;
 use crate::product::content::Size;
 use crate::product::doors::{Door, text};
-use crate::product::machines::Machine;
+use crate::product::machines::{Machine, value_dir_options};
 use crate::product::rules::{KeyChange, Rule, ensure, ensure_parts_once, ensure_success};
 use crate::product::script::Step;
 use crate::product::site::Site;
@@ -58,6 +59,33 @@ pub fn value(world: &mut World, step: &mut Step) -> Option<()> {
             ensure!(Rule::Current, change.after.current().is_none(), "an old version is current: {change}");
         } else {
             change.ensure_same_current();
+        }
+    });
+    site.check_everything();
+    Some(())
+}
+
+/// Repairs a directory that has lost a value disk. Only the keys that the report names may change.
+pub fn without_disk(world: &mut World, step: &mut Step) -> Option<()> {
+    let group = purge_log(world, step);
+    let site = &mut world.site;
+    stop_group(site, group);
+    let member = &mut site.machines.groups[group][0];
+    let position = fullest_disk(member);
+    let disk = member.disks.remove(position);
+    let line = format!("repair {} --whole-log", member.dir.display());
+    let id = member.id;
+    files::remove_dir(&disk);
+    let refused = site.kvadmin(&format!("{line} --into {}", disk.with_extension("refused").display()));
+    ensure!(Rule::Kept, refused.code == Some(1), "a repair has not refused an absent disk: {refused:?}");
+
+    let line = format!("{line} --without-disk {}", disk.display());
+    let report = Report::of(replace_group(site, group, id, &line));
+    site.check_changes(|change| {
+        if report.names("lost_keys", change.key) {
+            report.check_affected(change)
+        } else {
+            change.ensure_none()
         }
     });
     site.check_everything();
@@ -178,14 +206,20 @@ fn repair(site: &mut Site, group: usize) -> ProcessResult {
     replace_group(site, group, id, &line)
 }
 
-/// Runs a command that makes a directory for the node `id`, and starts the group on that.
+/// Runs a command that makes a directory for the node `id`, and starts the group on that. The node keeps its value
+/// disks, without the objects of its old directory.
 fn replace_group(site: &mut Site, group: usize, id: u64, line: &str) -> ProcessResult {
     let dir = site.machines.new_path("repaired");
-    let ended = site.kvadmin(&format!("{line} --into {}", dir.display()));
+    let disks = site.machines.groups[group].iter().find(|member| member.id == id).unwrap().disks.clone();
+    let old_homes = Vec::from_iter(
+        disks.iter().flat_map(|disk| files::names(disk).into_iter().map(|home| disk.join(home))),
+    );
+    let ended = site.kvadmin(&format!("{line} --into {} {}", dir.display(), value_dir_options(&disks)));
     if ended.code != Some(DATA_LOST) {
         ensure_success(&ended);
     }
-    site.machines.groups[group] = vec![Machine::alone(id, dir)];
+    old_homes.iter().for_each(|home| files::remove_dir(home));
+    site.machines.groups[group] = vec![Machine::alone(id, dir, disks)];
     site.start_machines();
     attach(site);
     let stats = site.doors().call(site.admin_of(&site.machines.groups[group][0]).stats()).unwrap();
