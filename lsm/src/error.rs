@@ -99,8 +99,14 @@ pub(crate) fn without_key(why: &str) -> &str {
 }
 
 /// Returns true if the description of damage says that an object is missing.
-pub(crate) fn names_missing_object(why: &str) -> bool {
+#[must_use]
+pub fn names_missing_object(why: &str) -> bool {
     without_key(why).split_once(" object ").is_some_and(|(_, rest)| rest.contains(IS_MISSING))
+}
+
+/// Returns true if the cause of a failed request to a directory is `ENOSPC` or `EDQUOT`.
+pub(crate) fn names_full_disk(cause: &str) -> bool {
+    ["(os error 28)", "(os error 122)"].iter().any(|code| cause.contains(code))
 }
 
 impl StoreError {

@@ -1,6 +1,6 @@
 //! Objects of cold files: segment files whose contents are in an object store. See `docs/dev/format/cold.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::edit::{ColdClaim, ColdObjectState, Edit};
 
@@ -16,6 +16,9 @@ pub struct ColdCatalog {
     objects: BTreeMap<u128, ColdObjectState>,
     /// Objects that are in use, by file number.
     files: BTreeMap<u64, u128>,
+    /// Objects in the other two states, so that no caller needs a pass over all.
+    reserved: BTreeSet<u128>,
+    released: BTreeSet<u128>,
     pub(crate) claim: ColdClaim,
 }
 
@@ -34,6 +37,18 @@ impl ColdCatalog {
     /// Returns all objects with their states, in ascending order.
     pub fn objects(&self) -> impl Iterator<Item = (u128, ColdObjectState)> {
         self.objects.iter().map(|(object, state)| (*object, *state))
+    }
+
+    /// Returns the reserved objects, in ascending order.
+    #[doc(hidden)]
+    pub fn reserved(&self) -> impl ExactSizeIterator<Item = u128> {
+        self.reserved.iter().copied()
+    }
+
+    /// Returns the released objects, in ascending order.
+    #[doc(hidden)]
+    pub fn released(&self) -> impl ExactSizeIterator<Item = u128> {
+        self.released.iter().copied()
     }
 
     /// Returns the state of an object. An unknown object counts as gone.
@@ -79,11 +94,17 @@ impl ColdCatalog {
             ColdObjectState::Gone => self.objects.remove(&object),
             _ => self.objects.insert(object, to),
         };
-        if let Some(ColdObjectState::InUse { file }) = before {
-            self.files.remove(&file);
+        match before {
+            Some(ColdObjectState::InUse { file }) => _ = self.files.remove(&file),
+            Some(ColdObjectState::Reserved) => _ = self.reserved.remove(&object),
+            Some(ColdObjectState::Released { .. }) => _ = self.released.remove(&object),
+            Some(ColdObjectState::Gone) | None => {}
         }
-        if let ColdObjectState::InUse { file } = to {
-            self.files.insert(file, object);
+        match to {
+            ColdObjectState::InUse { file } => _ = self.files.insert(file, object),
+            ColdObjectState::Reserved => _ = self.reserved.insert(object),
+            ColdObjectState::Released { .. } => _ = self.released.insert(object),
+            ColdObjectState::Gone => {}
         }
         before.unwrap_or(ColdObjectState::Gone)
     }

@@ -153,7 +153,8 @@ impl ObjectAccess {
         self.objects.as_deref().ok_or_else(|| ObjectError {
             kind: ObjectErrorKind::Denied,
             request: "access to cold files".into(),
-            cause: "no object store is configured; set cold.url to the URL that has the objects".into(),
+            cause: "no object store is configured; set cold.url to the URL that has the objects, or value_dirs to \
+                    their disks".into(),
         })
     }
 

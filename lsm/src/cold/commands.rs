@@ -12,6 +12,7 @@ use kv_vfs::{Latch, Patience};
 use super::access::waiting;
 use super::files::ColdFile;
 use super::mover::FileMover;
+use super::on_disks::DeletionRound;
 use super::tidy::DailyRound;
 use super::transfer::TransferredFile;
 use crate::error::StoreError;
@@ -78,7 +79,7 @@ impl Store {
                 manifest.with_state(|state| state.cold.files().map(|(file, _)| file).collect());
             let recalled = self.recall_files(&files)?;
             cold.is_off.store(true, Ordering::Release);
-            while DailyRound::of(&self.shared).run(Duration::ZERO)? {}
+            self.delete_due_objects(Duration::ZERO)?;
             Ok(ColdRecall { kept_objects: DailyRound::of(&self.shared).leave_home()?, ..recalled })
         })
     }
@@ -89,10 +90,19 @@ impl Store {
     /// A failure of the object store, or of the disk.
     pub fn tidy_cold(&self) -> Result<(), StoreError> {
         self.without_worker(|| {
-            while DailyRound::of(&self.shared).run(self.options().cold.deletion_delay)? {}
+            self.delete_due_objects(self.options().cold.deletion_delay)?;
             self.shared.cold.tidy_failure.set(None, self.shared.clock.unix_ms());
             Ok(())
         })
+    }
+
+    /// Runs rounds of deletions until no object is due. `delay` does not apply to value disks.
+    fn delete_due_objects(&self, delay: Duration) -> Result<(), StoreError> {
+        if let Some(disks) = &self.shared.cold.files.disks {
+            return DeletionRound::of(&self.shared, disks).run_to_end();
+        }
+        while DailyRound::of(&self.shared).run(delay)? {}
+        Ok(())
     }
 
     /// Runs `command` after the worker has cancelled its job, and before it begins the next one.

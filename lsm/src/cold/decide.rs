@@ -1,6 +1,7 @@
 //! Decides which file moves to the object store next, or which cold file is collected, and why the others stay. The
 //! worker and `kvadmin vlog gc explain` use the same decision.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::time::Duration;
 
@@ -126,10 +127,40 @@ impl fmt::Display for ColdDecision {
     }
 }
 
+impl ColdDecision {
+    /// Returns the text for a store with value disks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn text_on_disks(&self) -> String {
+        match self {
+            Self::Move => "moves to a value disk next".into(),
+            Self::Cold => "cold: on a value disk".into(),
+            Self::Off => "stays: all files were recalled since the start".into(),
+            Self::ShortValues { .. } => format!("{self}; it moves once the data directory is nearly full"),
+            other => other.to_string(),
+        }
+    }
+}
+
 impl ColdSituation {
     fn is_nearly_full(&self) -> bool {
         self.space.available < self.nearly_full_bytes
     }
+}
+
+/// Returns the used share of a disk, in percent.
+pub(super) fn used_percent(Space { available, total }: Space) -> u64 {
+    (u128::from(total.saturating_sub(available)) * 100).div_ceil(total.max(1).into()) as u64
+}
+
+/// Returns the order in which two files move. Each comes with its result of [`has_long_values`].
+pub(super) fn move_order(
+    (a, is_a_long): (&ColdCandidate, Option<bool>),
+    (b, is_b_long): (&ColdCandidate, Option<bool>),
+) -> Ordering {
+    let reads_per_byte = |file: &ColdCandidate| file.reads as f64 / file.usage.file_bytes.max(1) as f64;
+    let by_reads = reads_per_byte(a).total_cmp(&reads_per_byte(b));
+    is_b_long.cmp(&is_a_long).then(by_reads).then(b.age.cmp(&a.age))
 }
 
 /// Returns the decision on each candidate, in their order. At most one file is chosen, to move or to be collected. Moves
@@ -173,15 +204,15 @@ pub(super) fn decide_measured(
         false => reason_to_stay(file, is_long(file), options, situation).unwrap_or(ColdDecision::Waiting),
     };
     let mut decisions: Vec<ColdDecision> = candidates.iter().map(first_decision).collect();
-    let reads_per_byte = |file: &ColdCandidate| file.reads as f64 / file.usage.file_bytes.max(1) as f64;
     let waiting =
         candidates.iter().zip(&mut decisions).filter(|(_, decision)| **decision == ColdDecision::Waiting);
-    let coldest = waiting.min_by(|(a, _), (b, _)| {
-        let by_reads = reads_per_byte(a).total_cmp(&reads_per_byte(b));
-        is_long(b).cmp(&is_long(a)).then(by_reads).then(b.age.cmp(&a.age))
-    });
+    let coldest = waiting.min_by(|(a, _), (b, _)| move_order((a, is_long(a)), (b, is_long(b))));
     if let Some((_, decision)) = coldest {
         *decision = ColdDecision::Move;
+        return decisions;
+    }
+    if options.disks.is_some() {
+        // There, the thresholds of local files apply: see `gc/cold_backlog.rs`.
         return decisions;
     }
     let collectable =
@@ -203,8 +234,9 @@ fn reason_to_stay(
     let is_nearly_full = situation.is_nearly_full();
     let age_min = if is_nearly_full { options.age_min.min(AGE_WHEN_FULL) } else { options.age_min };
     let mean = usage.live_bytes.checked_div(usage.live_values);
-    let Space { available, total } = situation.space;
-    let percent = (u128::from(total.saturating_sub(available)) * 100).div_ceil(total.max(1).into()) as u64;
+    let percent = used_percent(situation.space);
+    // A read from a value disk costs only a seek, which is better than a refused put.
+    let moves_short_values = is_nearly_full && options.disks.is_some();
     let left = situation.uptime.map(|uptime| options.age_min.min(DAY).saturating_sub(uptime));
     Some(match (obstacle, mean, *age) {
         _ if !situation.is_on => ColdDecision::Off,
@@ -214,7 +246,7 @@ fn reason_to_stay(
         }
         _ if candidate.is_recalled => ColdDecision::Recalled,
         _ if candidate.awaits_gc || mean.is_none() => ColdDecision::Garbage,
-        (_, Some(mean), _) if is_long == Some(false) => {
+        (_, Some(mean), _) if is_long == Some(false) && !moves_short_values => {
             ColdDecision::ShortValues { mean, min: options.value_bytes_min }
         }
         (.., Some(age)) if age < age_min => ColdDecision::TooYoung { age, min: age_min },

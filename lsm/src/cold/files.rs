@@ -1,10 +1,11 @@
 //! The cold files of a directory, and reads of them: from the stub, from the cache, or from the object store.
 //!
 //! A read of whole records gets exactly their bytes, which the checksums in the records verify. Other reads, and those
-//! that follow the order of the file, get whole chunks, which the checksums in the stub verify.
+//! that follow the order of the file, get whole chunks, which the checksums in the stub verify. Value disks have a shorter
+//! way: [`DiskRead`].
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -18,9 +19,12 @@ use kv_vfs::{
 };
 use parking_lot::Mutex;
 
+use super::DiskSet;
 use super::access::{self, FailureSlot, ObjectAccess, if_found};
 use super::cache::WarmCache;
+use super::index::ColdIndex;
 use super::local::OpenLocalFile;
+use super::on_disks::DiskRead;
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
 use crate::error::{IS_MISSING, StoreError};
 use crate::gc::repairs::is_lost;
@@ -77,7 +81,7 @@ pub(crate) struct ColdFile {
     pub(super) salvaged_object: Option<String>,
     /// Length in bytes; without the footer if the stub is damaged.
     pub bytes: u64,
-    /// True if the object was missing in the last listing, or in a read since then.
+    /// True if the object was missing in the last listing, or in a read since then. Only [`ColdIndex`] changes it.
     pub is_lost: AtomicBool,
     /// True once the file is local again.
     pub is_recalled: AtomicBool,
@@ -111,9 +115,11 @@ pub(crate) struct ColdFiles {
     pub(super) dir: PathBuf,
     pub(super) clock: Arc<dyn Clock>,
     pub access: ObjectAccess,
+    /// The same store, if it is a set of value disks.
+    pub disks: Option<Arc<DiskSet>>,
     /// True for offline tools: all reads wait, until one has failed.
     pub(super) always_waits: bool,
-    files: Mutex<BTreeMap<u64, Arc<ColdFile>>>,
+    pub(super) index: Mutex<ColdIndex>,
     /// Number of times that a file was added or removed.
     moves: AtomicU64,
     local_readers: Mutex<Vec<Weak<OpenLocalFile>>>,
@@ -144,7 +150,8 @@ impl ColdFiles {
             clock,
             access: ObjectAccess::new(objects),
             always_waits: false,
-            files: Mutex::default(),
+            disks: None,
+            index: Mutex::default(),
             moves: AtomicU64::new(0),
             local_readers: Mutex::default(),
             last_answers: Default::default(),
@@ -164,10 +171,12 @@ impl ColdFiles {
     ) -> Result<Arc<Self>, StoreError> {
         let [local, _] = &vfs;
         let cache_bytes = match options.cold.cache_bytes {
+            _ if options.cold.disks.is_some() => 0,
             0 if options.cold.objects.is_some() => (local.space(dir)?.total / 10).max(2 * options.part_bytes),
             bytes => bytes,
         };
-        let files = Self::new(vfs, dir, clock, options.cold.objects.clone(), cache_bytes);
+        let mut files = Self::new(vfs, dir, clock, options.cold.objects.clone(), cache_bytes);
+        files.disks.clone_from(&options.cold.disks);
         for (number, object) in state.cold.files() {
             let stub = files.read_stub(number)?.and_then(|stub| match stub.object == object {
                 true => Ok(stub),
@@ -182,8 +191,8 @@ impl ColdFiles {
 
     /// Returns true if there are cold files, and all their objects are missing. The URL is then probably wrong.
     pub(super) fn are_all_lost(&self) -> bool {
-        let files = self.all();
-        !files.is_empty() && files.iter().all(|file| file.is_lost.load(Ordering::Relaxed))
+        let index = self.index.lock();
+        index.count() > 0 && index.lost().len() == index.count()
     }
 
     /// Reads the header of a stub. The inner error describes its damage.
@@ -197,14 +206,14 @@ impl ColdFiles {
     /// Makes reads of a file that begin later use its stub. `end`: its length if the stub is damaged.
     pub(super) fn insert(&self, number: u64, object: u128, stub: Result<Stub, String>, end: u64) {
         let bytes = stub.as_ref().map_or(end, |stub| stub.bytes);
-        self.files.lock().insert(number, Arc::new(ColdFile::new(number, object, stub, bytes)));
+        self.index.lock().insert(ColdFile::new(number, object, stub, bytes));
         self.moves.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Makes reads of a file that begin later use this object of this length. `damage` is that of its stub.
     pub(super) fn insert_salvaged(&self, number: u64, damage: String, (name, bytes): (String, u64)) {
         let file = ColdFile { salvaged_object: Some(name), ..ColdFile::new(number, 0, Err(damage), bytes) };
-        self.files.lock().insert(number, Arc::new(file));
+        self.index.lock().insert(file);
     }
 
     /// Returns the disk usage of the cache, in bytes.
@@ -223,7 +232,7 @@ impl ColdFiles {
     }
 
     pub(crate) fn get(&self, number: u64) -> Option<Arc<ColdFile>> {
-        self.files.lock().get(&number).cloned()
+        self.index.lock().get(number).cloned()
     }
 
     /// Returns a number that changes after a file has become cold or local, and before its other copy is deleted.
@@ -232,20 +241,27 @@ impl ColdFiles {
     }
 
     pub(crate) fn is_cold(&self, number: u64) -> bool {
-        self.files.lock().contains_key(&number)
+        self.index.lock().get(number).is_some()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.files.lock().is_empty()
+        self.index.lock().count() == 0
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<ColdFile>> {
-        self.files.lock().values().cloned().collect()
+        self.index.lock().all().cloned().collect()
     }
 
-    /// Returns the objects that a reader may still use.
-    pub(super) fn objects(&self) -> BTreeSet<u128> {
-        self.files.lock().values().map(|file| file.object).collect()
+    /// Returns the files whose objects are missing.
+    pub(crate) fn lost(&self) -> Vec<Arc<ColdFile>> {
+        let index = self.index.lock();
+        index.lost().filter_map(|number| index.get(number)).cloned().collect()
+    }
+
+    /// Returns true if the object of a file is on no value disk that is there. That is no damage of the file: the disk
+    /// may return, and a refill writes such files anew.
+    pub(crate) fn is_missing_on_disks(&self, number: u64) -> bool {
+        self.disks.is_some() && self.get(number).is_some_and(|file| file.is_lost.load(Ordering::Relaxed))
     }
 
     pub(super) fn segment_path(&self, number: u64) -> PathBuf {
@@ -258,7 +274,7 @@ impl ColdFiles {
 
     /// Forgets a file that is obsolete or local again, and deletes its stub and its cache.
     pub(super) fn remove(&self, number: u64) {
-        self.files.lock().remove(&number);
+        self.index.lock().remove(number);
         self.moves.fetch_add(1, Ordering::SeqCst);
         self.cache.remove(number);
         self.discard(&self.stub_path(number));
@@ -319,6 +335,9 @@ impl ColdFiles {
         if let Some(in_stub) = stub.offset_of(&range) {
             return stub_file.read_exact_at(buf, in_stub).map(|()| buf.len());
         }
+        if let Some(read) = DiskRead::of(self, file, stub) {
+            return read.fill(buf, offset).map(|()| buf.len());
+        }
         let lone_record = record.filter(|record| !file.is_read_in_order(&record.range));
         if let Some(RecordRead { range: whole, is_intact: Some(is_intact) }) = record
             && *whole == range
@@ -350,6 +369,9 @@ impl ColdFiles {
         fills_cache: bool,
         parse: impl Fn(&Bytes) -> Option<T>,
     ) -> io::Result<T> {
+        if let Some(read) = DiskRead::of(self, file, file.intact_stub()?) {
+            return read.records(range, &parse);
+        }
         if let Some(found) = self.cached_records(file.number, &range, &parse) {
             return Ok(found);
         }
@@ -369,7 +391,7 @@ impl ColdFiles {
         })?;
         // Another read has sent the request if nothing is parsed yet.
         let found = parsed.take().or_else(|| parse(&bytes));
-        found.ok_or_else(|| self.lost(file, stub, range.start, "has another record"))
+        found.ok_or_else(|| self.loss(file, stub, range.start, "has another record"))
     }
 
     fn cached_records<T>(
@@ -456,7 +478,7 @@ impl ColdFiles {
     ) -> io::Result<Bytes> {
         let patience = self.patience()?;
         if access::was_missing(file.object) {
-            return Err(self.lost(file, stub, start, IS_MISSING));
+            return Err(self.loss(file, stub, start, IS_MISSING));
         }
         let is_for_client = patience == Patience::Client;
         let key = RequestKey { file: file.number, start, end, is_for_records, is_for_client };
@@ -471,16 +493,16 @@ impl ColdFiles {
             match answer.clone().inspect_err(access::end_waiting)? {
                 None => {
                     access::note_missing(file.object);
-                    return Err(self.lost(file, stub, start, IS_MISSING));
+                    return Err(self.loss(file, stub, start, IS_MISSING));
                 }
                 Some(bytes) if bytes.is_empty() => {}
                 Some(bytes) => return Ok(bytes),
             }
         }
-        Err(self.lost(file, stub, start, "has wrong bytes: their checksum does not match"))
+        Err(self.loss(file, stub, start, "has wrong bytes: their checksum does not match"))
     }
 
-    fn lost(&self, file: &ColdFile, stub: &Stub, offset: u64, why: &str) -> io::Error {
+    pub(super) fn loss(&self, file: &ColdFile, stub: &Stub, offset: u64, why: &str) -> io::Error {
         // Without the URL: clients see this text.
         let (name, object) = (names::segment_name(file.number), stub.object_name());
         data_lost(format!("{name}, offset {offset}: its object {object} {why}"))
@@ -524,7 +546,9 @@ impl ColdFiles {
         }
         let answer = answer?;
         // Only a listing ends this: an object that is too short still answers.
-        file.is_lost.fetch_or(answer.is_none(), Ordering::Relaxed);
+        if answer.is_none() {
+            self.index.lock().set_lost(file, true);
+        }
         Ok(answer)
     }
 }

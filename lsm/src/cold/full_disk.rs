@@ -1,9 +1,34 @@
 //! Tells why moves to object storage free no space on a nearly full disk.
 
-use kv_vfs::ObjectErrorKind;
+use kv_vfs::{ObjectErrorKind, Objects};
 
 use super::decide::ColdDecision;
+use super::on_disks::why_disks_take_no_file;
 use super::report::{ColdStats, ColdVerdict};
+use crate::error::names_full_disk;
+use crate::store::Store;
+
+/// Returns the reason why moves make no space for puts, with the next step; `None` if they do, or if the store has no cold
+/// files. Clients see the text. With object storage, this takes time for each file.
+#[doc(hidden)]
+#[must_use]
+pub fn why_moves_free_nothing(store: &Store) -> Option<String> {
+    let cold = &store.shared.cold;
+    if let Some(disks) = &cold.files.disks {
+        return why_disks_take_no_file(&store.shared, disks);
+    }
+    if !cold.files.is_enabled() {
+        return None;
+    }
+    if cold.move_failure.get().is_some_and(|failure| names_full_disk(&failure.error.cause)) {
+        return Some(format!(
+            "no file moves to object storage, because the directory {} is full: free space there, or lower \
+             cold.deletion_delay_ms",
+            cold.files.access.url()
+        ));
+    }
+    why_no_file_moves(&store.cold_status(), &store.cold_report().ok()?)
+}
 
 /// Returns the reason that keeps most files on the disk, with the next step. `None` if files move, or if the node has no
 /// object storage. Clients see the text, so it has neither the address nor an answer of the storage.

@@ -14,6 +14,7 @@ use kv_manifest::{ManifestState, names, replace_file};
 use kv_vfs::{ObjectError, Objects, Patience, frame, planted_bug, varint};
 
 use super::access::{if_found, wrong_answer};
+use super::on_disks::copy_objects_on_disks;
 use super::state::ColdState;
 use super::stub::{Stub, home_name, object_name};
 use crate::error::StoreError;
@@ -75,7 +76,7 @@ pub(super) fn list_claims(objects: &dyn Objects, home: u64) -> Result<Vec<u64>, 
 
 impl ColdHold {
     /// Writes the hold into a home. Durable on return.
-    fn write(&self, objects: &dyn Objects, home: u64) -> Result<(), ObjectError> {
+    pub(super) fn write(&self, objects: &dyn Objects, home: u64) -> Result<(), ObjectError> {
         let (mut payload, mut bytes) = (Vec::new(), Vec::new());
         varint::put_bytes(&mut payload, self.note.as_bytes());
         payload.extend(self.objects.iter().flat_map(|object| object.to_le_bytes()));
@@ -196,6 +197,7 @@ impl ColdState {
         let stubs = files.all().into_iter().filter_map(|file| Some((file.number, file.stub.clone().ok()?)));
         let foreign: Vec<(u64, Stub)> =
             stubs.filter(|(_, stub)| stub.home != home && files.is_enabled()).collect();
+        let mut postponed = BTreeSet::new();
         for old_home in foreign.iter().map(|(_, stub)| stub.home).collect::<BTreeSet<_>>() {
             if planted_bug::is("copy deletes objects of its original") {
                 self.home = old_home;
@@ -203,10 +205,13 @@ impl ColdState {
             }
             let stubs: Vec<&Stub> =
                 foreign.iter().map(|(_, stub)| stub).filter(|s| s.home == old_home).collect();
-            self.copy_objects(&stubs, old_home)?;
+            match &files.disks {
+                Some(disks) => postponed.extend(copy_objects_on_disks(self, disks, &stubs, old_home)),
+                None => self.copy_objects(&stubs, old_home)?,
+            }
         }
         // The stubs come last: while one names the old home, the next start removes a hold that a crash has left.
-        for (number, stub) in foreign {
+        for (number, stub) in foreign.into_iter().filter(|(_, stub)| !postponed.contains(&stub.object)) {
             let mut own = stub;
             own.home = home;
             // The new file replaces the name only. A checkpoint may have a link to the old one.
@@ -248,16 +253,21 @@ impl ColdState {
         }
         let mut files = state.cold.files().filter_map(|(number, _)| self.files.get(number));
         if let Some(lost) = files.find(|file| file.is_lost.load(Ordering::Relaxed)) {
-            let why = "it is missing, so the checkpoint could not start; see `kvadmin cold status`, and check cold.url";
-            return Err(wrong_answer(&self.files.access, &lost.object_name(self.home), why));
+            let advice = if self.files.disks.is_some() {
+                "see `kvadmin disk list`, and wait for the disk or the refill"
+            } else {
+                "see `kvadmin cold status`, and check cold.url"
+            };
+            let why = format!("it is missing, so the checkpoint could not start; {advice}");
+            return Err(wrong_answer(&self.files.access, &lost.object_name(self.home), &why));
         }
         let name = format!("checkpoint-{:016x}", self.random() as u64);
         ColdHold { name, note: format!("checkpoint in {}", dir.display()), objects }
             .write(&self.files.access, self.home)
     }
 
-    fn copy_objects(&self, stubs: &[&Stub], old_home: u64) -> Result<(), StoreError> {
-        let (objects, home) = (&self.files.access, self.home);
+    /// Returns the hold for a copy of these objects, and the objects of damaged stubs, which it names, too.
+    pub(super) fn begin_copy(&self, stubs: &[&Stub], old_home: u64) -> (ColdHold, Vec<u128>) {
         tracing::info!(
             "this directory is a copy: copying {} objects from the home {}",
             stubs.len(),
@@ -267,10 +277,16 @@ impl ColdState {
         let damaged = self.files.all().into_iter().filter(|file| file.stub.is_err());
         let of_damaged: Vec<u128> = damaged.map(|file| file.object).collect();
         let hold = ColdHold {
-            name: format!("copy-{}", home_name(home)),
+            name: format!("copy-{}", home_name(self.home)),
             note: format!("copy of the directory in {}", self.files.dir.display()),
             objects: stubs.iter().map(|stub| stub.object).chain(of_damaged.clone()).collect(),
         };
+        (hold, of_damaged)
+    }
+
+    fn copy_objects(&self, stubs: &[&Stub], old_home: u64) -> Result<(), StoreError> {
+        let (objects, home) = (&self.files.access, self.home);
+        let (hold, of_damaged) = self.begin_copy(stubs, old_home);
         hold.write(objects, old_home)?;
         for object in of_damaged {
             if_found(objects.copy(&object_name(old_home, object), &object_name(home, object)))?;

@@ -12,6 +12,8 @@
 //! 3. A store deletes objects only in its own home, and only if no manifest, reader, backup or checkpoint needs them.
 //! 4. A thread waits for the object store only inside [`waiting`], or in a call that is about objects. Writes, flushes,
 //!    compactions and GC of local files never do.
+//!
+//! Value disks are such a store, too. `on_disks/` has their workers, and what else differs.
 
 pub(crate) mod access;
 mod cache;
@@ -21,10 +23,13 @@ mod disks;
 pub(crate) mod fetch;
 pub(crate) mod files;
 mod full_disk;
+mod histories;
 pub(crate) mod homes;
+mod index;
 mod link;
 mod local;
 mod mover;
+pub(crate) mod on_disks;
 pub(crate) mod options;
 pub(crate) mod report;
 pub(crate) mod restore;
@@ -50,12 +55,17 @@ pub use disks::{DiskSet, DiskSetOptions, DiskState, DiskStatus, Presence};
 #[doc(hidden)]
 pub use files::ColdCounters;
 #[doc(hidden)]
-pub use full_disk::why_no_file_moves;
+pub use full_disk::{why_moves_free_nothing, why_no_file_moves};
 #[doc(hidden)]
 pub use homes::{ColdHold, ColdHome, delete_home, holds, homes, release_claim, release_hold};
+#[doc(hidden)]
+pub use on_disks::{MissingFiles, missing, put_margin};
 #[doc(hidden)]
 pub use report::{ColdStats, ColdVerdict};
 #[doc(hidden)]
 pub use stub::{Stub, home_name};
 #[doc(hidden)]
 pub use vfs::readable;
+
+#[doc(hidden)]
+pub use crate::error::names_missing_object;

@@ -83,6 +83,11 @@ impl<'a> FileMover<'a> {
                 cold.files.discard(&cold.files.stub_path(file));
                 return Err(StoreError::Cancelled(format!("file {file} was dropped during its move")));
             }
+            // A recall does not wait for a move whose value disk hangs.
+            if cold.files.disks.is_some() && (cold.pause.lock().is_some() || !cold.is_on()) {
+                cold.files.discard(&cold.files.stub_path(file));
+                return Err(StoreError::Cancelled(format!("a recall has ended the move of file {file}")));
+            }
             // A crash before the change-set leaves the stub as an orphan, a crash after it the local file.
             manifest.commit("cold move", vec![transferred.edit()])?;
             transferred.publish(cold);

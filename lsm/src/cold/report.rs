@@ -3,18 +3,21 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_manifest::ColdObjectState;
 use kv_vfs::{ObjectErrorKind, Space};
 
 use super::access::ColdFailure;
 use super::decide::{ColdCandidate, ColdDecision, ColdSituation, decide_measured};
 use super::files::{ColdCounters, ColdFile, ColdFiles};
+use super::on_disks::takes_objects;
 use super::stub::object_name;
 use crate::error::StoreError;
 use crate::gc::worker::GcReport;
 use crate::gc::{Candidate, FileDecision, Priority, garbage_ratio};
 use crate::options::Options;
 use crate::store::{Store, StoreInner};
+
+/// Maximum number of names in [`ColdStats::lost_objects`] of a store with value disks. One disk has thousands.
+const LOST_NAMES_MAX: usize = 100;
 
 /// Decision on a segment file: why it is cold, moves, or stays.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +53,7 @@ pub struct ColdStats {
     pub failure: Option<ColdFailure>,
     /// Last error of the worker. An error of the object store is left out once the store works again.
     pub last_error: Option<String>,
-    /// Objects that the store does not have, as `HOME/OBJECT`.
+    /// Objects that the store does not have, as `HOME/OBJECT`. With value disks, only the first 100.
     pub lost_objects: Vec<String>,
     /// Claims of clones of this directory. No object is deleted while there are any.
     pub foreign_claims: Vec<u64>,
@@ -102,6 +105,34 @@ pub(crate) fn verdicts(
     facts: &LiveFacts<'_>,
 ) -> Vec<ColdVerdict> {
     let live_bytes = report.candidates.iter().map(|candidate| candidate.usage.live_bytes).sum();
+    as_verdicts(decisions(report, live_bytes, files, options, space, facts), files, options)
+}
+
+fn as_verdicts(
+    decided: Vec<(ColdCandidate, ColdDecision)>,
+    files: &ColdFiles,
+    options: &Options,
+) -> Vec<ColdVerdict> {
+    let verdict = |(candidate, decision): (ColdCandidate, ColdDecision)| {
+        let file = candidate.usage.file;
+        ColdVerdict {
+            file,
+            object: files.get(file).map(|cold| cold.object_name(options.cold.home)),
+            decision,
+        }
+    };
+    decided.into_iter().map(verdict).collect()
+}
+
+/// Decides on the files of a GC report. `live_bytes`: those of the whole store.
+fn decisions(
+    report: GcReport,
+    live_bytes: u64,
+    files: &ColdFiles,
+    options: &Options,
+    space: Space,
+    facts: &LiveFacts<'_>,
+) -> Vec<(ColdCandidate, ColdDecision)> {
     let limits = options.gc_limits(live_bytes, space);
     let describe = |(Candidate { usage, obstacle, .. }, (_, by_gc)): (Candidate, (u64, FileDecision))| {
         let (age, reads, is_recalled) = (facts.history)(usage.file);
@@ -123,22 +154,25 @@ pub(crate) fn verdicts(
         report.candidates.into_iter().zip(report.decision.verdicts).map(describe).collect();
     let nearly_full_bytes = options.nearly_full_bytes(live_bytes, space);
     let situation = ColdSituation { is_on: facts.is_on, space, nearly_full_bytes, uptime: facts.uptime };
-    let verdict = |(candidate, decision): (&ColdCandidate, ColdDecision)| {
-        let file = candidate.usage.file;
-        ColdVerdict {
-            file,
-            object: files.get(file).map(|cold| cold.object_name(options.cold.home)),
-            decision,
-        }
-    };
     let decisions = decide_measured(&candidates, &options.cold, &situation, facts.short_bytes);
-    candidates.iter().zip(decisions).map(verdict).collect()
+    candidates.into_iter().zip(decisions).collect()
 }
 
 /// Decides on the files of a running store.
 pub(super) fn live_verdicts(store: &StoreInner) -> Result<Vec<ColdVerdict>, StoreError> {
+    let report = store.gc_report(Priority::Normal)?;
+    let live_bytes = report.candidates.iter().map(|candidate| candidate.usage.live_bytes).sum();
+    Ok(as_verdicts(live_decisions(store, report, live_bytes)?, &store.cold.files, &store.tree.options))
+}
+
+/// Decides on the files of a GC report of a running store. `live_bytes`: those of the whole store.
+pub(super) fn live_decisions(
+    store: &StoreInner,
+    report: GcReport,
+    live_bytes: u64,
+) -> Result<Vec<(ColdCandidate, ColdDecision)>, StoreError> {
     let StoreInner { tree, cold, clock, .. } = store;
-    let (report, space) = (store.gc_report(Priority::Normal)?, tree.vfs.space(&tree.dir)?);
+    let space = tree.vfs.space(&tree.dir)?;
     let (notes, now_ms) = (cold.notes.lock(), clock.unix_ms());
     let history = |file: u64| {
         let (written_ms, reads) =
@@ -153,7 +187,7 @@ pub(super) fn live_verdicts(store: &StoreInner) -> Result<Vec<ColdVerdict>, Stor
     let short_bytes = &|file| notes.local.get(&file).and_then(|seen| seen.short_bytes);
     let (is_on, collects) = (cold.is_on(), store.collects());
     let facts = LiveFacts { is_on, collects, uptime, history: &history, short_bytes };
-    Ok(verdicts(report, &cold.files, &tree.options, space, &facts))
+    Ok(decisions(report, live_bytes, &cold.files, &tree.options, space, &facts))
 }
 
 impl Store {
@@ -176,38 +210,44 @@ impl Store {
     pub fn cold_accepts_files(&self) -> bool {
         let cold = &self.shared.cold;
         let failures = [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure];
-        cold.is_on() && failures.iter().all(|slot| slot.get().is_none())
+        cold.is_on()
+            && failures.iter().all(|slot| slot.get().is_none())
+            && cold.files.disks.as_deref().is_none_or(takes_objects)
     }
 
     /// Returns the state of the cold files. Uses neither the disk nor the object store.
     #[must_use]
     pub fn cold_status(&self) -> ColdStats {
         let StoreInner { cold, manifest, clock, .. } = &*self.shared;
-        let files = cold.files.all();
-        let is_released = |(_, state): &(u128, _)| matches!(state, ColdObjectState::Released { .. });
-        let released_objects = manifest.with_state(|state| state.cold.objects().filter(is_released).count());
+        let names_max = if cold.files.disks.is_some() { LOST_NAMES_MAX } else { usize::MAX };
+        let index = cold.files.index.lock();
+        let files = index.count() as u64;
+        let bytes = index.bytes();
+        let lost = index.lost().take(names_max).filter_map(|number| index.get(number));
+        let lost_objects = lost.map(|file| file.object_name(cold.home)).collect();
+        drop(index);
+        let released_objects = manifest.with_state(|state| state.cold.released().len());
         let uptime_ms = clock.monotonic().saturating_sub(cold.started).as_millis() as u64;
-        let without_store = cold.files.access.configured().err().filter(|_| !files.is_empty());
+        let without_store = cold.files.access.configured().err().filter(|_| files > 0);
         let without_store = without_store
             .map(|error| ColdFailure { error, since_unix_ms: clock.unix_ms().saturating_sub(uptime_ms) });
         let failures =
             [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure].map(|slot| slot.get());
         let failure =
             failures.into_iter().flatten().chain(without_store).min_by_key(|failure| failure.since_unix_ms);
-        let lost = files.iter().filter(|file| file.is_lost.load(Ordering::Relaxed));
         let notes = cold.notes.lock();
         ColdStats {
             is_enabled: cold.files.is_enabled(),
             is_paused: cold.is_off.load(Ordering::Acquire),
             home: cold.home,
-            files: files.len() as u64,
-            bytes: files.iter().map(|file| file.bytes).sum(),
+            files,
+            bytes,
             released_objects: released_objects as u64,
             cache_bytes: cold.files.cache.bytes(),
             cache_bytes_max: cold.files.cache.bytes_max,
             last_error: notes.last_error.clone().filter(|_| failure.is_some() || !notes.is_error_of_store),
             failure,
-            lost_objects: lost.map(|file| file.object_name(cold.home)).collect(),
+            lost_objects,
             foreign_claims: notes.foreign_claims.clone(),
             counters: *cold.files.counters.lock(),
         }

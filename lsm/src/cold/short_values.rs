@@ -5,14 +5,20 @@ use kv_vlog::{Op, OpValue, Record, SegmentDescriptor, StoredValue};
 
 use crate::error::StoreError;
 use crate::options::Options;
+use crate::store::StoreInner;
+
+/// Counts the bytes of the short values in a complete file, and notes them in its history.
+pub(super) fn measure_file(store: &StoreInner, segment: &SegmentDescriptor) -> Result<u64, StoreError> {
+    let bytes = short_bytes(&*store.cold.files.vfs, segment, &store.tree.options)?;
+    if let Some(history) = store.cold.notes.lock().local.get_mut(&segment.identity.file) {
+        history.short_bytes = Some(bytes);
+    }
+    Ok(bytes)
+}
 
 /// Reads a complete file. Returns the bytes of its values below `cold.value_bytes_min`, live or not, with their keys.
 /// Values that the tables have themselves do not count: no read needs the file for them.
-pub(super) fn short_bytes(
-    vfs: &dyn Vfs,
-    segment: &SegmentDescriptor,
-    options: &Options,
-) -> Result<u64, StoreError> {
+fn short_bytes(vfs: &dyn Vfs, segment: &SegmentDescriptor, options: &Options) -> Result<u64, StoreError> {
     let if_short = |key: &[u8], value: &StoredValue| {
         let bytes = (key.len() + value.head.len() + value.body.len()) as u64;
         if bytes < options.cold.value_bytes_min { bytes } else { 0 }

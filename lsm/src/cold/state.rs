@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::access::FailureSlot;
 use super::files::ColdFiles;
+use super::on_disks::DiskWork;
 use super::options::ColdOptions;
 
 /// State of cold files.
@@ -30,7 +31,10 @@ pub(crate) struct ColdState {
     pub(super) is_off: AtomicBool,
     /// True if moves are about to free disk space.
     pub can_free_space: AtomicBool,
+    /// The worker that chooses the jobs.
     pub worker: OnceLock<Arc<dyn WorkerHandle>>,
+    /// Unused without value disks.
+    pub disk_work: DiskWork,
     pub(super) move_failure: FailureSlot,
     pub(super) tidy_failure: FailureSlot,
     pub(super) notes: Mutex<ColdNotes>,
@@ -101,6 +105,7 @@ impl ColdState {
             is_off: AtomicBool::new(false),
             can_free_space: AtomicBool::new(false),
             worker: OnceLock::new(),
+            disk_work: DiskWork::default(),
             move_failure: FailureSlot::default(),
             tidy_failure: FailureSlot::default(),
             notes: Mutex::default(),
@@ -145,19 +150,20 @@ impl ColdState {
     ///
     /// Those of this process are forgotten: if an upload has created one, a listing finds it as an unknown object. Those
     /// of earlier processes, and those whose deletion has failed, are released: no listing shows what an unfinished upload
-    /// has left in a directory.
+    /// has left in a directory. On value disks all are released, because unknown objects stay there for long.
     pub(super) fn edits_for_abandoned(&self, state: &ManifestState) -> Vec<Edit> {
         let mut uploading = self.uploading.lock();
         uploading.retain(|object, is_running| {
             *is_running || state.cold.state_of(*object) == ColdObjectState::Reserved
         });
-        let reserved = state.cold.objects().filter(|(_, state)| *state == ColdObjectState::Reserved);
-        let edit = |(object, _)| match uploading.get(&object) {
+        let edit = |object| match uploading.get(&object) {
             Some(true) => None,
-            Some(false) => Some(Edit::ColdObject { object, state: ColdObjectState::Gone }),
-            None => Some(self.release(object)),
+            Some(false) if self.files.disks.is_none() => {
+                Some(Edit::ColdObject { object, state: ColdObjectState::Gone })
+            }
+            _ => Some(self.release(object)),
         };
-        reserved.filter_map(edit).collect()
+        state.cold.reserved().filter_map(edit).collect()
     }
 
     /// Returns the edit that releases an object now.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_manifest::{ColdCatalog, ColdClaim, ColdObjectState, Edit, names};
+use kv_manifest::{ColdCatalog, ColdClaim, ColdObjectState, Edit, ManifestState, names};
 use kv_vfs::{Clock, Objects, planted_bug};
 
 use super::access::{if_found, wrong_answer};
@@ -82,10 +82,11 @@ impl<'a> DailyRound<'a> {
 
     /// Returns the objects that were released at least `delay` ago, and whose stubs are gone.
     fn unread_objects(&self, catalog: &ColdCatalog, delay: Duration) -> BTreeSet<u128> {
-        let (read, now_s) = (self.cold.files.objects(), self.clock.unix_ms() / 1000);
+        let now_s = self.clock.unix_ms() / 1000;
+        let is_read = |object: &u128| self.cold.files.index.lock().has_object(*object);
         let is_due = |(object, state): &(u128, ColdObjectState)| {
             matches!(state, ColdObjectState::Released { unix_s } if now_s.saturating_sub(*unix_s) >= delay.as_secs())
-                && (!read.contains(object) || planted_bug::is("object deleted under a reader"))
+                && (!is_read(object) || planted_bug::is("object deleted under a reader"))
         };
         catalog.objects().filter(is_due).map(|(object, _)| object).collect()
     }
@@ -117,7 +118,8 @@ impl<'a> DailyRound<'a> {
             let is_read = !is_listed || position == 0 || reads_all || file.is_lost.load(Ordering::Relaxed);
             let is_lost = is_read && !is_whole(if_found(cold.files.access.size(&name))?);
             reads_all |= is_listed && is_lost;
-            match (file.is_lost.swap(is_lost, Ordering::Relaxed), is_lost) {
+            let was_lost = cold.files.index.lock().set_lost(file, is_lost);
+            match (was_lost, is_lost) {
                 (_, true) => lost.push((file.number, name)),
                 (true, false) => _ = found_again.insert(file.number),
                 (false, false) => {}
@@ -126,13 +128,18 @@ impl<'a> DailyRound<'a> {
         self.gc_state.forget_damage(&found_again);
         // If most objects are missing, the URL is probably wrong. Healing would fetch all values from other nodes.
         let heals = lost.len() <= files.len().div_ceil(2);
-        for (number, name) in lost {
+        if let Some((_, first)) = lost.first() {
+            let url = cold.files.access.url();
+            tracing::error!(
+                url,
+                "{} objects are missing, or have a wrong length, such as {first}",
+                lost.len()
+            );
+        }
+        for (number, name) in lost.into_iter().filter(|_| heals) {
             let file = names::segment_name(number);
             let why = format!("{file}: its object {name} is missing, or has a wrong length");
-            tracing::error!(url = cold.files.access.url(), "{why}");
-            if heals {
-                self.gc_state.note_damage(&file, &why);
-            }
+            self.gc_state.note_damage(&file, &why);
         }
         Ok(())
     }
@@ -202,13 +209,24 @@ impl<'a> DailyRound<'a> {
             return Ok(0);
         }
         cold.files.access.delete(&claim_name(cold.home, catalog.claim().current))?;
-        let gone =
-            kept.iter().map(|object| Edit::ColdObject { object: *object, state: ColdObjectState::Gone });
-        manifest.commit("cold recall", gone.chain([Edit::ColdClaim(ColdClaim::default())]).collect())?;
+        manifest.commit_with("cold recall", |state| {
+            let gone = edits_for_deleted(state, kept.iter().copied());
+            [gone, vec![Edit::ColdClaim(ColdClaim::default())]].concat()
+        })?;
         for slot in [&cold.files.read_failure, &cold.move_failure, &cold.tidy_failure] {
             slot.set(None, self.clock.unix_ms());
         }
         cold.notes.lock().foreign_claims.clear();
         Ok(kept.len() as u64)
     }
+}
+
+/// Returns the edits that make the manifest forget those of these objects that are still released.
+pub(super) fn edits_for_deleted(state: &ManifestState, objects: impl Iterator<Item = u128>) -> Vec<Edit> {
+    let is_released =
+        |object: &u128| matches!(state.cold.state_of(*object), ColdObjectState::Released { .. });
+    objects
+        .filter(is_released)
+        .map(|object| Edit::ColdObject { object, state: ColdObjectState::Gone })
+        .collect()
 }

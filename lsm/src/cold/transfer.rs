@@ -39,6 +39,8 @@ pub(super) struct Transfer {
     number: u64,
     reservation: ObjectReservation,
     stage: TransferStage,
+    /// False on value disks: their sync proves as much as that of a local file, and scrubs read them.
+    reads_back: bool,
     stub: Stub,
     /// Copies of the parts of the file that the stub has, and the checksums of the chunks so far.
     copies: [Vec<u8>; 2],
@@ -83,10 +85,16 @@ impl Transfer {
         manifest.commit_with("cold reserve", |state| {
             [cold.edits_for_abandoned(state), vec![reserved]].concat()
         })?;
+        let name = stub.object_name();
+        let upload = match &files.disks {
+            Some(disks) => files.access.request(|_| disks.upload_of(&name, bytes))?,
+            None => files.access.upload(&name)?,
+        };
         Ok(Self {
             number: segment.identity.file,
             reservation,
-            stage: TransferStage::Upload(file, files.access.upload(&stub.object_name())?),
+            stage: TransferStage::Upload(file, upload),
+            reads_back: files.disks.is_none(),
             stub,
             copies: Default::default(),
             checksums: Vec::new(),
@@ -102,7 +110,8 @@ impl Transfer {
 
     /// Returns the bytes that are still to be uploaded or read back.
     pub(super) fn bytes_left(&self) -> u64 {
-        self.stub.bytes - self.offset + if self.is_uploading() { self.stub.bytes } else { 0 }
+        self.stub.bytes - self.offset
+            + if self.is_uploading() && self.reads_back { self.stub.bytes } else { 0 }
     }
 
     /// Returns true if the next step is an upload.
@@ -146,7 +155,12 @@ impl Transfer {
 
     /// Ends the transfer, and deletes its object, or the rest of its upload, at once: a store that fails each move would
     /// otherwise collect a week of attempts. No stub in use has ever named the object.
+    ///
+    /// On value disks, the deleter does that: the disk of a failed move may hang.
     pub(super) fn cancel(mut self, cold: &ColdState) {
+        if cold.files.disks.is_some() {
+            return;
+        }
         if let Err(error) = cold.files.access.delete(&self.stub.object_name()) {
             tracing::warn!(%error, "cannot delete the object of a failed move; a daily round deletes it");
             self.reservation.needs_deletion = true;
@@ -175,7 +189,8 @@ impl Transfer {
         self.stage = TransferStage::Wasted;
         cold.files.access.request(|_| upload.finish())?;
         self.stage = TransferStage::ReadBack;
-        (self.offset, self.stub.hash) = (0, std::mem::take(&mut self.hash).digest128());
+        self.offset = if self.reads_back { 0 } else { end };
+        self.stub.hash = std::mem::take(&mut self.hash).digest128();
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The worker for cold files: moves files, collects cold ones, and runs the daily round. It is the only worker that waits
-//! for the object store. While it waits, it keeps no file but the one that it works on.
+//! for the object store. While it waits, it keeps no file but the one that it works on. Value disks have other workers: see
+//! `on_disks/`.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,11 +12,10 @@ use kv_vfs::{Patience, Step, Worker};
 
 use super::access::{FailureSlot, waiting};
 use super::decide::{ColdDecision, has_long_values, upload_time};
+use super::histories::FileHistories;
 use super::mover::{FileMover, ReservedFile};
-use super::options::DAY;
 use super::report::live_verdicts;
-use super::short_values::short_bytes;
-use super::state::FileHistory;
+use super::short_values::measure_file;
 use super::tidy::DailyRound;
 use super::transfer::Transfer;
 use crate::error::StoreError;
@@ -31,9 +30,9 @@ const COLLECT_STEP_BYTES: u64 = 1 << 20;
 /// Time between two searches for work, for each file. A change of tables or a purge ends it early.
 const PAUSE_PER_FILE: Duration = Duration::from_millis(1);
 /// Delay after the first failed job. It doubles with each further one.
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+pub(super) const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 /// Longest delay after a failed job, and the delay after a failed round or probe.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(16);
+pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(16);
 /// Longest delay of moves after a whole file was uploaded in vain.
 const WASTED_DELAY_MAX: Duration = Duration::from_secs(256);
 
@@ -62,8 +61,7 @@ pub(crate) struct ColdWorker {
     probe_at: Duration,
     /// True once a listing has shown which objects are there.
     has_listed: bool,
-    /// Next time at which the counts of reads are halved.
-    halve_at: Duration,
+    histories: FileHistories,
 }
 
 impl Worker for ColdWorker {
@@ -108,7 +106,7 @@ impl ColdWorker {
             tidy_at,
             probe_at: now,
             has_listed: false,
-            halve_at: now + DAY,
+            histories: FileHistories::new(now),
         }
     }
 
@@ -129,7 +127,7 @@ impl ColdWorker {
         let shared = self.shared.clone();
         let (cold, options) = (&shared.cold, &shared.tree.options);
         self.probe_reads(now);
-        self.update_histories(now);
+        self.histories.update(&shared, now);
         let verdicts = live_verdicts(&shared)?;
         let chosen =
             |wanted| verdicts.iter().find(|verdict| verdict.decision == wanted).map(|verdict| verdict.file);
@@ -153,12 +151,12 @@ impl ColdWorker {
             .store(!has_failed && (to_move.is_some() || self.moves_after_purge()), Ordering::Release);
         self.limit_cache()?;
         if let Some(file) = to_move.filter(|_| now >= self.move_at) {
-            self.begin_move(file, has_failed, now).inspect_err(|error| self.note_damage(file, error))?;
+            self.begin_move(file, has_failed, now).inspect_err(|error| note_damage(&shared, file, error))?;
         } else if let Some(file) = chosen(ColdDecision::Collect).filter(|_| shared.collects()) {
             let job = match GcJob::begin(&shared, &[file]) {
                 // The file was dropped since the report.
                 Err(StoreError::Invalid(why)) => Err(StoreError::Cancelled(why)),
-                begun => begun.inspect_err(|error| self.note_damage(file, error)),
+                begun => begun.inspect_err(|error| note_damage(&shared, file, error)),
             }?;
             self.job = Some(Job::Collect(file, Box::new(job)));
         } else {
@@ -198,14 +196,7 @@ impl ColdWorker {
     fn measure(&mut self, file: u64, now: Duration) -> Result<(), StoreError> {
         let shared = &self.shared;
         let reserved = FileMover::of(shared).reserve_file(file)?;
-        let short_bytes = short_bytes(&*shared.cold.files.vfs, &reserved.segment, &shared.tree.options)?;
-        shared
-            .cold
-            .notes
-            .lock()
-            .local
-            .entry(file)
-            .and_modify(|history| history.short_bytes = Some(short_bytes));
+        measure_file(shared, &reserved.segment)?;
         self.was_last_measured_long = self.has_long_values(file) == Some(true);
         if !self.was_last_measured_long {
             // No upload limits the rate of these reads.
@@ -255,7 +246,7 @@ impl ColdWorker {
             }
             Job::Collect(file, mut job) => {
                 let has_more = waiting(Patience::Background, || job.step(COLLECT_STEP_BYTES));
-                if has_more.inspect_err(|error| self.note_damage(file, error))? {
+                if has_more.inspect_err(|error| note_damage(&shared, file, error))? {
                     self.job = Some(Job::Collect(file, job));
                 } else {
                     job.finish()?;
@@ -292,31 +283,6 @@ impl ColdWorker {
         self.has_listed = listing.is_ok();
         self.note_result(slot, listing.and_then(|()| shared.cold.probe_reads()).as_ref().err());
         self.probe_at = shared.clock.monotonic() + RETRY_DELAY_MAX;
-    }
-
-    /// Updates the ages and the counts of reads of the local files that are complete.
-    fn update_histories(&mut self, now: Duration) {
-        let StoreInner { manifest, cold, log, clock, .. } = &*self.shared;
-        let halvings = u32::from(now >= self.halve_at);
-        self.halve_at += halvings * DAY;
-        let owners: Vec<(u64, u64)> = manifest.with_state(|state| {
-            let local =
-                state.segments.values().filter(|s| !s.remapped && state.cold.object_of(s.file).is_none());
-            let complete = local.filter(|owner| eligibility(state, owner) == Eligibility::Complete);
-            complete.map(|owner| (owner.file, owner.segment)).collect()
-        });
-        let before = cold.notes.lock().local.clone();
-        let history = |(file, segment): (u64, u64)| {
-            let history = before.get(&file).copied().unwrap_or_else(|| {
-                let modified = cold.files.vfs.modified_ms(&cold.files.segment_path(file)).ok().flatten();
-                let written_ms = modified.unwrap_or(u64::MAX).min(clock.unix_ms());
-                FileHistory { written_ms, reads: 0, short_bytes: None }
-            });
-            let new_reads = log.value_reader(segment).map_or(0, |reader| reader.take_reads());
-            (file, FileHistory { reads: (history.reads >> halvings) + new_reads, ..history })
-        };
-        let local: BTreeMap<_, _> = owners.into_iter().map(history).collect();
-        cold.notes.lock().local = local;
     }
 
     /// Returns true if a file will probably move as soon as its entries are flushed and purged.
@@ -377,11 +343,13 @@ impl ColdWorker {
             self.shared.cold.notes.lock().local.get(&file).and_then(|history| history.short_bytes);
         has_long_values(&usage, short_bytes, &self.shared.tree.options.cold)
     }
+}
 
-    /// Lists a file as damaged if the error says so. Jobs then leave it to healing.
-    fn note_damage(&self, file: u64, error: &StoreError) {
-        if is_lost(error) || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound) {
-            self.shared.gc_state.note_damage(&names::segment_name(file), &error.to_string());
-        }
+/// Lists a file as damaged if the error says so. Jobs then leave it to healing.
+pub(super) fn note_damage(store: &StoreInner, file: u64, error: &StoreError) {
+    let is_damage =
+        is_lost(error) || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound);
+    if is_damage && !store.cold.files.is_missing_on_disks(file) {
+        store.gc_state.note_damage(&names::segment_name(file), &error.to_string());
     }
 }

@@ -179,7 +179,9 @@ impl fmt::Display for FileDecision {
             Self::Obstacle(IneligibleReason::Claimed) => {
                 write!(f, "is being collected, or a backup or transfer holds it")
             }
-            Self::Obstacle(IneligibleReason::Cold) => write!(f, "is cold: it is collected at 50 % garbage"),
+            Self::Obstacle(IneligibleReason::Cold) => {
+                write!(f, "is cold: it is collected at 50 % garbage, or on a value disk like a local file")
+            }
             Self::Obstacle(IneligibleReason::AwaitsCompaction) => {
                 write!(f, "waits for a compaction that may redirect pointers to this file")
             }

@@ -31,6 +31,20 @@ pub fn search_damaged_files(store: &Store) -> Result<(), StoreError> {
     if files.is_empty() { Ok(()) } else { waiting(Patience::Client, || list_lost_values(store, &files)) }
 }
 
+/// Lists the values of the files that no value disk has, in one pass. Does nothing while a disk is absent: it may return.
+/// For a store without other replicas, which no refill helps.
+///
+/// # Errors
+/// A damaged table; a failed read.
+pub fn search_missing_files(store: &Store) -> Result<(), StoreError> {
+    let cold = &store.shared.cold.files;
+    let files: BTreeSet<u64> = cold.lost().iter().map(|file| file.number).collect();
+    if files.is_empty() || cold.disks.as_ref().is_none_or(|disks| disks.is_any_absent()) {
+        return Ok(());
+    }
+    waiting(Patience::Client, || list_lost_values(store, &files))
+}
+
 /// Returns true if [`Store::lost_values`] has the lost values of all files with known damage.
 #[must_use]
 pub fn lists_all_lost_values(store: &Store) -> bool {

@@ -10,6 +10,7 @@
 // one decision serves many jobs (`backlog.rs`).
 
 mod backlog;
+pub(crate) mod cold_backlog;
 mod decide;
 mod disk_usage;
 mod freeable;
@@ -39,7 +40,7 @@ pub use disk_usage::{options_for_urgency, options_when_idle};
 #[doc(hidden)]
 pub use freeable::freeable_bytes;
 #[doc(hidden)]
-pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files};
+pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files, search_missing_files};
 #[doc(hidden)]
 pub use parts::Live;
 #[doc(hidden)]

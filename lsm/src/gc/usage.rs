@@ -58,40 +58,51 @@ pub fn file_usage(state: &ManifestState) -> Vec<FileUsage> {
 
 /// Returns [`file_usage`], with each of these parts counted once.
 pub(crate) fn file_usage_with(state: &ManifestState, parts: &CountedParts) -> Vec<FileUsage> {
+    usage_of_some(state, parts, &|_| true)
+}
+
+/// Returns [`file_usage_with`] for the files whose numbers `is_wanted` accepts.
+pub(super) fn usage_of_some(
+    state: &ManifestState,
+    parts: &CountedParts,
+    is_wanted: &dyn Fn(u64) -> bool,
+) -> Vec<FileUsage> {
     debug_assert_eq!(state.live_bytes(), recounted_live_bytes(state), "references were counted wrong");
-    let describe = |owner: &SegmentMeta| {
-        let mut usage = FileUsage {
-            file: owner.file,
-            owner: owner.segment,
-            segments: Vec::new(),
-            bytes: owner.sealed.as_ref().map_or(0, |sealed| sealed.end),
-            value_bytes: owner
-                .sealed
-                .as_ref()
-                .filter(|_| owner.kind == SegmentKind::Values)
-                .map(|sealed| sealed.value_bytes),
-            file_bytes: 0,
-            live_bytes: 0,
-            live_values: 0,
-            standing: eligibility(state, owner),
-        };
-        for segment in state.segments_in(owner.file) {
-            let live = parts.live_in(state, segment.segment);
-            usage.segments.push(segment.segment);
-            usage.live_bytes = usage.live_bytes.saturating_add(live.bytes);
-            usage.live_values = usage.live_values.saturating_add(live.values);
-        }
-        if owner.sealed.is_some() {
-            usage.live_bytes = usage.live_bytes.min(usage.value_bytes.unwrap_or(usage.bytes));
-        }
-        usage.file_bytes = usage.bytes + footer_bytes(owner, usage.segments.len() as u64);
-        usage
-    };
     // The values of a remapped segment are in a file that another segment owns.
-    let owners = state.segments.values().filter(|segment| !segment.remapped);
-    let mut files: Vec<FileUsage> = owners.map(describe).collect();
+    let owners = state.segments.values().filter(|segment| !segment.remapped && is_wanted(segment.file));
+    let mut files: Vec<FileUsage> = owners.map(|owner| usage_of(state, parts, owner)).collect();
     files.sort_by_key(|usage| usage.file);
     files
+}
+
+/// Returns the contents of the file that this segment owns.
+pub(super) fn usage_of(state: &ManifestState, parts: &CountedParts, owner: &SegmentMeta) -> FileUsage {
+    let mut usage = FileUsage {
+        file: owner.file,
+        owner: owner.segment,
+        segments: Vec::new(),
+        bytes: owner.sealed.as_ref().map_or(0, |sealed| sealed.end),
+        value_bytes: owner
+            .sealed
+            .as_ref()
+            .filter(|_| owner.kind == SegmentKind::Values)
+            .map(|sealed| sealed.value_bytes),
+        file_bytes: 0,
+        live_bytes: 0,
+        live_values: 0,
+        standing: eligibility(state, owner),
+    };
+    for segment in state.segments_in(owner.file) {
+        let live = parts.live_in(state, segment.segment);
+        usage.segments.push(segment.segment);
+        usage.live_bytes = usage.live_bytes.saturating_add(live.bytes);
+        usage.live_values = usage.live_values.saturating_add(live.values);
+    }
+    if owner.sealed.is_some() {
+        usage.live_bytes = usage.live_bytes.min(usage.value_bytes.unwrap_or(usage.bytes));
+    }
+    usage.file_bytes = usage.bytes + footer_bytes(owner, usage.segments.len() as u64);
+    usage
 }
 
 /// Computes the result of [`ManifestState::live_bytes`] from all references, to check the running sum.

@@ -19,10 +19,9 @@ use super::job::GcJob;
 use super::parts::CountedParts;
 use super::schedule::{PlanInputs, PlanSchedule};
 use super::state::{GcState, GcStats, PointerRewriter};
-use super::usage::{
-    Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, file_usage_with,
-};
+use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, usage_of_some};
 use crate::cold::access::waiting;
+use crate::cold::on_disks::SetSpace;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
 use crate::options::Options;
@@ -150,7 +149,9 @@ impl Collector {
         // Set this before the report. If GC is urgent, tables that change during the report then wake this
         // worker.
         usage_tracker.set_collector_idle(true);
-        let report = shared.gc_report(Priority::Normal)?;
+        let disks = shared.cold.files.disks.as_deref();
+        let report =
+            if disks.is_some() { shared.local_gc_report()? } else { shared.gc_report(Priority::Normal)? };
         usage_tracker.set_measured(report.footprint);
         // Overwritten values become garbage only once the log is in tables.
         let is_scarce = report.footprint.available_bytes < report.footprint.scarce_bytes;
@@ -174,7 +175,9 @@ impl Collector {
             decision.plan.take_if(gains_little);
         }
         usage_tracker.set_can_free_space(decision.plan.is_some() || shared.compactions.lock().is_busy());
-        let is_full = space.available < limits.write_reserve_bytes(gc);
+        let set = disks.map(|disks| SetSpace::of(&shared, disks)).transpose()?;
+        let is_full =
+            space.available < limits.write_reserve_bytes(gc) || set.is_some_and(|set| set.is_full());
         usage_tracker.set_starved(is_full && decision.plan.is_none());
         if usage_tracker.is_starved() {
             self.flusher.wake();
@@ -220,9 +223,11 @@ impl Collector {
 
     /// Updates the ages of complete files.
     fn update_file_ages(&self) {
+        let is_on_disks = self.shared.cold.files.disks.is_some();
         let complete: Vec<u64> = self.shared.manifest.with_state(|state| {
             let owners = state.segments.values().filter(|segment| !segment.remapped);
             owners
+                .filter(|owner| !is_on_disks || state.cold.object_of(owner.file).is_none())
                 .filter(|owner| eligibility(state, owner) == Eligibility::Complete)
                 .map(|owner| owner.file)
                 .collect()
@@ -581,10 +586,30 @@ impl StoreInner {
     }
 
     pub(crate) fn gc_report(&self, at_least: Priority) -> Result<GcReport, StoreError> {
+        let parts = self.count_parts();
+        let files = self.manifest.with_state(|state| usage_of_some(state, &parts, &|_| true));
+        let live_bytes = files.iter().map(|usage| usage.live_bytes).sum();
+        self.gc_report_on(files, live_bytes, at_least)
+    }
+
+    /// Returns the report without the cold files. With value disks, these are nearly all.
+    pub(crate) fn local_gc_report(&self) -> Result<GcReport, StoreError> {
+        let parts = self.count_parts();
+        let files = self
+            .manifest
+            .with_state(|state| usage_of_some(state, &parts, &|file| state.cold.object_of(file).is_none()));
+        self.gc_report_on(files, self.manifest.live_bytes(), Priority::Normal)
+    }
+
+    /// Returns the report on these files, which include all local ones. `live_bytes`: those of the whole store.
+    fn gc_report_on(
+        &self,
+        files: Vec<FileUsage>,
+        live_bytes: u64,
+        at_least: Priority,
+    ) -> Result<GcReport, StoreError> {
         let Self { tree, gc_state, .. } = self;
         let space = tree.vfs.space(&tree.dir)?;
-        let parts = self.count_parts();
-        let files = self.manifest.with_state(|state| file_usage_with(state, &parts));
         let file_ages = gc_state.file_ages.lock();
         let is_cold = |usage: &FileUsage| self.cold.files.is_cold(usage.file);
         let candidate = |usage: FileUsage| Candidate {
@@ -597,7 +622,7 @@ impl StoreInner {
         };
         let mut candidates: Vec<Candidate> = files.into_iter().map(candidate).collect();
         drop(file_ages);
-        let limits = limits(&candidates, &tree.options, space);
+        let limits = tree.options.gc_limits(live_bytes, space);
         let local: Vec<&Candidate> = candidates.iter().filter(|file| !is_cold(&file.usage)).collect();
         let options =
             options_for_size(&tree.options.gc, local.iter().map(|file| file.usage.live_bytes).sum(), space);
@@ -609,7 +634,7 @@ impl StoreInner {
         let mut disk_usage = DiskUsage::of(local, &options, &limits);
         // Otherwise writes would be throttled for garbage that GC leaves alone.
         disk_usage.collectable_bytes -= held_garbage;
-        let disk_usage = self.complete_disk_usage(disk_usage, &candidates);
+        let disk_usage = self.complete_disk_usage(disk_usage, &candidates, live_bytes);
         // The urgency, from 0 to 1, sets age and rate of normal GC. `within` decides on urgent mode.
         let mut options = options_for_urgency(&options, disk_usage.urgency(&options));
         if self.is_idle() {
@@ -665,7 +690,12 @@ impl StoreInner {
 
     /// Completes the disk usage that the manifest shows: adds open segments, obsolete and recycled files,
     /// tables, and an estimate of shadowed data.
-    fn complete_disk_usage(&self, mut disk_usage: DiskUsage, candidates: &[Candidate]) -> DiskUsage {
+    fn complete_disk_usage(
+        &self,
+        mut disk_usage: DiskUsage,
+        candidates: &[Candidate],
+        live_bytes: u64,
+    ) -> DiskUsage {
         let open = candidates.iter().filter(|candidate| candidate.usage.standing == Eligibility::Active);
         // Bytes that may have overwritten older values, which only a compaction will find.
         let mut uncompacted = unflushed_bytes(candidates);
@@ -693,7 +723,6 @@ impl StoreInner {
         let above = view.tables.levels.iter().take(deepest).flatten();
         uncompacted += above.map(|table| value_bytes(&table.meta)).sum::<u64>();
         // Overwritten values in cold files use no disk space.
-        let live_bytes: u64 = candidates.iter().map(|candidate| candidate.usage.live_bytes).sum();
         let local_share = if live_bytes > 0 { disk_usage.live_bytes as f64 / live_bytes as f64 } else { 1.0 };
         let overwriting = self.gc_state.usage_tracker.overwriting();
         disk_usage.shadowed_bytes = (uncompacted as f64 * overwriting * local_share) as u64;

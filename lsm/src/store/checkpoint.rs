@@ -10,6 +10,7 @@ use kv_vfs::{IoMode, Patience, Vfs, is_link_impossible};
 use super::manifest::{CopyKind, ManifestCopy};
 use super::view::{PinOwner, TreeView};
 use super::{Store, StoreInner};
+use crate::cold::on_disks::AnnouncedHold;
 use crate::error::StoreError;
 use crate::fork::Fork;
 
@@ -27,7 +28,8 @@ impl Store {
     ///
     /// The copy has the same identity as the store. Of cold files it gets the stubs. A [hold](crate::cold::holds) keeps
     /// their objects until it is released, so the call then needs the object store. It fails after 10 s if that does not
-    /// answer, before it creates `dir`, and after 60 s if only the hold gets no answer.
+    /// answer, before it creates `dir`, and after 60 s if only the hold gets no answer. With value disks, it fails
+    /// while an object is missing.
     ///
     /// # Errors
     /// [`StoreError::Invalid`] if `dir` holds a store already; otherwise a failed read or write.
@@ -47,7 +49,8 @@ impl Store {
     fn checkpoint_with(&self, dir: &Path, without_links: WithoutLinks) -> Result<(), StoreError> {
         let tree = &self.shared.tree;
         let vfs = &*tree.vfs;
-        if self.shared.manifest.with_state(|state| state.cold.files().next().is_some()) {
+        let is_on_disks = self.shared.cold.files.disks.is_some();
+        if !is_on_disks && self.shared.manifest.with_state(|state| state.cold.files().next().is_some()) {
             // Outside the lock below, for which backups wait.
             self.shared.cold.probe(Patience::Client)?;
         }
@@ -62,6 +65,7 @@ impl Store {
         // Until the hold exists, no file may become cold or local.
         let cold = &self.shared.cold;
         let _switch = cold.keep_files_in_place();
+        let _announced = AnnouncedHold::of(&self.shared)?;
         let (view, copy) = self.copy_manifest(CopyKind::Checkpoint)?;
         let _pin = view.pin.registered_for(PinOwner::Checkpoint);
         for id in copy.state.tables.keys() {
@@ -79,6 +83,9 @@ impl Store {
         write(vfs, &dir.join(&copy.name), &copy.manifest)?;
         if let Some(offsets) = self.clock_offsets() {
             offsets.write(vfs, dir)?;
+        }
+        if vfs.exists(&tree.dir.join(names::DISKS))? {
+            write(vfs, &dir.join(names::DISKS), &vfs.read_all(&tree.dir.join(names::DISKS), u64::MAX)?)?;
         }
         cold.hold_for_checkpoint(&copy.state, dir)?;
         // The checkpoint of an embedded store keeps its past revisions.

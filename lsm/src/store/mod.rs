@@ -449,7 +449,8 @@ impl Store {
         self.shared.running.stopping.store(true, Ordering::Release);
         self.shared.cold.files.access.stop();
         let compactors = self.shared.compactors.get().into_iter().flatten();
-        let others = compactors.chain(self.shared.cold.worker.get());
+        let others =
+            compactors.chain(self.shared.cold.worker.get()).chain(self.shared.cold.disk_work.workers());
         for worker in [&self.flusher, &self.stall_timer, &self.collector].into_iter().chain(others) {
             worker.wake();
             worker.join();

@@ -27,6 +27,7 @@ use super::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use super::tree::{Applier, LsmTree};
 use super::{RunState, Store, StoreInner, flush, purge};
 use crate::cold::files::ColdFiles;
+use crate::cold::on_disks;
 use crate::cold::state::ColdState;
 use crate::cold::worker::ColdWorker;
 use crate::compaction::jobs::JobTable;
@@ -220,7 +221,9 @@ impl Store {
             Box::new(Collector::new(shared.clone(), environment.clock.clone(), flusher.clone())),
         );
         shared.gc_state.usage_tracker.attach(collector.clone());
-        if shared.cold.is_on() {
+        if let Some(disks) = &shared.cold.files.disks {
+            on_disks::start_workers(&shared, disks, &*executor);
+        } else if shared.cold.is_on() {
             shared
                 .cold
                 .worker

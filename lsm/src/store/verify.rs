@@ -5,13 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_manifest::{Edit, ManifestState, names};
-use kv_vfs::{Vfs, is_bad_sector};
+use kv_vfs::{Patience, Vfs, is_bad_sector};
 use kv_vlog::{Verified, VlogError};
 
 use super::stats::Verification;
 use super::view::Table;
 use super::{Store, StoreInner, segment_input};
-use crate::cold::access::may_wait;
+use crate::cold::access::{may_wait, waiting};
 use crate::error::StoreError;
 
 /// A file that can be verified alone, by its number.
@@ -38,20 +38,23 @@ pub fn verify_segment(
 }
 
 impl Store {
-    /// Returns all files that [`Store::verify_file`] can verify now. Leaves out cold files: the daily listing checks
-    /// that their objects exist.
+    /// Returns all files that [`Store::verify_file`] can verify now. Leaves out the cold files in object storage: the
+    /// daily listing checks that their objects exist.
     #[must_use]
     pub fn files(&self) -> Vec<VerifiableFile> {
+        let is_on_disks = self.shared.cold.files.disks.is_some();
         self.shared.manifest.with_state(|state| {
             let tables = state.tables.keys().map(|table| VerifiableFile::Table(*table));
             let segments = state.segments.values().filter(|segment| !segment.remapped);
-            let segments = segments.filter(|segment| state.cold.object_of(segment.file).is_none());
+            let segments =
+                segments.filter(|segment| is_on_disks || state.cold.object_of(segment.file).is_none());
             let segments = segments.map(|segment| VerifiableFile::Segment(segment.segment));
             std::iter::once(VerifiableFile::Manifest).chain(tables).chain(segments).collect()
         })
     }
 
-    /// Reads a file from the disk, and checks it. Returns the number of bytes; 0 if the file is obsolete. A damaged
+    /// Reads a file from the disk, and checks it. Returns the number of bytes; 0 if the file is obsolete, or is
+    /// missing on the value disks. A damaged
     /// manifest is written anew at once. Other damage is listed: see [`Store::damaged_tables`] and
     /// [`Store::damaged_values`].
     ///
@@ -70,7 +73,13 @@ impl Store {
             }
             VerifiableFile::Segment(number) => {
                 let segment = self.shared.manifest.with_state(|state| state.segments.get(&number).cloned());
-                segment.map_or(Ok(0), |segment| Ok(self.verify_segment(&segment)?.bytes))
+                let Some(segment) = segment else { return Ok(0) };
+                let cold = &self.shared.cold.files;
+                let verify = || Ok(self.verify_segment(&segment)?.bytes);
+                match if cold.disks.is_some() { waiting(Patience::Background, verify) } else { verify() } {
+                    Err(_) if cold.is_missing_on_disks(segment.file) => Ok(0),
+                    verified => verified,
+                }
             }
         }
     }
@@ -113,6 +122,7 @@ impl Store {
             // The file may have more damage than at its last search.
             self.shared.gc_state.repairs.retain_searches(|file| file != segment.file);
             match error {
+                _ if self.shared.cold.files.is_missing_on_disks(segment.file) => {}
                 StoreError::Vlog(error) => self.note_log_damage(error),
                 StoreError::Io(why) if is_bad_sector(why) || why.kind() == ErrorKind::NotFound => {
                     self.shared.gc_state.note_damage(&names::segment_name(segment.file), &why.to_string());

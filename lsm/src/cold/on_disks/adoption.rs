@@ -1,0 +1,57 @@
+//! Gives a copied data directory objects of its own on value disks. It starts even if some are missing: a refill fetches
+//! their values from other nodes.
+
+use std::collections::BTreeSet;
+
+use kv_vfs::{ObjectError, Objects};
+
+use crate::cold::DiskSet;
+use crate::cold::access::if_found;
+use crate::cold::homes::holds_folder;
+use crate::cold::state::ColdState;
+use crate::cold::stub::{Stub, home_name, object_name};
+
+/// Copies the objects of these stubs from `old_home`. Returns those that the next start must try again, because their disk
+/// is absent or has failed. Their stubs keep the old home.
+pub(in crate::cold) fn copy_objects_on_disks(
+    cold: &ColdState,
+    disks: &DiskSet,
+    stubs: &[&Stub],
+    old_home: u64,
+) -> BTreeSet<u128> {
+    let objects = &cold.files.access;
+    let (hold, _) = cold.begin_copy(stubs, old_home);
+    let mut failure = hold.write(objects, old_home).err();
+    let mut postponed = BTreeSet::new();
+    let mut missing = 0;
+    for object in &hold.objects {
+        let from = object_name(old_home, *object);
+        let to = object_name(cold.home, *object);
+        // An earlier start may have copied it.
+        let is_copied = || {
+            Ok::<_, ObjectError>(objects.size(&to).is_ok() || if_found(objects.copy(&from, &to))?.is_some())
+        };
+        match is_copied() {
+            Ok(true) => continue,
+            Ok(false) if !disks.is_any_absent() => {}
+            not_yet => {
+                failure = not_yet.err().or(failure);
+                postponed.insert(*object);
+            }
+        }
+        missing += 1;
+    }
+    let released = objects.delete(&format!("{}/{}", holds_folder(old_home), hold.name));
+    if let Some(error) = failure.or(released.err()) {
+        tracing::warn!(%error, "a value disk has failed while the objects were copied");
+    }
+    if missing > 0 {
+        tracing::warn!("{missing} objects of the original are missing in this copy: see `kvadmin disk list`");
+    }
+    tracing::warn!(
+        "the folder {} on the value disks belongs to the original, and keeps the space of objects that this copy \
+         deletes: once neither the original nor a checkpoint of it is needed, delete that folder on each disk",
+        home_name(old_home)
+    );
+    postponed
+}
