@@ -118,6 +118,7 @@ impl Shared {
         buckets: BucketOptions,
     ) -> Arc<Self> {
         let ranges = Ranges::new(raft.clone(), &limits, rules.tokens.clone());
+        let cold_reads = ColdReads::of(&store);
         let overviews = Overviews::new(raft.clone(), store.clone(), ranges.clone());
         Arc::new(Self {
             raft,
@@ -135,7 +136,7 @@ impl Shared {
             cold: ColdMonitor::default(),
             long_reads: LongWork::default(),
             page_turns: PageTurns::default(),
-            cold_reads: ColdReads::default(),
+            cold_reads,
             part_compression: LongWork::default(),
             reservations: KeyReservations::default(),
             uploads: Uploads::new(uploads),

@@ -1,14 +1,17 @@
-//! Threads for reads that wait for object storage, so that no other read waits behind them.
+//! Threads for reads that wait for object storage or a value disk, so that no other read waits behind them.
 //!
-//! A read first runs like any other. If it needs the object storage, it fails at once, and runs again here.
+//! A read first runs like any other. If it needs the object storage, it fails at once, and runs again here. A value on a
+//! value disk needs that only if the page cache lacks it.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::erased::spawn;
-use kv_lsm::{StoreError, cold};
-use kv_vfs::Patience;
+use kv_lsm::cold::{DiskSet, names_missing_object};
+use kv_lsm::{Store, StoreError, cold};
+use kv_vfs::{Patience, is_bad_sector};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -20,6 +23,8 @@ const LOG: &str = "kvnode::service::call::cold_reads";
 
 /// Maximum number of reads that wait for an answer of the object storage. Each has a thread, and at most one reply.
 const THREADS_MAX: usize = 64;
+/// Further threads of a node with several value disks: as many as the queue and the threads of one slow disk can take.
+const SLOW_DISK_THREADS: usize = 256 + 8;
 /// Maximum number of reads that have a thread or wait for one.
 const WAITING_MAX: usize = 1_024;
 /// Maximum duration of a read for a client. With its default deadline of 10 s, the client still learns the reason.
@@ -36,12 +41,13 @@ pub(crate) struct ColdReads {
     idle: Arc<Mutex<Vec<OwnThread>>>,
     /// Time of the last line in the log.
     logged: Arc<Mutex<Option<Instant>>>,
+    disks: Option<Arc<DiskSet>>,
 }
 
 impl Default for ColdReads {
     fn default() -> Self {
         let (waiting, slots) = (Semaphore::new(WAITING_MAX).into(), Semaphore::new(THREADS_MAX).into());
-        Self { waiting, slots, idle: Arc::default(), logged: Arc::default() }
+        Self { waiting, slots, idle: Arc::default(), logged: Arc::default(), disks: None }
     }
 }
 
@@ -54,6 +60,14 @@ pub(crate) fn unless_cold<T>(read: Result<T, StoreError>) -> Result<Option<T>, S
 }
 
 impl ColdReads {
+    pub(crate) fn of(store: &Store) -> Self {
+        let reads = Self { disks: store.options().cold.disks.clone(), ..Self::default() };
+        if reads.disks.as_ref().is_some_and(|disks| disks.disks().len() > 1) {
+            reads.slots.add_permits(SLOW_DISK_THREADS);
+        }
+        reads
+    }
+
     /// Returns the number of reads that have a thread or wait for one.
     pub(crate) fn waiting(&self) -> u64 {
         (WAITING_MAX - self.waiting.available_permits()) as u64
@@ -64,13 +78,16 @@ impl ColdReads {
         &self,
         read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
     ) -> Result<(T, OwnedSemaphorePermit), KvError> {
+        let unavailable = |why: &dyn Display| self.unavailable(why);
         let Ok(_waiting) = self.waiting.try_acquire() else {
-            return Err(unavailable(format_args!("{WAITING_MAX} other reads already wait for it")));
+            return Err(unavailable(&format_args!("{WAITING_MAX} other reads already wait for it")));
         };
         let reading = async {
-            let slot = self.slots.clone().acquire_owned().await.map_err(unavailable)?;
+            let slot = self.slots.clone().acquire_owned().await.map_err(|error| unavailable(&error))?;
             let thread = self.idle.lock().pop();
-            let thread = thread.map_or_else(|| OwnThread::start("cold-reads"), Ok).map_err(unavailable)?;
+            let thread = thread
+                .map_or_else(|| OwnThread::start("cold-reads"), Ok)
+                .map_err(|error| unavailable(&error))?;
             let idle = self.idle.clone();
             // In a task: the slot stays in use until the thread is free, also if the caller stops waiting.
             let running = spawn(async move {
@@ -78,17 +95,51 @@ impl ColdReads {
                 idle.lock().push(thread);
                 (ended, slot)
             });
-            match running.await.map_err(unavailable)? {
+            match running.await.map_err(|error| unavailable(&error))? {
                 (Ok(Err(error)), _) if error.object_error().is_some() => {
                     self.log_failure(&error);
-                    Err(unavailable(error.public_text()))
+                    let why = if self.disks.is_some() {
+                        "the disk gives no answer".into()
+                    } else {
+                        error.public_text()
+                    };
+                    Err(unavailable(&why))
+                }
+                // The caller then waits for a copy from another node.
+                (Ok(Err(StoreError::Io(error))), _) if self.disks.is_some() && is_bad_sector(&error) => {
+                    Err(KvError::Corrupt(error.to_string()))
                 }
                 (ended, slot) => Ok((read_result(ended)?, slot)),
             }
         };
-        let late =
-            |_| unavailable(format_args!("it has not sent the value within {} s", CLIENT_WAIT_MAX.as_secs()));
+        let late = |_| {
+            unavailable(&format_args!("it has not sent the value within {} s", CLIENT_WAIT_MAX.as_secs()))
+        };
         timeout(CLIENT_WAIT_MAX, reading).await.map_err(late)?
+    }
+
+    /// Returns true if this is the damage of a read whose value is on no value disk that is there.
+    pub(super) fn is_missing(&self, damage: &str) -> bool {
+        self.disks.is_some() && names_missing_object(damage)
+    }
+
+    /// Returns the error of a read that has met this damage, and has got no copy.
+    pub(super) fn without_copy(&self, damage: &str) -> KvError {
+        if self.is_missing(damage) && self.disks.as_ref().is_some_and(|disks| disks.is_any_absent()) {
+            return self.unavailable(&"the disk is absent, and no other node has sent a copy");
+        }
+        KvError::Corrupt(format!("no other node has sent a copy: {damage}"))
+    }
+
+    fn unavailable(&self, why: &dyn Display) -> KvError {
+        KvError::Unavailable(match self.disks {
+            Some(_) => {
+                format!("the value is on a value disk: {why}; it is safe to retry, see `kvadmin disk list`")
+            }
+            None => format!(
+                "the value is in object storage: {why}; it is safe to retry, see `kvadmin cold status`"
+            ),
+        })
     }
 
     /// Logs the address and the answer of the object storage, which the client does not get.
@@ -99,12 +150,6 @@ impl ColdReads {
             tracing::warn!(target: LOG, %error, "cannot read a cold value for a client");
         }
     }
-}
-
-fn unavailable(why: impl std::fmt::Display) -> KvError {
-    KvError::Unavailable(format!(
-        "the value is in object storage: {why}; it is safe to retry, see `kvadmin cold status`"
-    ))
 }
 
 #[cfg(test)]

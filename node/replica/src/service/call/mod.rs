@@ -32,6 +32,8 @@ use crate::raft::Healing;
 
 /// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
 const REPAIR_ROUNDS_MAX: u32 = 3;
+/// Number of further repairs for values on a lost value disk. A page of a scan meets one after the other.
+const MISSING_VALUES_MAX: usize = 256;
 
 type ErasedRead = Arc<dyn Fn(&Shared, &Attempt) -> Result<AnyValue, StoreError> + Send + Sync>;
 
@@ -219,6 +221,7 @@ impl ClientCall {
         Box::pin(async move {
             let mut rounds = 0;
             let mut healing = Healing::Done;
+            let mut missing = Vec::new();
             loop {
                 let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
                 let local = move || unless_cold(local(&shared, &attempt));
@@ -232,13 +235,23 @@ impl ClientCall {
                     None => Box::pin(self.read_cold(read.clone())).await,
                 };
                 let Err(KvError::Corrupt(why)) = found else { return found };
+                if self.cold_reads.is_missing(&why) && !missing.contains(&why) && healing == Healing::Done {
+                    if missing.len() == MISSING_VALUES_MAX {
+                        return Err(KvError::Unavailable(format!(
+                            "too many values wait for a refill: {why}"
+                        )));
+                    }
+                    missing.push(why);
+                    healing = Box::pin(self.heal()).await;
+                    continue;
+                }
                 match healing {
                     Healing::Done if rounds < REPAIR_ROUNDS_MAX => healing = Box::pin(self.heal()).await,
                     // The client asks another node.
                     Healing::Delayed => {
                         return Err(KvError::Unavailable(format!("a repair waits for a scan: {why}")));
                     }
-                    _ => return Err(KvError::Corrupt(format!("no other node has sent a copy: {why}"))),
+                    _ => return Err(self.cold_reads.without_copy(&why)),
                 }
                 rounds += 1;
             }
