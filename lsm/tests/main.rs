@@ -7,3 +7,4 @@ mod model;
 mod reads;
 mod repair;
 mod snapshot;
+mod value_disks;
