@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::access::FailureSlot;
 use super::files::ColdFiles;
-use super::on_disks::DiskWork;
+use super::on_disks::ColdWorkers;
 use super::options::ColdOptions;
 
 /// State of cold files.
@@ -34,7 +34,7 @@ pub(crate) struct ColdState {
     /// The worker that chooses the jobs.
     pub worker: OnceLock<Arc<dyn WorkerHandle>>,
     /// Unused without value disks.
-    pub disk_work: DiskWork,
+    pub disk_work: ColdWorkers,
     pub(super) move_failure: FailureSlot,
     pub(super) tidy_failure: FailureSlot,
     pub(super) notes: Mutex<ColdNotes>,
@@ -105,7 +105,7 @@ impl ColdState {
             is_off: AtomicBool::new(false),
             can_free_space: AtomicBool::new(false),
             worker: OnceLock::new(),
-            disk_work: DiskWork::default(),
+            disk_work: ColdWorkers::default(),
             move_failure: FailureSlot::default(),
             tidy_failure: FailureSlot::default(),
             notes: Mutex::default(),

@@ -134,7 +134,7 @@ impl Machine {
         change(&mut options);
         let identity = kv_lsm::StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: 3 };
         let store = kv_lsm::Store::open(&world.environment, dir, options, Some(identity)).unwrap();
-        store.take_uncommitted().iter().for_each(|entry| drop(store.apply(entry).unwrap()));
+        store.take_uncommitted().iter().for_each(|entry| _ = store.apply(entry).unwrap());
         Process { node: Node { store }, set, world }
     }
 }

@@ -45,7 +45,7 @@ use crate::store::StoreInner;
 
 /// State that the workers for value disks share.
 #[derive(Debug, Default)]
-pub(crate) struct DiskWork {
+pub(crate) struct ColdWorkers {
     queue: queue::MoveQueue,
     deletions: deleter::DeletionState,
     missing: missing::MissingSum,
@@ -58,7 +58,7 @@ pub(crate) struct DiskWork {
     workers: OnceLock<Vec<Arc<dyn WorkerHandle>>>,
 }
 
-impl DiskWork {
+impl ColdWorkers {
     pub(crate) fn workers(&self) -> &[Arc<dyn WorkerHandle>] {
         self.workers.get().map_or(&[], Vec::as_slice)
     }
