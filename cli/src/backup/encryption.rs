@@ -11,7 +11,8 @@ use std::io;
 use bytes::Bytes;
 use kv_api::admin::BackupFile;
 use kv_api::ranges::SpanSet;
-use kv_objects::{KeyRing, StreamWriter};
+use kv_api::transport::buffers::PooledBuffer;
+use kv_objects::{KeyRing, PutPayload, StreamWriter};
 
 use super::{Catalogue, FORMAT_ENCRYPTED, MissingPart, folder, object_name};
 use crate::exit::{Exit, Failure};
@@ -51,13 +52,20 @@ impl BackupCipher {
         part: &MissingPart,
         checksum: &str,
         pieces: Vec<Bytes>,
-    ) -> io::Result<(String, Vec<u8>)> {
+    ) -> io::Result<(String, PutPayload)> {
         let key = self.keys.first();
         let hidden = key.keyed_hash(&object_name(&part.folder, part.number, checksum));
         let name = object_name(&part.folder, part.number, &format!("{hidden:032x}"));
-        let mut stream = StreamWriter::new(key, name.as_bytes(), part.bytes as usize)?;
-        pieces.into_iter().for_each(|piece| stream.write(&piece));
-        Ok((name, stream.finish()))
+        let mut stream = StreamWriter::new(key, name.as_bytes(), 0)?;
+        let mut stored = Vec::new();
+        // Each piece gets the memory of the one before it, so an encrypted part needs little more than a plain one.
+        for piece in pieces {
+            let mut buffer = PooledBuffer::with_capacity(stream.buffer_bytes(piece.len()));
+            stream.write_into(&piece, &mut buffer);
+            stored.push(buffer.freeze());
+        }
+        stored.push(stream.finish().into());
+        Ok((name, stored.into_iter().filter(|bytes| !bytes.is_empty()).collect()))
     }
 
     /// Returns the plain bytes of the object `name`; `None` if it is damaged. Takes milliseconds.
@@ -134,6 +142,26 @@ mod tests {
 
     use super::*;
     use crate::backup::GroupBackup;
+
+    /// Catches: bytes that are lost or repeated where a piece from the node ends within a piece of the stream, or at its end.
+    #[test]
+    fn a_part_decrypts_wherever_its_pieces_end() {
+        let cipher = BackupCipher::new(KeyRing::parse(&[b'1'; 64]).unwrap());
+        let plain: Bytes = (0..200_000u32).map(|at| (at % 251) as u8).collect();
+        for length in [1_000, 16_327, 16_328, 16_329, 16_368, 16_384, 70_000, 200_000] {
+            for plain in [plain.clone(), plain.slice(..length)] {
+                let bytes = plain.len() as u64;
+                let part = MissingPart { file: "a".into(), folder: "a".into(), number: 0, offset: 0, bytes };
+                let pieces = plain.chunks(length).map(Bytes::copy_from_slice).collect();
+                let (name, stored) = cipher.encrypt_part(&part, "sum", pieces).unwrap();
+                assert_eq!(
+                    cipher.decrypt_part(&name, stored.into()),
+                    Some(plain),
+                    "pieces of {length} bytes"
+                );
+            }
+        }
+    }
 
     /// Catches: the bounds of ranges, which are names of keys, in the readable part of a catalogue; groups that lose them.
     #[test]

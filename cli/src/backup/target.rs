@@ -73,6 +73,11 @@ impl Target {
         &self.location
     }
 
+    /// Returns true if new backups are encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        self.cipher.is_some()
+    }
+
     /// Returns true if the objects are files in a directory.
     pub fn is_directory(&self) -> bool {
         self.storage.url().directory().is_some()
@@ -162,7 +167,7 @@ impl Target {
         };
         let part = part.clone();
         let (name, stream) = blocking(move || cipher.encrypt_part(&part, &checksum, pieces)).await?;
-        self.put(&name, stream.into()).await
+        self.put(&name, stream).await
     }
 
     /// Writes a catalogue, which completes its backup.

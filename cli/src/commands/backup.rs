@@ -443,8 +443,10 @@ impl Job<'_> {
                 let copies = missing.iter().map(async |(turn, source, part)| {
                     self.copy_part(source, part, &progress).await.map(|()| (*turn, *source, part))
                 });
+                // A part that is being encrypted keeps neither the node nor the target busy.
+                let parallel = PARALLEL + usize::from(self.target.is_encrypted());
                 // In order: when a part is done, so are all earlier files of its source.
-                let copied_parts = futures::stream::iter(copies).buffered(PARALLEL);
+                let copied_parts = futures::stream::iter(copies).buffered(parallel);
                 let release = async |(turn, source, part): (usize, &BackupSource, &MissingPart)| {
                     if turn % RELEASE_PARTS == 0 {
                         source.release_before(&part.file).await;

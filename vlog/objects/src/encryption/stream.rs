@@ -143,6 +143,22 @@ impl StreamWriter {
         }
     }
 
+    /// Returns the length of a buffer in which [`Self::write_into`] needs no further memory for so many plain bytes.
+    #[must_use]
+    pub fn buffer_bytes(&self, plain_bytes: usize) -> usize {
+        self.bytes.len() + plain_bytes + TAG * (plain_bytes / PLAIN + 1)
+    }
+
+    /// Appends plain bytes, and moves the complete pieces of the stream into `buffer`, whose content they replace.
+    pub fn write_into(&mut self, plain: &[u8], buffer: &mut Vec<u8>) {
+        buffer.clear();
+        buffer.append(&mut self.bytes);
+        std::mem::swap(buffer, &mut self.bytes);
+        self.write(plain);
+        std::mem::swap(buffer, &mut self.bytes);
+        self.bytes.extend(buffer.drain(buffer.len() / PIECE * PIECE..));
+    }
+
     /// Removes the next `length` bytes of the stream, if more follow. `length` is a multiple of 16 KiB.
     pub(super) fn take(&mut self, length: usize) -> Option<Vec<u8>> {
         assert!(length.is_multiple_of(PIECE), "the rest must begin with a piece");
@@ -153,7 +169,7 @@ impl StreamWriter {
         Some(std::mem::replace(&mut self.bytes, next))
     }
 
-    /// Ends the stream, and returns its bytes.
+    /// Ends the stream, and returns the bytes that it still has.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         self.seal(true);
