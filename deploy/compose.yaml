@@ -26,6 +26,8 @@ services:
       - 127.0.0.1:7400:7400
     volumes:
       - data:/var/lib/kvnode
+      # For KVNODE_VALUE_DIRS: see docs/disks.md. With rslave, the node sees a disk that is mounted later.
+      # - /mnt:/mnt:rslave
       # `kvadmin restore --prefix` keeps the tables of a backup here.
       - /tmp
     restart: unless-stopped

@@ -206,6 +206,37 @@ tests:
           - {labels: '{alertname="KvnodeColdObjects",instance="b",node="2"}', value: 1}
           - {labels: '{alertname="KvnodeColdStorageFails",instance="a",node="1"}', value: 1}
 
+  - name: KvnodeValueDisk fires after 2 minutes, KvnodeRefillStuck after 45 minutes without progress
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_problem{job="kvnode",instance="a",node="1",kind="disk-absent"}', values: '1x9 stale'}
+      - {series: 'kvnode_problem{job="kvnode",instance="a",node="1",kind="refill"}', values: '1x60'}
+      - {series: 'kvnode_refill_fetched_bytes_total{job="kvnode",instance="a"}', values: '0x60'}
+      - {series: 'kvnode_problem{job="kvnode",instance="b",node="2",kind="refill"}', values: '1x60'}
+      - {series: 'kvnode_refill_fetched_bytes_total{job="kvnode",instance="b"}', values: '0x30 1+1000x30'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m}
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="KvnodeValueDisk",instance="a",node="1"}', value: 1}]
+      - {expr: *firing, eval_time: 44m}
+      - expr: *firing
+        eval_time: 45m
+        exp_samples: [{labels: '{alertname="KvnodeRefillStuck",instance="a"}', value: 1}]
+
+  - name: KvnodeDiskLow fires if puts may use less than 5 % of the value disks
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_put_margin_bytes{job="kvnode",instance="a"}', values: '99x15'}
+      - {series: 'kvnode_value_disk_size_bytes{job="kvnode",instance="a",path="/d1"}', values: '1000x15'}
+      - {series: 'kvnode_value_disk_size_bytes{job="kvnode",instance="a",path="/d2"}', values: '1000x15'}
+      - {series: 'kvnode_put_margin_bytes{job="kvnode",instance="b"}', values: '99x15'}
+      - {series: 'kvnode_value_disk_size_bytes{job="kvnode",instance="b",path="/d1"}', values: '1000x15'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="KvnodeDiskLow",instance="a"}', value: 1}]
+
   - name: KvnodeUploads fires after 5 minutes
     interval: 1m
     input_series:

@@ -104,12 +104,33 @@ groups:
 
       # At the first threshold, value GC is urgent, and the node gives up what it keeps for others.
       - alert: KvnodeDiskLow
-        expr: kvnode_disk_available_bytes < 2 * kvnode_disk_needed_bytes or kvnode_disk_free_inodes < 1000
+        expr: >-
+          kvnode_disk_available_bytes < 2 * kvnode_disk_needed_bytes or kvnode_disk_free_inodes < 1000
+          or kvnode_put_margin_bytes < 0.05 * sum without (path) (kvnode_value_disk_size_bytes)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} runs low on free space or inodes. Puts still succeed."
           runbook_url: docs/runbook.md#kvnodedisklow
+
+      - alert: KvnodeValueDisk
+        expr: max without (kind) (kvnode_problem{kind=~"disk-absent|disk-failed"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A value disk of {{ $labels.instance }} is absent, or has failed. Other nodes serve its values."
+          runbook_url: docs/runbook.md#kvnodevaluedisk
+
+      # The refill of a large disk takes days, so only one without progress is an alert.
+      - alert: KvnodeRefillStuck
+        expr: >-
+          max without (kind, node) (kvnode_problem{kind="refill"}) == 1
+          unless increase(kvnode_refill_fetched_bytes_total[15m]) > 0
+        for: 45m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks values, and does not fetch them from other nodes."
+          runbook_url: docs/runbook.md#kvnoderefillstuck
 
       - alert: KvnodeGcPaused
         expr: kvnode_gc_paused == 1

@@ -16,7 +16,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
         ],
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),
-    ("Maintenance", &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold"]),
+    (
+        "Maintenance",
+        &["backup", "restore", "checkpoint", "flush", "compact", "verify", "scrub", "cold", "disk"],
+    ),
     ("S3 and access", &["user", "bucket", "certs", "key"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),
     ("Shell", &["completions"]),

@@ -4,6 +4,7 @@ mod backup_job;
 mod buckets;
 mod cluster;
 mod cold;
+mod disks;
 mod encryption;
 mod files;
 mod help;
@@ -28,6 +29,7 @@ pub use cluster::{
     ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, Verify,
 };
 pub use cold::{Cold, ColdLocation, ColdUrl, CopiedValues};
+pub use disks::DiskAction;
 pub use encryption::KeyFileAction;
 pub use files::{
     Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair,
@@ -243,6 +245,9 @@ pub enum Command {
     /// Show and recall the files of a node that are in object storage.
     #[command(subcommand)]
     Cold(Cold),
+    /// List, add and retire the disks of a node.
+    #[command(subcommand)]
+    Disk(DiskAction),
     /// Find damaged files of a running node, and repair them with copies from other nodes.
     #[command(subcommand)]
     Scrub(Scrub),

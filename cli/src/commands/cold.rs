@@ -1,6 +1,7 @@
 //! `cold`: shows and recalls the cold files of a node, and cleans up their object storage.
 //!
-//! `holds`, `release` and `prune` use the object storage directly, with the credentials in the environment.
+//! `holds`, `release` and `prune` use the object storage directly, with the credentials in the environment. For value
+//! disks, `holds` and `release` ask the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_api::admin::RecallReport;
 use kv_api::cold::{ColdFileStatus, ColdStatus};
+use kv_api::disks::{ColdDocument, DiskChange, ListedHold};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Error};
 use kv_lsm::cold::{self, ColdHome, ColdVerdict};
@@ -37,13 +39,28 @@ pub async fn run(command: Cold, context: &mut Context) -> Result<Exit, Failure> 
             let files = (!all).then_some(&files[..]);
             on_nodes(nodes, context, async |_, context: &mut Context| recall(files, context).await).await
         }
-        Cold::Holds(url) => holds(&storage(url, context).await?, context),
-        Cold::Release { hold, cold } => release(&hold, &storage(cold, context).await?, context),
+        Cold::Holds(url) => {
+            let holds = match storage(url, context).await? {
+                HoldStorage::Objects(objects) => holds_in(&objects)?,
+                HoldStorage::ValueDisks(node) => node.disk_holds().await?,
+            };
+            show_holds(holds, context)
+        }
+        Cold::Release { hold, cold } => {
+            match storage(cold, context).await? {
+                HoldStorage::Objects(objects) => release(&hold, &objects)?,
+                HoldStorage::ValueDisks(node) => {
+                    node.change_disks(&DiskChange::ReleaseHold { hold: hold.clone() }).await?
+                }
+            }
+            context.out.result(&json!({ "released": hold }), &format!("released {hold}"))?;
+            Ok(Exit::Ok)
+        }
         Cold::Prune { unused_for, yes } => prune(unused_for, yes, context).await,
     }
 }
 
-fn decode(answer: Result<String, Error>) -> Result<ColdStatus, Failure> {
+fn decode(answer: Result<String, Error>) -> Result<ColdDocument, Failure> {
     let status = serde_json::from_str(&answer.map_err(failure_of_new_call)?);
     status.map_err(|error| Failure::error(format!("the status of the cold files is unreadable: {error}")))
 }
@@ -53,8 +70,12 @@ fn decode(answer: Result<String, Error>) -> Result<ColdStatus, Failure> {
 /// # Errors
 /// The node does not answer.
 pub async fn status_of(node: &Admin, with_files: bool) -> Result<ColdStatus, Failure> {
+    Ok(document_of(node, with_files).await?.status)
+}
+
+async fn document_of(node: &Admin, with_files: bool) -> Result<ColdDocument, Failure> {
     match node.cold_status(with_files).await {
-        Err(Error::Protocol { .. }) => Ok(ColdStatus::default()),
+        Err(Error::Protocol { .. }) => Ok(ColdDocument::default()),
         answer => decode(answer),
     }
 }
@@ -66,8 +87,12 @@ pub async fn status_of(node: &Admin, with_files: bool) -> Result<ColdStatus, Fai
 pub async fn files_of(dir: Option<&Path>, node: &Admin) -> Result<BTreeMap<u64, ColdFileStatus>, Failure> {
     let files = match dir.map(OfflineDirectory::open).transpose()? {
         None => {
-            let status = status_of(node, true).await?;
-            if status.url.is_some() || status.files > 0 { status.segment_files } else { Vec::new() }
+            let ColdDocument { status, has_value_disks } = document_of(node, true).await?;
+            if has_value_disks || status.url.is_some() || status.files > 0 {
+                status.segment_files
+            } else {
+                Vec::new()
+            }
         }
         Some(directory) => {
             let state = directory.state();
@@ -91,8 +116,9 @@ pub async fn files_of(dir: Option<&Path>, node: &Admin) -> Result<BTreeMap<u64, 
 }
 
 async fn show_status(with_files: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let status = decode(context.chosen_node().await?.1.cold_status(with_files).await)?;
-    context.out.result(&status, &status_lines(&status).join("\n"))?;
+    let document = decode(context.chosen_node().await?.1.cold_status(with_files).await)?;
+    context.out.result(&document, &status_lines(&document).join("\n"))?;
+    let status = document.status;
     if with_files && !context.out.is_json() {
         let mut table =
             TextTable::new(&[("FILE", Align::Right), ("OBJECT", Align::Left), ("WHY", Align::Left)]);
@@ -107,10 +133,15 @@ async fn show_status(with_files: bool, context: &mut Context) -> Result<Exit, Fa
     Ok(if status.problems.is_empty() { Exit::Ok } else { Exit::Unhealthy })
 }
 
-fn status_lines(status: &ColdStatus) -> Vec<String> {
+fn status_lines(ColdDocument { status, has_value_disks }: &ColdDocument) -> Vec<String> {
     let ColdStatus { node_id, home, files, bytes, reads, failed_reads, .. } = status;
-    let place =
-        status.url.as_ref().map_or_else(|| "; cold.url is not set".into(), |url| format!(" in {url}/{home}"));
+    let place = match &status.url {
+        Some(url) => format!(" in {url}/{home}"),
+        None if *has_value_disks => {
+            format!(" in the folder {home} of its value disks; see `kvadmin disk list`")
+        }
+        None => "; cold.url is not set".into(),
+    };
     let mut lines =
         vec![format!("node {node_id}: {}, {}{place}", count(*files, "cold file"), short_size(*bytes))];
     if status.url.is_some() {
@@ -119,6 +150,8 @@ fn status_lines(status: &ColdStatus) -> Vec<String> {
             short_size(status.cache_bytes),
             short_size(status.cache_bytes_max)
         ));
+    }
+    if status.url.is_some() || *has_value_disks {
         lines.push(format!(
             "since the start: {} moved; {} read with {}, {failed_reads} failed",
             short_size(status.moved_bytes),
@@ -128,6 +161,9 @@ fn status_lines(status: &ColdStatus) -> Vec<String> {
     }
     if status.released_objects > 0 {
         lines.push(format!("waiting for deletion: {}", count(status.released_objects, "unused object")));
+    }
+    if *has_value_disks && !status.lost_objects.is_empty() {
+        lines.push("some files are missing: `kvadmin disk list` shows their refill".into());
     }
     if status.paused {
         lines.push("all files were recalled: none moves until the node restarts".into());
@@ -160,51 +196,65 @@ async fn recall(files: Option<&[u64]>, context: &mut Context) -> Result<Exit, Fa
     Ok(Exit::Ok)
 }
 
-async fn url_of_node(context: &mut Context) -> Result<StorageUrl, Failure> {
-    let status = decode(context.chosen_node().await?.1.cold_status(false).await)?;
-    let unset = || Failure::error(format!("node {} has no cold.url", status.node_id));
+/// Location of the holds of a node.
+enum HoldStorage {
+    Objects(BlockingObjects),
+    /// Only their node reaches them all.
+    ValueDisks(Admin),
+}
+
+fn url_of(ColdDocument { status, has_value_disks }: &ColdDocument) -> Result<StorageUrl, Failure> {
+    let remark = if *has_value_disks {
+        ", but value disks: `kvadmin disk list` names their unused folders"
+    } else {
+        ""
+    };
+    let unset = || Failure::error(format!("node {} has no cold.url{remark}", status.node_id));
     Ok(status.url.as_ref().ok_or_else(unset)?.parse()?)
 }
 
 /// Opens the given object storage, or else that of a node.
-async fn storage(given: ColdLocation, context: &mut Context) -> Result<BlockingObjects, Failure> {
+async fn storage(given: ColdLocation, context: &mut Context) -> Result<HoldStorage, Failure> {
     let url = match given.url {
         Some(url) => url,
         None => {
-            url_of_node(context).await.map_err(|failure| failure.and("; --cold names the object storage"))?
+            let with_advice = |failure: Failure| failure.and("; --cold names the object storage");
+            let (_, node) = context.chosen_node().await.map_err(with_advice)?;
+            let document = decode(node.cold_status(false).await).map_err(with_advice)?;
+            if document.has_value_disks {
+                return Ok(HoldStorage::ValueDisks(node));
+            }
+            url_of(&document).map_err(with_advice)?
         }
     };
-    Ok(BlockingObjects::open(&url)?)
+    Ok(HoldStorage::Objects(BlockingObjects::open(&url)?))
 }
 
-#[derive(Serialize)]
-struct HoldRow {
-    hold: String,
-    objects: usize,
-    note: String,
-}
-
-fn holds(objects: &BlockingObjects, context: &mut Context) -> Result<Exit, Failure> {
+fn holds_in(objects: &BlockingObjects) -> Result<Vec<ListedHold>, Failure> {
     let mut rows = Vec::new();
     for ColdHome { home, .. } in cold::homes(objects).map_err(failure)? {
         for hold in cold::holds(objects, home).map_err(failure)? {
             let name = format!("{}/holds/{}", cold::home_name(home), hold.name);
-            rows.push(HoldRow { hold: name, objects: hold.objects.len(), note: hold.note });
+            rows.push(ListedHold { hold: name, objects: hold.objects.len() as u64, note: hold.note });
         }
     }
+    Ok(rows)
+}
+
+fn show_holds(rows: Vec<ListedHold>, context: &mut Context) -> Result<Exit, Failure> {
     if context.out.is_json() || rows.is_empty() {
         context.out.result(&json!({ "holds": rows }), "there is no hold")?;
         return Ok(Exit::Ok);
     }
     let mut table = TextTable::new(&[("HOLD", Align::Left), ("OBJECTS", Align::Right), ("FOR", Align::Left)]);
-    for HoldRow { hold, objects, note } in rows {
+    for ListedHold { hold, objects, note } in rows {
         table.row(&mut context.out, vec![hold, objects.to_string(), crate::keys::format(note.as_bytes())])?;
     }
     table.end(&mut context.out)?;
     Ok(Exit::Ok)
 }
 
-fn release(name: &str, objects: &BlockingObjects, context: &mut Context) -> Result<Exit, Failure> {
+fn release(name: &str, objects: &BlockingObjects) -> Result<(), Failure> {
     let invalid =
         || Failure::new(Exit::Usage, "write HOME/holds/NAME, as `kvadmin cold holds` shows it").of(name);
     let number = |text| u64::from_str_radix(text, 16).map_err(|_| invalid());
@@ -222,9 +272,7 @@ fn release(name: &str, objects: &BlockingObjects, context: &mut Context) -> Resu
         "holds" => cold::release_hold(objects, home, last),
         _ => cold::release_claim(objects, home, number(last)?),
     }
-    .map_err(failure)?;
-    context.out.result(&json!({ "released": name }), &format!("released {name}"))?;
-    Ok(Exit::Ok)
+    .map_err(failure)
 }
 
 /// A folder that belongs to no member.
@@ -256,10 +304,11 @@ async fn homes_of_members(url: &StorageUrl, admin: Admin) -> Result<BTreeSet<Str
     let mut homes = BTreeSet::new();
     for member in admin.members().await? {
         let node = format!("node {}", member.id);
-        let status = status_of(&admin.clone().on(&member.addr), false).await;
+        let document = document_of(&admin.clone().on(&member.addr), false).await;
         let needed = "; all members must answer, because each one knows its own folder";
-        let status = status.map_err(|failure| failure.of(&node).and(needed))?;
-        if status.url.is_none() && status.files > 0 {
+        let ColdDocument { status, has_value_disks } =
+            document.map_err(|failure| failure.of(&node).and(needed))?;
+        if status.url.is_none() && !has_value_disks && status.files > 0 {
             return Err(
                 Failure::error(format!("has cold files, but no cold.url: set it, perhaps to {url}")).of(node)
             );
@@ -270,7 +319,7 @@ async fn homes_of_members(url: &StorageUrl, admin: Admin) -> Result<BTreeSet<Str
 }
 
 async fn prune(unused_for: Duration, yes: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let url = url_of_node(context).await?;
+    let url = url_of(&decode(context.chosen_node().await?.1.cold_status(false).await)?)?;
     let members = homes_of_store(&url, context).await?;
     let (objects, storage) = (BlockingObjects::open(&url)?, ObjectStorage::open(&url)?);
     let (now, mut rows) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), Vec::new());

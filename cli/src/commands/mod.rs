@@ -11,6 +11,7 @@ mod check;
 mod cluster;
 mod cold;
 mod deleted;
+mod disks;
 mod export;
 mod find;
 mod get;
@@ -87,6 +88,7 @@ fn is_for_one_group(command: &Command) -> bool {
         | Command::Checkpoint(_)
         | Command::Cluster(_)
         | Command::Cold(_)
+        | Command::Disk(_)
         | Command::Flush(_)
         | Command::Scrub(_)
         | Command::Stats(_)
@@ -177,6 +179,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Restore(args) => boxed(restore::run(args, context)).await,
         Command::Verify(args) => boxed(verify::run(args, context)).await,
         Command::Cold(command) => boxed(cold::run(command, context)).await,
+        Command::Disk(command) => boxed(disks::run(command, context)).await,
         Command::Scrub(command) => boxed(scrub::run(&command, context)).await,
         Command::Manifest(args) => manifest::run(&args, context),
         Command::Vlog(args) => boxed(vlog::run(&args, context)).await,

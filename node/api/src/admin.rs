@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     KvError,
     backups::{BackupEvent, BackupRecord},
+    disks::{DiskChange, ListedHold},
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     ranges::SpanSet,
@@ -436,6 +437,12 @@ pub trait Admin {
     async fn objects_only_users() -> Result<Vec<String>, KvError>;
     /// Changes the rights of a user, and returns the user; `None`: there is none with this name.
     async fn change_user(name: String, change: UserChange) -> Result<Option<OwnUser>, KvError>;
+    /// Returns the [`NodeDisks`](crate::disks::NodeDisks) of this node as JSON.
+    async fn disks() -> Result<String, KvError>;
+    /// Adds or retires a value disk of this node, or releases a hold.
+    async fn change_disks(change: DiskChange) -> Result<(), KvError>;
+    /// Returns the holds on the value disks of this node.
+    async fn disk_holds() -> Result<Vec<ListedHold>, KvError>;
 }
 
 /// Keys that a node cannot read, as far as the caller may see them.

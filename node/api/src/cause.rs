@@ -260,6 +260,18 @@ pub mod texts {
         ))
     }
 
+    /// Returns the error for a put that lacks space on the value disks. `unusable`: number of those that are absent or have
+    /// failed.
+    #[must_use]
+    pub fn value_disks_nearly_full(unusable: usize) -> KvError {
+        let unusable =
+            if unusable > 0 { format!(", and {unusable} of them cannot be used") } else { String::new() };
+        KvError::Failed(format!(
+            "{DISK_NEARLY_FULL}: the value disks have no space left{unusable}, and the rest of the data directory is kept \
+             for GC; see `kvadmin disk list`; add a disk or delete keys, and puts resume automatically"
+        ))
+    }
+
     /// Returns the error for a disk that has no space for any write.
     #[must_use]
     pub fn disk_full() -> KvError {

@@ -15,6 +15,8 @@ pub mod cause;
 pub mod cold;
 pub mod combining;
 #[doc(hidden)]
+pub mod disks;
+#[doc(hidden)]
 pub mod downloads;
 pub mod encoding;
 #[doc(hidden)]

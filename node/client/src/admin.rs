@@ -14,6 +14,7 @@ use kv_api::{
         RecallReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
     backups::{BackupEvent, BackupRecord},
+    disks::{DiskChange, ListedHold},
     members::{Member, MemberChange, MembersChange},
     overview::{KeyHistory, PrefixUsage},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
@@ -234,6 +235,35 @@ impl Admin {
         let request = || AdminRequest::Recall { files: files.map(Vec::from) };
         // With `Repeat::Read`, the other nodes would begin, too.
         self.ask(&self.route(), Repeat::WriteOnce, &request, reply!(Recall)).await
+    }
+
+    /// Returns the [`NodeDisks`](kv_api::disks::NodeDisks) of the node as JSON.
+    ///
+    /// # Errors
+    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    #[doc(hidden)]
+    pub async fn disks(&self) -> Result<String, Error> {
+        self.call(&|| AdminRequest::Disks {}, reply!(Disks)).await
+    }
+
+    /// Adds or retires a value disk of the node, or releases a hold.
+    ///
+    /// # Errors
+    /// Those of [`Admin::disks`]; [`Error::Invalid`] or [`Error::Failed`] if the node refuses the change.
+    #[doc(hidden)]
+    pub async fn change_disks(&self, change: &DiskChange) -> Result<(), Error> {
+        let request = || AdminRequest::ChangeDisks { change: change.clone() };
+        // With `Repeat::Read`, other nodes would change their disks, too.
+        self.ask(&self.route(), Repeat::WriteOnce, &request, reply!(ChangeDisks)).await
+    }
+
+    /// Returns the holds on the value disks of the node.
+    ///
+    /// # Errors
+    /// Those of [`Admin::disks`]; [`Error::Invalid`] if the node has no value disks.
+    #[doc(hidden)]
+    pub async fn disk_holds(&self) -> Result<Vec<ListedHold>, Error> {
+        self.call(&|| AdminRequest::DiskHolds {}, reply!(DiskHolds)).await
     }
 
     /// Like [`Admin::verify`], which skips cold files, but also reads all objects of the node.

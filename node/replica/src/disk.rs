@@ -8,25 +8,29 @@
 //!   part of it is left, deletes are refused, too. So the log always has space for the entries that it has
 //!   accepted: a log without space ends the process.
 //!
+//! With value disks, puts also need a [margin](put_margin) on all disks together. A data directory that is full although
+//! there is a margin only slows them down: moves free its space.
+//!
 //! The limit of uploads refuses long values before `put_free_min` is reached. The guard reports that as `disk-tight`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::blocking::run_blocking;
 use kv_api::cause::texts;
-use kv_lsm::cold::why_no_file_moves;
+use kv_lsm::cold::{DiskState, DiskStatus, put_margin, why_moves_free_nothing};
 use kv_lsm::keeping::KeepRules;
 use kv_lsm::{DiskSpace, Store};
 use kv_manifest::names;
-use kv_vfs::{BLOCK, Reserve};
+use kv_vfs::{BLOCK, Reserve, Space};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::fixed_limits::FixedLimits;
+use crate::value_disks;
 
 const LOG: &str = "kvnode::disk";
 
@@ -49,6 +53,8 @@ const OTHERS_WAIT_MAX: Duration = Duration::from_secs(8);
 const PACE_TIME: Duration = Duration::from_secs(4);
 /// Maximum time for which a put is slowed down.
 const PACE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Time between two searches for the reason why no file moves to object storage, for each cold file.
+const SEARCH_PAUSE_PER_FILE: Duration = Duration::from_micros(250);
 /// Time between two looks at the measured free space.
 const PUT_WAIT_STEP: Duration = Duration::from_millis(50);
 /// Rate at which a node that refuses puts still stores the entries that it has missed: 2 MB/s.
@@ -108,6 +114,12 @@ struct Measured {
     urgent_bytes: AtomicU64,
     /// Size of the disk in bytes.
     total_bytes: AtomicU64,
+    /// Result of [`put_margin`]; `u64::MAX` without value disks.
+    margin: AtomicU64,
+    /// Size of the value disks that take files, in bytes.
+    value_disk_bytes: AtomicU64,
+    /// Number of value disks that are absent or have failed.
+    unusable_disks: AtomicUsize,
     /// Bytes that must be free for puts to end the problem [`DISK_TIGHT`]; 0 without it.
     tight_until_bytes: AtomicU64,
     /// Free inodes; `u64::MAX` if the file system has no fixed number.
@@ -120,6 +132,8 @@ struct Measured {
     keeps_versions: AtomicBool,
     /// Reason why no file moves to object storage, while puts are about to be refused.
     why_no_file_moves: Mutex<Option<String>>,
+    /// Time before which that reason is not searched again.
+    next_search: Mutex<Option<Instant>>,
     /// Time at which the last put that is slowed down continues.
     paced_until: Mutex<Instant>,
 }
@@ -137,12 +151,16 @@ impl DiskGuard {
             put_free_min: 0.into(),
             urgent_bytes: 0.into(),
             total_bytes: 0.into(),
+            margin: u64::MAX.into(),
+            value_disk_bytes: 0.into(),
+            unusable_disks: 0.into(),
             tight_until_bytes: 0.into(),
             free_files: u64::MAX.into(),
             put_refused: Mutex::default(),
             can_move_files: false.into(),
             keeps_versions: false.into(),
             why_no_file_moves: Mutex::default(),
+            next_search: Mutex::default(),
             paced_until: Mutex::new(Instant::now()),
         }))
     }
@@ -163,17 +181,41 @@ impl DiskGuard {
                     self.0.total_bytes.store(disk.total, Ordering::Relaxed);
                 }
                 self.update(space);
-                // The report takes time for each file, so only a disk that runs low asks for it.
-                let is_needed = store.options().cold.objects.is_some() && self.gives_up(Keeps::PastRevisions);
-                let verdicts = is_needed.then(|| store.cold_report().ok()).flatten();
-                *self.0.why_no_file_moves.lock() =
-                    verdicts.and_then(|verdicts| why_no_file_moves(&store.cold_status(), &verdicts));
+                self.measure_value_disks(store);
+                self.search_why_no_file_moves(store);
             }
             Err(error) => {
                 tracing::warn!(target: LOG, %error, "cannot read the free disk space; the last known value stays \
                  in use")
             }
         }
+    }
+
+    fn measure_value_disks(&self, store: &Store) {
+        // An error is one of the data directory, which the caller reports.
+        let Ok(Some(margin)) = put_margin(store) else { return };
+        let is_unusable = |disk: &&DiskStatus| matches!(disk.state, DiskState::Absent | DiskState::Failed);
+        let unusable = value_disks::statuses(store).iter().filter(is_unusable).count();
+        self.0.unusable_disks.store(unusable, Ordering::Relaxed);
+        self.0.value_disk_bytes.store(value_disks::total_bytes(store), Ordering::Relaxed);
+        self.0.margin.store(margin, Ordering::Relaxed);
+    }
+
+    /// With object storage, this takes time for each file. So only a disk that runs low searches, and pauses in between.
+    fn search_why_no_file_moves(&self, store: &Store) {
+        if store.options().cold.objects.is_none() || !self.gives_up(Keeps::PastRevisions) {
+            *self.0.why_no_file_moves.lock() = None;
+            return;
+        }
+        // Without the lock, another caller is searching.
+        let Some(mut next_search) = self.0.next_search.try_lock() else { return };
+        if next_search.is_some_and(|at| Instant::now() < at) {
+            return;
+        }
+        let why = why_moves_free_nothing(store);
+        *self.0.why_no_file_moves.lock() = why;
+        let files = if self.margin().is_some() { 0 } else { store.cold_status().files };
+        *next_search = Some(Instant::now() + SEARCH_PAUSE_PER_FILE.mul_f64(files as f64));
     }
 
     fn update(&self, space: DiskSpace) {
@@ -258,6 +300,29 @@ impl DiskGuard {
         (available.load(Ordering::Relaxed), put_free_min.load(Ordering::Relaxed))
     }
 
+    /// Returns the space of the data directory's disk; `None` before the first measurement.
+    pub(crate) fn space(&self) -> Option<Space> {
+        let (available, _) = self.bytes();
+        let total = self.0.total_bytes.load(Ordering::Relaxed);
+        (total > 0).then_some(Space { available, total })
+    }
+
+    /// Returns the bytes that puts may still use on all disks together; `None` without value disks.
+    pub(crate) fn margin(&self) -> Option<u64> {
+        Some(self.0.margin.load(Ordering::Relaxed)).filter(|margin| *margin != u64::MAX)
+    }
+
+    /// Returns the free space that this node tells the other members.
+    pub(crate) fn reported_free_bytes(&self) -> u64 {
+        self.margin().unwrap_or_else(|| self.bytes().0)
+    }
+
+    /// Returns the bytes that puts may still use.
+    pub(crate) fn free_for_puts(&self) -> u64 {
+        let (available, put_free_min) = self.bytes();
+        self.margin().unwrap_or(available.saturating_sub(put_free_min))
+    }
+
     pub(crate) fn reserve_file_bytes(&self) -> u64 {
         self.0.reserve_file.bytes()
     }
@@ -278,6 +343,10 @@ impl DiskGuard {
 
     /// Returns an error if there is too little disk space for puts.
     pub fn check_put(&self) -> Result<(), KvError> {
+        if self.margin() == Some(0) {
+            let unusable = self.0.unusable_disks.load(Ordering::Relaxed);
+            return Err(self.with_advice(texts::value_disks_nearly_full(unusable)));
+        }
         let (available, put_free_min) = self.bytes();
         if available >= put_free_min {
             return self.check_files(PUT_FREE_FILES_MIN);
@@ -304,7 +373,8 @@ impl DiskGuard {
     /// problem. Otherwise the value is just too long, and one client must not stop a rolling restart with it.
     pub(crate) fn note_refused_value(&self, free_bytes: u64) -> bool {
         let (_, put_free_min) = self.bytes();
-        let total_bytes = self.0.total_bytes.load(Ordering::Relaxed);
+        let on_value_disks = self.0.value_disk_bytes.load(Ordering::Relaxed);
+        let total_bytes = self.0.total_bytes.load(Ordering::Relaxed).saturating_add(on_value_disks);
         let nearly_full_below = put_free_min.clamp(total_bytes / 20, total_bytes / 5);
         let is_nearly_full = free_bytes < nearly_full_below;
         if is_nearly_full {
@@ -317,8 +387,7 @@ impl DiskGuard {
 
     /// Returns an error if a long value was refused, and little space has become free since.
     fn check_long_values(&self) -> Result<(), KvError> {
-        let (available, put_free_min) = self.bytes();
-        let free_bytes = available.saturating_sub(put_free_min);
+        let free_bytes = self.free_for_puts();
         let ended = |until_bytes| (free_bytes >= until_bytes).then_some(0);
         match self.0.tight_until_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, ended) {
             Ok(_) => Ok(()),
@@ -367,7 +436,9 @@ impl DiskGuard {
             let first_refused = self.record_refused_put();
             let may_become_free = store.frees_disk_space() || first_refused.elapsed() < PUT_WAIT_MAX;
             let moves_may_help = match self.check_put() {
-                Err(_) => store.cold_frees_disk_space() && begun.elapsed() < MOVES_WAIT_MAX,
+                Err(_) if store.cold_frees_disk_space() => begun.elapsed() < MOVES_WAIT_MAX,
+                // The value disks have space, and the next files may move after a flush and a purge.
+                Err(_) => self.margin() > Some(0) && first_refused.elapsed() < OTHERS_WAIT_MAX,
                 Ok(()) => self.0.can_move_files.load(Ordering::Relaxed) && begun.elapsed() < OTHERS_WAIT_MAX,
             };
             if !moves_may_help && (!may_become_free || begun.elapsed() >= PUT_WAIT_MAX) {
@@ -387,6 +458,13 @@ impl DiskGuard {
     ) -> Result<(), KvError> {
         self.measure(store);
         let (available, put_free_min) = self.bytes();
+        if let Some(margin) = self.margin().filter(|margin| margin.saturating_add(freeable_bytes) < bytes) {
+            return Err(KvError::Failed(format!(
+                "the data that this node lacks needs {} MiB, but its disks can take only {} MiB: add a value disk",
+                bytes >> 20,
+                margin.saturating_add(freeable_bytes) >> 20
+            )));
+        }
         let available = available.saturating_add(freeable_bytes);
         // Files that do not fit move to object storage while they arrive. The sender does not tell how much must stay.
         let bytes = if self.0.can_move_files.load(Ordering::Relaxed) { 0 } else { bytes };
@@ -533,6 +611,19 @@ mod tests {
             [200, 164, 164, 116, 100].map(wait_ms),
             [None, Some(62), Some(125), Some(375), Some(2_000)]
         );
+    }
+
+    /// Catches: puts that use the space of GC in the data directory; uploads that ignore the value disks.
+    #[test]
+    fn value_disks_decide_the_space_for_puts() {
+        let guard = guard(&MemVfs::new());
+        guard.update(DiskSpace { available_bytes: 100 * MIB, reserve_bytes: 90 * MIB });
+        guard.0.margin.store(900 * MIB, Ordering::Relaxed);
+        assert_eq!((guard.free_for_puts(), guard.reported_free_bytes()), (900 * MIB, 900 * MIB));
+        assert!(guard.check_put().is_ok());
+        guard.0.margin.store(0, Ordering::Relaxed);
+        let problem = guard.problems(1).remove(0);
+        assert!(problem.kind == DISK_LOW && problem.message.contains("value disks"), "{problem:?}");
     }
 
     /// Catches: the advice to delete keys alone, which frees nothing under a keep rule.

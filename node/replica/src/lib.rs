@@ -22,6 +22,7 @@ mod tasks;
 mod tenants;
 mod upload_record;
 mod users;
+mod value_disks;
 
 pub use fixed_limits::FixedLimits;
 pub use members::certificates::check_certificates;

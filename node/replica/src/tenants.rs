@@ -6,6 +6,8 @@
 use kv_api::admin::Problem;
 use kv_api::ranges::StoreStatus;
 
+use crate::value_disks::{DISK_ABSENT, DISK_FAILED, DISK_RETIRING, REFILL};
+
 pub(crate) const UNREADABLE_VALUE: &str = "cannot read the value of";
 pub(crate) const REPLACE_KEY: &str = "write or delete the key";
 pub(crate) const MEND_VERSION: &str = "mend version";
@@ -23,8 +25,19 @@ fn cut(text: &mut String) {
     }
 }
 
-/// Removes keys, buckets and their sizes from problems.
+/// Removes all that a user with prefixes must not see from problems: keys, buckets, and the details of value disks.
 pub(crate) fn withhold_from_problems(problems: &mut [Problem]) {
+    withhold_keys(problems);
+    for Problem { kind, message, command, .. } in problems {
+        if [DISK_ABSENT, DISK_FAILED, DISK_RETIRING, REFILL].contains(&kind.as_str()) {
+            *message = format!("a value disk needs attention {WITHHELD}");
+            *command = None;
+        }
+    }
+}
+
+/// Removes keys, buckets and their sizes from problems.
+pub(crate) fn withhold_keys(problems: &mut [Problem]) {
     for Problem { kind, message, .. } in problems {
         if kind == CANNOT_MOVE {
             *message = format!("a range cannot move {WITHHELD}");

@@ -517,6 +517,25 @@ fn object_storage(dir: &Path) -> Vec<Case> {
     vec![fails, case("KvnodeColdObjects", "cold-lost")]
 }
 
+/// The only value disk of a single node is unmounted.
+fn value_disk(dir: &Path) -> Vec<Case> {
+    let disk = dir.join("value disk");
+    files::make_dir(&disk, 0o700);
+    let launch = Launch::new(&dir.join("data")).setting("value_dirs", disk.display());
+    let node =
+        cold::SETTINGS.into_iter().fold(launch, |launch, (key, value)| launch.setting(key, value)).start();
+    node.kvadmin(["bench", "--ops=32", "--value-size=64KiB"]).expect_code(0);
+    cold::wait_until_cold(&node, 1 << 20);
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    cold::rename(&disk, &dir.join("unmounted"));
+    let case = |alert, kind: &str, minutes| {
+        let is_reported = |now: &Samples| now.sum(ALONE, &format!("kvnode_problem{{kind=\"{kind}\"")) == 1.0;
+        let now = read_until(|| Samples::of(&node), is_reported);
+        Case { alert, nodes: vec![ALONE], minutes, seen: vec![before.clone(), now] }
+    };
+    vec![case("KvnodeValueDisk", "disk-absent", 2), case("KvnodeRefillStuck", "refill", 45)]
+}
+
 /// The first group fills up while no key may move. Then the second one starts with another limit, and later ends.
 fn groups(dir: &Path) -> Vec<Case> {
     let mut first = Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("first")).start();
@@ -630,6 +649,11 @@ fn alerts_about_certificates_fire() {
 #[test]
 fn alerts_about_object_storage_fire() {
     assert_alerts_fire(object_storage);
+}
+
+#[test]
+fn alerts_about_value_disks_fire() {
+    assert_alerts_fire(value_disk);
 }
 
 #[test]

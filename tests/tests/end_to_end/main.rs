@@ -64,6 +64,7 @@ mod transactions;
 mod transit;
 mod users;
 mod value_disk_tools;
+mod value_disks;
 mod versions;
 mod watch;
 mod weather;

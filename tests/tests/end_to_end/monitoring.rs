@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use kv_client::Error;
-use kv_tests::{Cluster, Launch, Node, metric, programs, wait};
+use kv_tests::{Launch, Node, metric, wait};
 
 pub(crate) const RULES: &str = include_str!("../../../deploy/prometheus/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboard.json");
@@ -74,7 +74,7 @@ async fn metrics_show_what_clients_did() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_and_dashboard_use_only_metrics_that_a_node_has() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode).start();
+    let mut cluster = crate::value_disks::cluster_with_disks(dir.path()).start();
     cluster.client().put("key", "value").await.unwrap();
     let node = &cluster.nodes[&cluster.leader().await];
     kv_tests::s3::S3Client::new(&node.listen).ask("GET /").await.ok();

@@ -1,11 +1,12 @@
 //! One screen of `top`.
 
 use kv_api::admin::Problem;
-use kv_api::backups::BackupAge;
 use kv_api::overview::{
-    DiskOverview, JobOverview, LoadHistory, MemberOverview, MoveOverview, Overview, part_title, short_size,
+    DiskOverview, JobOverview, LoadHistory, MemberOverview, MoveOverview, Overview, OverviewDocument,
+    part_title, short_size,
 };
 
+use crate::commands::disks;
 use crate::output::{Align, TextTable, wrap};
 use crate::views;
 
@@ -22,24 +23,22 @@ const BESIDE_CHART: usize = 35;
 enum Shown {
     Essentials,
     HealthyMembers,
+    Disks,
     Latencies,
     Traffic,
     Legend,
 }
 
 /// Returns at most `height` lines. Only a single word can be longer than `width`.
-pub fn frame(overview: &Overview, backups: &[BackupAge], width: usize, height: usize) -> Vec<String> {
-    let choices = [Shown::Legend, Shown::Traffic, Shown::Latencies, Shown::HealthyMembers];
-    let fitting = choices
-        .into_iter()
-        .map(|shown| lines(overview, backups, width, shown))
-        .find(|lines| lines.len() <= height);
-    fitting.unwrap_or_else(|| {
-        lines(overview, backups, width, Shown::Essentials).into_iter().take(height).collect()
-    })
+pub fn frame(document: &OverviewDocument, width: usize, height: usize) -> Vec<String> {
+    let choices = [Shown::Legend, Shown::Traffic, Shown::Latencies, Shown::Disks, Shown::HealthyMembers];
+    let fitting =
+        choices.into_iter().map(|shown| lines(document, width, shown)).find(|lines| lines.len() <= height);
+    fitting.unwrap_or_else(|| lines(document, width, Shown::Essentials).into_iter().take(height).collect())
 }
 
-fn lines(overview: &Overview, backups: &[BackupAge], width: usize, shown: Shown) -> Vec<String> {
+fn lines(document: &OverviewDocument, width: usize, shown: Shown) -> Vec<String> {
+    let OverviewDocument { overview, backups, value_disks, .. } = document;
     let Overview { at_ms, node_id, cluster_id, leader_id, problems, .. } = overview;
     let leader = leader_id.map_or("no leader".into(), |id| format!("node {id} leads"));
     let (cluster, time) = (cluster_id.get(..8).unwrap_or(cluster_id), views::seconds(at_ms / 1000));
@@ -60,7 +59,10 @@ fn lines(overview: &Overview, backups: &[BackupAge], width: usize, shown: Shown)
     let mut storage = overview.disk.as_ref().map(|disk| disk_lines(disk, width, shown)).unwrap_or_default();
     storage.extend(overview.jobs.iter().flat_map(|job| wrap(&job_text(job, *at_ms), width, 2)));
     let (groups, members) = (group_lines(overview, width, shown), member_lines(members, *at_ms, width));
-    for block in [groups, members, load_lines(&overview.load, width, shown), storage] {
+    // Twelve disks do not fit into a low terminal. The problems name those that need attention.
+    let value_disks = value_disks.as_ref().filter(|_| shown >= Shown::Disks);
+    let value_disks = value_disks.map(|listed| disks::disk_lines(listed, width)).unwrap_or_default();
+    for block in [groups, members, load_lines(&overview.load, width, shown), storage, value_disks] {
         lines.extend((!block.is_empty()).then(String::new));
         lines.extend(block);
     }
@@ -243,12 +245,16 @@ mod tests {
         }
     }
 
+    fn document(members: u64) -> OverviewDocument {
+        OverviewDocument { overview: overview(members), ..OverviewDocument::default() }
+    }
+
     #[test]
     fn frame_fits_into_any_terminal() {
         for (members, width, height) in
             (1..=9).flat_map(|members| (53..130).map(move |width| (members, width, width / 3)))
         {
-            let lines = frame(&overview(members), &[], width, height);
+            let lines = frame(&document(members), width, height);
             assert!(
                 lines.len() <= height && lines.iter().all(|line| line.chars().count() <= width),
                 "{width}: {lines:#?}"
@@ -256,8 +262,8 @@ mod tests {
         }
         for size in 0..53 {
             assert!(
-                frame(&overview(3), &[], size, size).len() <= size
-                    && frame(&Overview::default(), &[], size, size).len() <= size
+                frame(&document(3), size, size).len() <= size
+                    && frame(&OverviewDocument::default(), size, size).len() <= size
             );
         }
     }
@@ -265,7 +271,7 @@ mod tests {
     #[test]
     fn low_terminal_loses_details_first_and_problems_last() {
         let lost_at = |text: &str| {
-            (0..60).rev().find(|height| !frame(&overview(3), &[], 80, *height).concat().contains(text))
+            (0..60).rev().find(|height| !frame(&document(3), 80, *height).concat().contains(text))
         };
         let heights = ["█ live", "sent/s", "99 %", "kvnode-1.", "kvnode-3.", "replace-node"].map(lost_at);
         assert!(heights.windows(2).all(|pair| pair[0] > pair[1]), "{heights:?}");

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use kv_api::backups::BackupAge;
-use kv_api::overview::Overview;
+use kv_api::overview::{Overview, OverviewDocument};
 use kv_client::Admin;
+use serde::Deserialize as _;
 use tokio::sync::mpsc;
 
 use crate::args;
@@ -39,9 +39,9 @@ pub fn overview(
     })
 }
 
-/// Returns the ages of the backups in the JSON of an overview. An older node tells none.
-fn backups_in(json: &serde_json::Value) -> Vec<BackupAge> {
-    json.get("backups").and_then(|ages| serde_json::from_value(ages.clone()).ok()).unwrap_or_default()
+/// Adds the later fields of its JSON to an overview. An older node tells none.
+fn document_of(overview: Overview, json: &serde_json::Value) -> OverviewDocument {
+    OverviewDocument { overview, ..OverviewDocument::deserialize(json).unwrap_or_default() }
 }
 
 /// Runs the command.
@@ -51,14 +51,13 @@ fn backups_in(json: &serde_json::Value) -> Vec<BackupAge> {
 pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failure> {
     let (_, node) = context.chosen_node().await?;
     let is_once = args.once || context.out.is_json() || !context.out.is_terminal();
-    let (mut shown, json) = overview(&node, is_once).await?;
-    let mut backups = backups_in(&json);
+    let (first, json) = overview(&node, is_once).await?;
+    let mut shown = document_of(first, &json);
     if is_once {
         match context.out.is_json() {
             true => context.out.json(&json)?,
             false => {
-                let lines =
-                    frame::frame(&shown, &backups, context.out.width().unwrap_or(DEFAULT_SIZE.0), usize::MAX);
+                let lines = frame::frame(&shown, context.out.width().unwrap_or(DEFAULT_SIZE.0), usize::MAX);
                 context.out.line(&lines.join("\n"))?;
             }
         }
@@ -83,14 +82,14 @@ pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failur
     loop {
         let (width, height) = terminal_size().unwrap_or(DEFAULT_SIZE);
         let mut lines = notice.as_deref().map(|notice| wrap(notice, width, 2)).unwrap_or_default();
-        lines.extend(frame::frame(&shown, &backups, width, height.saturating_sub(lines.len() + 1)));
+        lines.extend(frame::frame(&shown, width, height.saturating_sub(lines.len() + 1)));
         lines.push("q: quit".into());
         screen.show(&lines)?;
         tokio::select! {
             () = screen.quit_key() => return Ok(Exit::Ok),
             Some(answer) = answers.recv() => match answer {
-                Ok((next, json)) => (shown, backups, notice) = (next, backups_in(&json), None),
-                Err(why) => notice = Some(format!("! This is the last known state of node {}: {why}", shown.node_id)),
+                Ok((next, json)) => (shown, notice) = (document_of(next, &json), None),
+                Err(why) => notice = Some(format!("! This is the last known state of node {}: {why}", shown.overview.node_id)),
             },
             () = tokio::time::sleep(REDRAW_INTERVAL) => {}
         }

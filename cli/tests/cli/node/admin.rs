@@ -25,6 +25,7 @@ impl State {
             | Request::DamagedKeys {}
             | Request::CollectSegment { .. }
             | Request::RecordBackup { .. }
+            | Request::Disks {}
                 if self.is_old =>
             {
                 return None;
@@ -33,6 +34,7 @@ impl State {
             | Request::AddBypassingUser { .. }
             | Request::BypassingUsers {}
             | Request::AddObjectsOnlyUser { .. }
+            | Request::DiskHolds {}
             | Request::ObjectsOnlyUsers {} => {
                 return None;
             }
@@ -118,6 +120,8 @@ impl State {
                 Response::GcPause(Ok(()))
             }
             Request::ColdStatus { .. } => Response::ColdStatus(Ok(r#"{"node_id":1}"#.into())),
+            Request::Disks {} => Response::Disks(Ok(include_str!("disks.json").into())),
+            Request::ChangeDisks { .. } => Response::ChangeDisks(Ok(())),
             Request::Recall { .. } => {
                 Response::Recall(Ok(RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 }))
             }

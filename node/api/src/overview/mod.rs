@@ -84,6 +84,9 @@ pub struct OverviewDocument {
     pub separate_values_from_bytes: Option<u64>,
     /// Age of the last backup of this group to each target.
     pub backups: Vec<crate::backups::BackupAge>,
+    /// Disks of this node, if it has value disks or a refill.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_disks: Option<crate::disks::NodeDisks>,
 }
 
 /// A member. Figures are `None` if it does not answer, or is of a version that does not tell them.
@@ -104,9 +107,9 @@ pub struct MemberOverview {
     pub version: Option<String>,
     /// Start of its process, in ms since 1970.
     pub started_ms: Option<u64>,
-    /// Disk usage of its data directory.
+    /// Disk usage of its data directory and its value disks.
     pub disk_bytes: Option<u64>,
-    /// Free space on its disk.
+    /// Free space on its disk. With value disks: the bytes that puts may still use.
     pub free_bytes: Option<u64>,
     /// URL of its status page.
     pub page: Option<String>,

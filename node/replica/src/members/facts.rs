@@ -38,6 +38,7 @@ use crate::raft::features::{
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
 use crate::raft::{Bootstrap, Core, DIFFERS, problem_of};
+use crate::value_disks::{self, DISK_RETIRING};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
 const LOG: &str = "kvnode::raft::facts";
@@ -73,6 +74,9 @@ pub(crate) struct Facts {
     /// Progress of the members to which the node sends a transfer or a snapshot.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub transfers: BTreeMap<u64, TransferFigures>,
+    /// Paths of the value disks that the node is emptying, with their progress.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retiring: Option<String>,
     /// Figures for the status page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub figures: Option<Box<Figures>>,
@@ -262,6 +266,7 @@ impl MemberFacts {
             gc_paused: self.core.store().gc_is_paused(),
             is_behind: self.core.catch_up().behind().is_some(),
             transfers: self.core.peers().contacts.transfers(),
+            retiring: value_disks::retiring(self.core.store()),
             figures: self.figures.lock().clone().map(Box::new),
         }
     }
@@ -486,6 +491,7 @@ impl MemberFacts {
     pub(crate) fn notices(&self) -> Vec<Problem> {
         let mut notices = self.paused_gc();
         notices.extend(self.transfers());
+        notices.extend(self.retirements());
         notices.extend(self.learners_behind());
         notices.extend(self.waiting_features());
         notices.truncate(StatusReport::PROBLEMS_MAX);
@@ -499,6 +505,18 @@ impl MemberFacts {
         all.iter()
             .map(|(id, figures)| problem_of(*id, "transfer", format!("node {id} catches up: {figures}")))
             .collect()
+    }
+
+    /// Returns the members that are emptying a value disk.
+    fn retirements(&self) -> Vec<Problem> {
+        let notice = |(id, facts): (u64, Option<Facts>)| {
+            Some(problem_of(
+                id,
+                DISK_RETIRING,
+                format!("node {id} retires the value disk {}", facts?.retiring?),
+            ))
+        };
+        self.last_facts().into_iter().filter_map(notice).collect()
     }
 
     /// Returns the learners that are behind. No write waits for them, so they must not stop a rolling restart.

@@ -10,6 +10,7 @@ mod problems;
 #[doc(hidden)]
 pub mod process;
 pub mod requests;
+mod value_disks;
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
@@ -265,6 +266,10 @@ impl<'a> Metrics<'a> {
         if put_free_min > 0 {
             self.gauge("kvnode_disk_available_bytes", "Free disk space.", available);
             self.gauge("kvnode_disk_needed_bytes", "Free disk space that puts need.", put_free_min);
+        }
+        if let Some(margin) = disk.margin() {
+            let help = "Bytes that puts may still use, in the data directory and on the value disks.";
+            self.gauge("kvnode_put_margin_bytes", help, margin);
         }
         if let Some(free_files) = disk.free_files() {
             self.gauge("kvnode_disk_free_inodes", "Files that the disk can still hold.", free_files);

@@ -112,7 +112,8 @@ replies!(AdminResponse, kind_of_error:
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
     CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
     ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup AttachGroups AddBypassingUser BypassingUsers
-    RotateUser DamagedKeys CollectSegment RecordBackup AddObjectsOnlyUser ObjectsOnlyUsers ChangeUser;
+    RotateUser DamagedKeys CollectSegment RecordBackup AddObjectsOnlyUser ObjectsOnlyUsers ChangeUser
+    Disks ChangeDisks DiskHolds;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall

@@ -85,7 +85,7 @@ impl Ranges {
         let links = Arc::new(GroupLinks::new(raft.core().peers().dialer.clone()));
         let group = Arc::new(OwnGroup::new(raft));
         Ownership::drop_past_of(group.store(), state::without_past);
-        let cold_url = group.store().options().cold.objects.as_ref().map(|objects| objects.url());
+        let cold_url = crate::value_disks::object_storage_url(group.store());
         let terms = OwnTerms::new(limits.clone(), tokens, cold_url);
         let gate = Arc::new(RangeGate::new(group.clone()));
         let space = Arc::new(GroupSpace::new(group.clone()));

@@ -4,6 +4,8 @@
 //! too: other files, the reserve and past revisions may fill most of it. So each group measures its *usable* bytes:
 //!
 //! `usable = free space + data directory - reserve - past revisions`
+//!
+//! With value disks, the free space is the margin of puts, and their files count like those of the data directory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use tokio::time::Instant;
 
 use super::group::OwnGroup;
 use super::wire::GroupReport;
+use crate::value_disks::used_bytes;
 
 /// Share of the usable bytes that moves leave to the clients of their target.
 const HEADROOM_SHARE: u64 = 10;
@@ -38,8 +41,8 @@ impl GroupSpace {
 
     /// Returns the bytes that the member with the least free space can take now.
     pub(super) fn free_bytes(&self) -> u64 {
-        let (own, reserve) = self.group.disk().bytes();
-        self.least_available(own).saturating_sub(reserve)
+        let (_, reserve) = self.group.disk().bytes();
+        self.least_available(self.group.disk().reported_free_bytes()).saturating_sub(reserve)
     }
 
     fn least_available(&self, own: u64) -> u64 {
@@ -62,11 +65,15 @@ impl GroupSpace {
             return Ok(());
         }
         let (space, stats) = self.group.read(|store| Ok((store.disk_space()?, store.stats()?))).await?;
-        self.cold_bytes.store(stats.cold_live_bytes, Relaxed);
+        let margin = self.group.disk().margin();
+        self.cold_bytes.store(if margin.is_some() { 0 } else { stats.cold_live_bytes }, Relaxed);
+        let used = stats.disk_bytes + used_bytes(self.group.store());
         // The reserve file counts both as available and as a file.
         let kept = space.reserve_bytes + self.group.disk().reserve_file_bytes() + past_bytes;
-        let usable =
-            self.least_available(space.available_bytes).saturating_add(stats.disk_bytes).saturating_sub(kept);
+        let usable = self
+            .least_available(margin.unwrap_or(space.available_bytes))
+            .saturating_add(used)
+            .saturating_sub(kept);
         let mut measured = self.measured.lock();
         measured.retain(|(at, _)| at.elapsed() < 2 * MEASUREMENTS.0 * MEASUREMENTS.1 as u32);
         measured.push_front((Instant::now(), usable));

@@ -21,6 +21,7 @@ use super::state::{GroupState, cut_at, kept_span, scan_range};
 use super::status::move_behind;
 use super::weights::{KeptWeights, VersionScale, cold_segments};
 use super::wire::{GroupFacts, GroupReport, KeySlice, ReportDetail};
+use crate::value_disks;
 
 const LOG: &str = "kvnode::ranges::survey";
 
@@ -143,7 +144,7 @@ impl Surveyor {
             {
                 tracing::debug!(target: LOG, %error, "the disk space of this group is not measured");
             }
-            let (free_bytes, _) = self.group.disk().bytes();
+            let free_bytes = self.group.disk().reported_free_bytes();
             // Values become cold without a write.
             let cold_bytes = self.space.cold_bytes();
             let has_changed =
@@ -279,7 +280,7 @@ fn survey(
         live_bytes,
         past_bytes,
         keys,
-        capacity_bytes: vfs.space(dir)?.total,
+        capacity_bytes: vfs.space(dir)?.total.saturating_add(value_disks::total_bytes(store)),
         slices,
         cold_bytes,
         empty_range: state.owned().spans().iter().find(|range| spare.covers(range)).cloned(),

@@ -9,6 +9,7 @@ use kv_lsm::key::InternalValue;
 use kv_lsm::{KeptVersion, PartPointers, ScanRange, Store, StoreError, VersionUse};
 
 use super::state::scan_range;
+use crate::value_disks::set_of;
 
 /// Number of kept versions that are weighed at a time.
 const PAGE_VERSIONS: usize = 1024;
@@ -41,9 +42,9 @@ impl<'a> VersionScale<'a> {
     }
 }
 
-/// Returns the segments that are in object storage.
+/// Returns the segments that are in object storage. Those on value disks take space of the node, like local ones.
 pub(super) fn cold_segments(store: &Store) -> BTreeSet<u64> {
-    if store.options().cold.objects.is_none() {
+    if store.options().cold.objects.is_none() || set_of(store).is_some() {
         return BTreeSet::new();
     }
     let state = store.state();

@@ -10,6 +10,7 @@ use kv_api::admin::{
     SegmentStatus, TablesReport, VerifyReport,
 };
 use kv_api::backups::{BackupEvent, BackupRecord};
+use kv_api::disks::{DiskChange, ListedHold};
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
@@ -22,9 +23,10 @@ use tarpc::context::Context;
 
 use super::call::ClientCall;
 use super::maintenance::{self, WithoutLinks, run_job};
+use super::overview::OverviewViewer;
 use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
-use super::{access, backups, cold, damaged_keys, inventory, scrub};
+use super::{access, backups, cold, damaged_keys, disks, inventory, scrub};
 use crate::tenants::{withhold_from_problems, withhold_from_status};
 use crate::users::UserFlags;
 
@@ -76,6 +78,19 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
         cold::recall(&self.0.into(), files).await
+    }
+
+    async fn disks(self, _: Context) -> Result<String, KvError> {
+        // Texts and whole numbers can always be encoded.
+        Ok(serde_json::to_string(&disks::list(&self.0.into())).unwrap_or_default())
+    }
+
+    async fn change_disks(self, _: Context, change: DiskChange) -> Result<(), KvError> {
+        disks::change(&self.0.into(), change).await
+    }
+
+    async fn disk_holds(self, _: Context) -> Result<Vec<ListedHold>, KvError> {
+        disks::holds(&self.0.into()).await
     }
 
     async fn transfer_leader(self, _: Context, to: u64) -> Result<(), KvError> {
@@ -147,7 +162,11 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn notices(self, _: Context) -> Result<Vec<Problem>, KvError> {
         let call = self.0.into();
         let of_backups = call.overviews.backups().notices(&call);
-        Ok([call.raft.notices(), call.buckets.notices(&call).await, of_backups].concat())
+        let mut of_members = call.raft.notices();
+        if !call.covers(b"") {
+            withhold_from_problems(&mut of_members);
+        }
+        Ok([of_members, call.buckets.notices(&call).await, of_backups].concat())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
@@ -156,8 +175,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
         let call = self.0.into();
-        let names_keys = call.covers(b"");
-        Ok(call.overviews.json(recount, names_keys).await)
+        let viewer = if call.covers(b"") { OverviewViewer::Operator } else { OverviewViewer::Tenant };
+        Ok(call.overviews.json(&call, recount, viewer).await)
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {

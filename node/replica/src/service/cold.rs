@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kv_api::KvError;
 use kv_api::admin::{Problem, RecallReport, VerifyReport};
 use kv_api::cold::{ColdFileStatus, ColdStatus};
+use kv_api::disks::ColdDocument;
 use kv_lsm::cold::{self, ColdStats, ColdVerdict};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::ObjectErrorKind;
@@ -14,6 +15,7 @@ use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::metrics::Metrics;
 use crate::raft::{RaftNode, problem_of};
+use crate::value_disks::{object_storage_url, set_of};
 
 /// Duration from which on an outage of the object storage is a problem, in ms.
 const UNREACHABLE_AFTER_MS: u64 = 60_000;
@@ -28,7 +30,7 @@ pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> 
     let text = |error: StoreError| if is_admin { error.to_string() } else { error.public_text() };
     let status = ColdStatus {
         node_id,
-        url: store.options().cold.objects.as_ref().map(|objects| objects.url()),
+        url: object_storage_url(store),
         home: cold::home_name(stats.home),
         paused: stats.is_paused,
         files: stats.files,
@@ -40,13 +42,14 @@ pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> 
         reads: stats.counters.reads,
         read_bytes: stats.counters.read_bytes,
         failed_reads: stats.counters.failed_reads,
-        problems: problems(node_id, &stats, store.unix_ms()),
+        problems: problems_of_store(node_id, &stats, store),
         last_error: stats.failure.map(|failure| text(failure.error.into())).or(stats.last_error),
         lost_objects: stats.lost_objects,
         segment_files: verdicts.into_iter().map(file).collect(),
     };
+    let document = ColdDocument { status, has_value_disks: set_of(store).is_some() };
     // Texts and whole numbers can always be encoded.
-    Ok(serde_json::to_string(&status).unwrap_or_default())
+    Ok(serde_json::to_string(&document).unwrap_or_default())
 }
 
 /// Moves these files back to the disk; `None`: all.
@@ -88,7 +91,7 @@ impl ColdMonitor {
     /// Renews the state, and reports its problems.
     pub(super) fn update(&self, raft: &RaftNode, store: &Store) {
         let stats = store.cold_status();
-        raft.set_problems("cold", problems(raft.id(), &stats, store.unix_ms()));
+        raft.set_problems("cold", problems_of_store(raft.id(), &stats, store));
         *self.0.lock() = stats;
     }
 
@@ -122,6 +125,11 @@ impl ColdMonitor {
             metrics.counter(&format!("kvnode_cold_{name}_total"), help, value);
         }
     }
+}
+
+/// Returns the problems with the cold files. Value disks report their own states, and their missing files.
+fn problems_of_store(id: u64, stats: &ColdStats, store: &Store) -> Vec<Problem> {
+    if set_of(store).is_some() { Vec::new() } else { problems(id, stats, store.unix_ms()) }
 }
 
 /// Returns the problems of node `id` with its object storage. They have neither its address nor its answer: all users,

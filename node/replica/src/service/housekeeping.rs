@@ -9,8 +9,8 @@ use kv_lsm::Store;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::reports;
 use super::shared::Shared;
+use super::{disks, reports};
 use crate::disk::Keeps;
 use crate::raft::{RaftNode, problem_of};
 use crate::tasks::OwnThread;
@@ -63,6 +63,7 @@ impl Housekeeping {
             let updated = thread.run(move || {
                 shared.disk.measure(&shared.store);
                 shared.raft.set_problems("disk", shared.disk.problems(shared.raft.id()));
+                disks::report_problems(&shared);
                 release_disk_space(&shared);
                 let is_due = round.is_multiple_of(STATS_ROUNDS);
                 shared.overviews.backups().refresh(is_due);

@@ -8,6 +8,7 @@ mod buckets;
 mod call;
 mod cold;
 mod damaged_keys;
+mod disks;
 mod downloads;
 mod errors;
 mod hidden_keys;
@@ -116,6 +117,7 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     downloads::download_metrics(shared, metrics);
     shared.buckets.metrics(metrics);
     shared.cold_metrics(metrics);
+    disks::add_metrics(shared, metrics);
     shared.overviews.backups().metrics(metrics);
     metrics.disk(&shared.disk);
     metrics.log(&shared.store);

@@ -200,7 +200,7 @@ impl Shared {
     /// Returns the overview as JSON, at most 2 s old.
     #[inline(never)]
     pub fn status_json(self: Arc<Self>) -> BoxFuture<'static, Bytes> {
-        Box::pin(async move { self.overviews.status_json().await })
+        Box::pin(async move { self.overviews.status_json(&self).await })
     }
 
     /// Returns the last known bytes of each part of the disk, and renews them for the next call.

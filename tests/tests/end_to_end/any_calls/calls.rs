@@ -7,6 +7,7 @@ use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::attributes::Attributes;
 use kv_api::backups::{BackupEvent, BackupOutcome, CreatedBackup};
 use kv_api::buckets::{BucketChange, BucketEdit, LifecycleRule, ObjectLabels};
+use kv_api::disks::DiskChange;
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
@@ -373,7 +374,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(64) {
+        match p.below(67) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 => Self::Verify {},
@@ -483,6 +484,9 @@ impl AnyCall for AdminRequest {
                 };
                 Self::ChangeUser { name: p.pick(&["app", "limited", "bypass", ""]).into(), change }
             }
+            64 => Self::Disks {},
+            65 => Self::DiskHolds {},
+            66 => Self::ChangeDisks { change: DiskChange::Add { path: name(p) } },
             39 => Self::StoreStatus {},
             // Only one in forty random commands would succeed.
             40 if p.has_ranges && p.one_in(2) => {

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv_api::admin::{AdminRequest, AdminResponse};
+use kv_api::disks::DiskChange;
 use kv_api::kv::KvRequest;
 use kv_api::members::MemberChange;
 use kv_api::ranges::{RangeCommand, UnitRule};
@@ -79,6 +80,9 @@ const SETTINGS: [(&str, &[u64]); 19] = [
     ("cold.age_ms", &[0]),
     ("cold.value_bytes_min", &[0]),
 ];
+
+/// Name of the learner's only value disk.
+const VALUE_DISK: &str = "value disk";
 
 /// State that all callers share.
 struct Search {
@@ -171,11 +175,18 @@ async fn complete_uploads(search: &SharedSearch, node: &Node) {
 fn prepare(dir: &Path, cluster: &Cluster, id: u64) -> Launch {
     let launch =
         Launch::new(&dir.join(id.to_string())).listen(&cluster.addresses[&id]).setting("node_id", id);
-    let launch = launch.setting("log_level", "warn").setting("cold.url", dir.join("objects").display());
+    let launch = launch.setting("log_level", "warn");
     if id == LEARNER {
-        launch.setting("join", &cluster.addresses[&1]).setting("learner", true)
-    } else {
+        let disk = dir.join(VALUE_DISK);
+        if !disk.exists() {
+            files::make_dir(&disk, 0o700);
+        }
         launch
+            .setting("value_dirs", disk.display())
+            .setting("join", &cluster.addresses[&1])
+            .setting("learner", true)
+    } else {
+        launch.setting("cold.url", dir.join("objects").display())
     }
 }
 
@@ -239,6 +250,17 @@ async fn collect_garbage(search: &SharedSearch, node: &Node) {
     }
 }
 
+/// Makes the calls that succeed only on a node with value disks.
+async fn call_value_disks(search: &SharedSearch, learner: &Node, dir: &Path) {
+    let admin: Channel<_, AdminResponse> = open(&TcpDialer, &learner.listen, Service::ADMIN, None).await;
+    let change = DiskChange::Add { path: dir.join(VALUE_DISK).display().to_string() };
+    for request in [AdminRequest::ChangeDisks { change }, AdminRequest::DiskHolds {}] {
+        let kinds = request.kinds();
+        let outcome = outcome_of(&ask(&admin, request).await);
+        search.lock().tally.count(kinds, &outcome);
+    }
+}
+
 /// Removes the members that do not run, and compares the others.
 async fn compare(search: &SharedSearch, node: &Node) {
     let admin = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
@@ -281,6 +303,7 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
         if run == RUNS.len() {
             // Counts the success of a comparison, which a generated call rarely has while members are absent.
             compare(search, &node).await;
+            call_value_disks(search, learner.as_ref().unwrap(), dir).await;
             // In a short search, a rare success may be missing by chance.
             let batch = 2 * ADMIN_CALLS;
             for _ in (0..FURTHER_CALLS_MAX / batch).take_while(|_| !search.lock().tally.missing().is_empty())

@@ -2,7 +2,7 @@
 //! two fields change places.
 
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, PrefixUsage};
-use kv_api::{KvError, admin::*, backups::*, members::*, stats::*, users::*};
+use kv_api::{KvError, admin::*, backups::*, disks::*, members::*, stats::*, users::*};
 
 use super::{Sample, reply_of, request_of};
 
@@ -16,7 +16,23 @@ pub fn samples() -> Vec<Sample> {
         .chain(of_single_keys_and_segments())
         .chain(of_backup_records())
         .chain(super::rights::of_admin())
+        .chain(of_value_disks())
         .collect()
+}
+
+fn of_value_disks() -> Vec<Sample> {
+    let request = |name, change| request_of(name, &AdminRequest::ChangeDisks { change });
+    let hold = ListedHold { hold: "a/holds/b".into(), objects: 300, note: "why".into() };
+    vec![
+        request_of("disks", &AdminRequest::Disks {}),
+        reply_of("disks", &AdminResponse::Disks(Ok("{}".into()))),
+        request("add a disk", DiskChange::Add { path: "/d".into() }),
+        request("retire a disk", DiskChange::Retire { path: "/d".into(), loses_data: true }),
+        request("release a hold", DiskChange::ReleaseHold { hold: "a/holds/b".into() }),
+        reply_of("change the disks", &AdminResponse::ChangeDisks(Ok(()))),
+        request_of("holds on disks", &AdminRequest::DiskHolds {}),
+        reply_of("holds on disks", &AdminResponse::DiskHolds(Ok(vec![hold]))),
+    ]
 }
 
 fn of_backup_records() -> Vec<Sample> {

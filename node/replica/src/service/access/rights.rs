@@ -253,6 +253,9 @@ methods! {
         AddObjectsOnlyUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
         ObjectsOnlyUsers { } needs Admin, Keys::None, "";
         ChangeUser { } needs Admin, Keys::All, "all keys";
+        Disks { } needs Read, Keys::All, "all keys";
+        ChangeDisks { } needs Admin, Keys::All, "all keys";
+        DiskHolds { } needs Read, Keys::All, "all keys";
     }
 }
 

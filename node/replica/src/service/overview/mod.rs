@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::blocking::run_blocking;
+use kv_api::disks::NodeDisks;
 use kv_api::erased::spawn;
 use kv_api::overview::{DiskOverview, JobOverview, Overview, OverviewDocument, PartBytes, SegmentOverview};
 use kv_lsm::{Census, FileParts, Store, StoreError};
@@ -20,12 +21,14 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use self::load::{STEP, Samples};
 use super::backup_records::BackupRecords;
+use super::disks;
 use super::reports::{keep_settings, level};
 use super::shared::Shared;
 use crate::members::facts::{Figures, LoadCounts};
 use crate::raft::RaftNode;
 use crate::ranges::Ranges;
-use crate::tenants::withhold_from_problems;
+use crate::tenants::{withhold_from_problems, withhold_keys};
+use crate::value_disks::used_bytes;
 
 const LOG: &str = "kvnode::service::overview";
 
@@ -45,6 +48,17 @@ const EMPTY_CENSUS_MAX: Duration = Duration::from_millis(10);
 const FEW_FILES: usize = 1_000;
 /// Time between two maps of a larger directory, for each file. A map lists the directory.
 const MAP_PAUSE_PER_FILE: Duration = Duration::from_millis(4);
+
+/// Reader of an overview, which decides what it may name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OverviewViewer {
+    /// A user without prefixes sees everything.
+    Operator,
+    /// The status page needs no token, so it names no key. It has the paths of the disks, as the metrics do.
+    StatusPage,
+    /// A user with prefixes sees neither keys nor disks.
+    Tenant,
+}
 
 /// Figures of the overview.
 #[derive(Debug)]
@@ -105,8 +119,8 @@ impl Overviews {
             steps.tick().await;
             self.raft.facts().set_figures(Figures {
                 started_ms,
-                disk_bytes: shared.stats().map(|stats| stats.disk.bytes),
-                free_bytes: Some(shared.disk.bytes().0).filter(|free| *free != u64::MAX),
+                disk_bytes: shared.stats().map(|stats| stats.disk.bytes + used_bytes(&self.store)),
+                free_bytes: Some(shared.disk.reported_free_bytes()).filter(|free| *free != u64::MAX),
                 page: page.clone(),
                 load: LoadCounts {
                     ms: started.elapsed().as_millis() as u64,
@@ -119,31 +133,42 @@ impl Overviews {
         }
     }
 
-    pub(super) async fn status_json(self: &Arc<Self>) -> Bytes {
+    pub(super) async fn status_json(self: &Arc<Self>, shared: &Shared) -> Bytes {
         let mut document = self.document.lock().await;
         if let Some((_, json)) = document.as_ref().filter(|(made, _)| made.elapsed() < DOCUMENT_AGE_MAX) {
             return json.clone();
         }
         let recount = false;
-        // The status page needs no token.
-        let names_keys = false;
-        let json = Bytes::from(self.json(recount, names_keys).await);
+        let json = Bytes::from(self.json(shared, recount, OverviewViewer::StatusPage).await);
         document.insert((Instant::now(), json)).1.clone()
     }
 
-    pub(super) async fn json(self: &Arc<Self>, recount: bool, names_keys: bool) -> String {
+    pub(super) async fn json(
+        self: &Arc<Self>,
+        shared: &Shared,
+        recount: bool,
+        viewer: OverviewViewer,
+    ) -> String {
         let ((), store) = futures::future::join(self.renew_disk_figures(recount), self.ranges.status()).await;
         let mut overview = self.overview();
         if let Some(store) = store {
             overview.add_store(&store);
             self.ranges.complete(&mut overview.groups).await;
         }
-        if !names_keys {
-            withhold_from_problems(&mut overview.problems);
+        match viewer {
+            OverviewViewer::Operator => {}
+            OverviewViewer::StatusPage => withhold_keys(&mut overview.problems),
+            OverviewViewer::Tenant => withhold_from_problems(&mut overview.problems),
         }
+        let is_shown = |listed: &NodeDisks| listed.disks.len() > 1 || listed.refill_summary.is_some();
+        let value_disks = (viewer != OverviewViewer::Tenant).then(|| disks::list(shared)).filter(is_shown);
         let separate_values_from_bytes = Some(self.store.options().separate_bytes_min);
-        let document =
-            OverviewDocument { overview, separate_values_from_bytes, backups: self.backups.ages() };
+        let document = OverviewDocument {
+            overview,
+            separate_values_from_bytes,
+            backups: self.backups.ages(),
+            value_disks,
+        };
         // Texts and finite numbers can always be encoded.
         serde_json::to_string(&document).unwrap_or_default()
     }
@@ -178,7 +203,7 @@ impl Overviews {
         let (health, mut members) = self.raft.last_health();
         let own = members.iter_mut().find(|own| own.id == health.node_id);
         if let Some((own, disk)) = own.zip(figures.disk.as_ref()) {
-            own.disk_bytes = Some(disk.bytes);
+            own.disk_bytes = Some(disk.bytes + used_bytes(&self.store));
         }
         let job = |work: Arc<kv_lsm::WorkProgress>| JobOverview {
             kind: work.kind.clone(),

@@ -59,9 +59,8 @@ impl Default for UploadLimits {
 }
 
 pub(crate) fn upload_space(shared: &Shared) -> UploadSpace {
-    let (free_bytes, put_free_min) = shared.disk.bytes();
     let UploadLimits { bytes_max, multiparts_max, .. } = shared.uploads.limits;
-    UploadSpace { bytes_max, multiparts_max, free_bytes: free_bytes.saturating_sub(put_free_min) }
+    UploadSpace { bytes_max, multiparts_max, free_bytes: shared.disk.free_for_puts() }
 }
 
 /// `value_bytes`: stored bytes of the upload to which the refused write adds a part.
