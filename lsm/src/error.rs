@@ -98,6 +98,11 @@ pub(crate) fn without_key(why: &str) -> &str {
     why.split_once(OF_KEY).map_or(why, |(damage, _)| damage)
 }
 
+/// Returns the description of a cold file whose object is missing.
+pub(crate) fn missing_object(file: u64) -> String {
+    format!("{}: its object {IS_MISSING}", kv_manifest::names::segment_name(file))
+}
+
 /// Returns true if the description of damage says that an object is missing.
 #[must_use]
 pub fn names_missing_object(why: &str) -> bool {

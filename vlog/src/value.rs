@@ -258,7 +258,8 @@ impl StoredValue {
     }
 
     /// Returns a range of a value in chunks, verified and uncompressed. It may be a slice of the body.
-    pub(crate) fn decode_range(&self, range: &Range<u64>) -> Result<Bytes, String> {
+    #[doc(hidden)]
+    pub fn decode_range(&self, range: &Range<u64>) -> Result<Bytes, String> {
         let table = self.chunk_table()?;
         let in_body = |offset: u64| (offset as usize).saturating_sub(self.head.len());
         let stored = table.stored_range(range);

@@ -113,7 +113,7 @@ pub(crate) struct ColdFiles {
     /// The same, but it never truncates a file that it deletes.
     unpaced: Arc<dyn Vfs>,
     pub(super) dir: PathBuf,
-    pub(super) clock: Arc<dyn Clock>,
+    pub clock: Arc<dyn Clock>,
     pub access: ObjectAccess,
     /// The same store, if it is a set of value disks.
     pub disks: Option<Arc<DiskSet>>,
@@ -242,6 +242,24 @@ impl ColdFiles {
 
     pub(crate) fn is_cold(&self, number: u64) -> bool {
         self.index.lock().get(number).is_some()
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.index.lock().count() as u64
+    }
+
+    pub(crate) fn is_any_lost(&self) -> bool {
+        self.index.lock().lost().len() > 0
+    }
+
+    /// Asks the object store for the object of a lost file. If it is whole, the file is no longer lost. Otherwise only the daily
+    /// listing would find that out. Value disks report their changes.
+    pub(crate) fn has_returned(&self, number: u64) -> Result<bool, ObjectError> {
+        let Some(file) = self.get(number).filter(|_| self.disks.is_none()) else { return Ok(false) };
+        let Ok(stub) = &file.stub else { return Ok(false) };
+        let is_whole = if_found(self.access.size(&stub.object_name()))? == Some(file.bytes);
+        self.index.lock().set_lost(&file, !is_whole);
+        Ok(is_whole)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

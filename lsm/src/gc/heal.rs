@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use kv_vfs::Patience;
 
 use super::job::GcJob;
 use super::losses::list_lost_values;
+use super::refill::is_refilled;
 use super::repairs::{DamagedValue, is_lost};
 use super::usage::{Eligibility, eligibility};
 use crate::cold::access::waiting;
@@ -20,8 +20,41 @@ use crate::read::values::{ScanItem, ScanRange};
 use crate::store::view::Table;
 use crate::store::{ExportRecord, Store};
 
-/// Maximum bytes of live values in a lost object that is written anew. Their copies are in memory meanwhile.
-const LOST_OBJECT_BYTES_MAX: u64 = 192 << 20;
+/// Maximum bytes of live values in a file with a damaged stub that is written anew. Their copies are in memory meanwhile.
+const COLD_COPIES_BYTES_MAX: u64 = 192 << 20;
+
+/// Returns a number that rises with each value that a read lists: see [`DamagedValue::serial`].
+#[must_use]
+pub fn listed_values(store: &Store) -> u64 {
+    store.shared.gc_state.repairs.listed()
+}
+
+/// Returns true if the newest version of a key, or a kept version, has this value.
+pub(super) fn is_current(store: &Store, lost: &DamagedValue) -> Result<bool, StoreError> {
+    let has_it = |newest: ScanItem| {
+        let mut parts = newest.parts().into_iter().flat_map(PartPointers::iter);
+        newest.record_name().1 == lost.revision || parts.any(|part| part.seq == lost.revision)
+    };
+    let object = object_of(&lost.owner).unwrap_or_else(|| lost.owner.clone());
+    if store.find(&object)?.is_some_and(has_it) {
+        return Ok(true);
+    }
+    for kept in store.scan(history_of(&object))? {
+        if has_it(kept?) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Compacts the keys of all tables that point to these segments, which drops their overwritten values.
+pub(super) fn compact_pointers_to(store: &Store, segments: &BTreeSet<u64>) -> Result<(), StoreError> {
+    let tables = store.shared.tree.view().tables.clone();
+    let points_to = |table: &&Arc<Table>| store.shared.manifest.may_point_to(table.meta.id, segments);
+    let range = KeyRange::hull(tables.iter().filter(points_to).map(|table| &table.meta));
+    drop(tables);
+    range.map_or(Ok(()), |range| store.compact_range(&ScanRange::through(&range.smallest, &range.largest)))
+}
 
 impl Store {
     /// Returns the values that reads could not read, and of which there is no copy yet. Those in cold files come last:
@@ -48,32 +81,28 @@ impl Store {
     /// # Errors
     /// [`StoreError::Received`] if it is another version, or damaged itself.
     pub fn add_copy(&self, damaged: &DamagedValue, copy: ExportRecord) -> Result<(), StoreError> {
-        let wrong = |why: &str| StoreError::Received(format!("the copy of a damaged value: {why}"));
-        if (&copy.key, copy.seq) != (&damaged.key, damaged.revision) {
-            return Err(wrong("it is another version"));
-        }
-        let value = damaged.replacement(copy.value, self.options().compression).map_err(|why| wrong(&why))?;
-        self.shared.gc_state.repairs.add(damaged, value);
+        self.shared.gc_state.repairs.add(damaged, damaged.verified(copy, self.options().compression)?);
         Ok(())
     }
 
     /// Writes the damaged files of values anew, with the copies in place of damaged values. Returns the number of files.
     /// Files that value GC cannot take yet stay as they are, and so do files with lost values of which there is no copy:
     /// call this again later. The same holds for cold files while the object store fails: an outage heals nothing.
+    /// Files whose objects are missing need a [`FileRefiller`](super::FileRefiller).
     ///
     /// # Errors
     /// A failed write.
     pub fn repair_files(&self) -> Result<usize, StoreError> {
         let mut repaired = 0;
         let (cold, mut files) = (&self.shared.cold.files, self.files_to_repair());
-        let is_unreadable = |cold: Arc<ColdFile>| cold.is_lost.load(Ordering::Relaxed) || cold.stub.is_err();
+        let is_unreadable = |cold: Arc<ColdFile>| cold.stub.is_err();
         files.retain(|file| {
-            !cold.get(*file).is_some_and(is_unreadable) || self.live_bytes_in(*file) <= LOST_OBJECT_BYTES_MAX
+            !cold.get(*file).is_some_and(is_unreadable) || self.live_bytes_in(*file) <= COLD_COPIES_BYTES_MAX
         });
         // Any damage of an object may concern all its values.
         let longest =
             files.iter().filter(|file| cold.is_cold(**file)).map(|file| self.live_bytes_in(*file)).max();
-        self.shared.gc_state.repairs.set_extra_bytes(longest.unwrap_or(0).min(LOST_OBJECT_BYTES_MAX));
+        self.shared.gc_state.repairs.set_extra_bytes(longest.unwrap_or(0).min(COLD_COPIES_BYTES_MAX));
         for file in files {
             let result = match cold.is_cold(file) {
                 true if cold.read_failure.get().is_some() => continue,
@@ -95,15 +124,22 @@ impl Store {
         Ok(repaired)
     }
 
-    fn live_bytes_in(&self, file: u64) -> u64 {
+    pub(super) fn live_bytes_in(&self, file: u64) -> u64 {
         let parts = self.shared.manifest.parts.last();
         self.shared.manifest.with_state(|state| parts.live_bytes_in(state, file))
     }
 
-    /// Returns the files in which a read, a verification or value GC has found damage. Forgets the damage of files that
-    /// were deleted meanwhile.
+    /// Returns the files in which a read, a verification or value GC has found damage, without those of the refill.
+    /// Forgets the damage of files that were deleted meanwhile, and of objects that have returned.
     pub(super) fn files_to_repair(&self) -> BTreeSet<u64> {
         let gc = &self.shared.gc_state;
+        let cold = &self.shared.cold.files;
+        let mut returned = gc.repairs.segments();
+        let file_of =
+            |segment: &u64| self.shared.manifest.with_state(|state| Some(state.segments.get(segment)?.file));
+        let is_missing = |file| cold.get(file).is_some_and(|file| !file.is_readable());
+        returned.retain(|segment| !file_of(segment).is_some_and(is_missing));
+        gc.repairs.forget_missing(&returned);
         let (segments, mut files) = (gc.repairs.segments(), gc.damaged_files());
         let (dropped, deleted) = self.shared.manifest.with_state(|state| {
             let deleted: BTreeSet<u64> =
@@ -115,24 +151,15 @@ impl Store {
         gc.repairs.forget(dropped.into_iter());
         gc.forget_damage(&deleted);
         gc.repairs.retain_searches(|file| files.contains(&file));
+        files.retain(|file| !cold.get(*file).is_some_and(|file| is_refilled(&file)));
         files
     }
 
     /// Returns true if one of these segments has the newest value of a key or a kept version, which is listed as lost.
     fn awaits_copy(&self, segments: &BTreeSet<u64>) -> Result<bool, StoreError> {
         for lost in self.lost_values().iter().filter(|lost| segments.contains(&lost.segment())) {
-            let has_it = |newest: ScanItem| {
-                let mut parts = newest.parts().into_iter().flat_map(PartPointers::iter);
-                newest.record_name().1 == lost.revision || parts.any(|part| part.seq == lost.revision)
-            };
-            let object = object_of(&lost.owner).unwrap_or_else(|| lost.owner.clone());
-            if self.find(&object)?.is_some_and(has_it) {
+            if is_current(self, lost)? {
                 return Ok(true);
-            }
-            for kept in self.scan(history_of(&object))? {
-                if has_it(kept?) {
-                    return Ok(true);
-                }
             }
         }
         Ok(false)
@@ -162,15 +189,7 @@ impl Store {
         if !state.repairs.may_compact_for(file, self.shared.clock.monotonic()) {
             return Err(error);
         }
-        let view = self.shared.tree.view();
-        let points_to_file =
-            |table: &&Arc<Table>| self.shared.manifest.may_point_to(table.meta.id, &segments);
-        let Some(range) = KeyRange::hull(view.tables.iter().filter(points_to_file).map(|table| &table.meta))
-        else {
-            return Err(error);
-        };
-        drop(view);
-        self.compact_range(&ScanRange::through(&range.smallest, &range.largest))?;
+        compact_pointers_to(self, &segments)?;
         collect()
     }
 

@@ -21,8 +21,9 @@ use kv_vlog::{
     Codec, RemapEntry, SegmentCatalog, SegmentIdentity, SegmentSummary, ValueReader, ValueRecord,
     ValueSegmentWriter,
 };
+use parking_lot::Mutex;
 
-use super::references::LiveReferences;
+use super::references::{LiveReferences, ReferenceCache};
 use super::repairs::ValueCopy;
 use super::state::{FileReservation, GcStats};
 use super::usage::{Eligibility, eligibility};
@@ -106,7 +107,7 @@ struct ValueToMove {
     location: ValueLocation,
     /// Length of the record; `None` unless its header was read to sort it.
     length: Option<NonZeroU32>,
-    /// Offset in the new file.
+    /// Offset in the new file; 0 until the value is written.
     to: u32,
     /// Offset of its key in `GcJob::keys`.
     key_at: u32,
@@ -124,6 +125,15 @@ enum JobPhase {
 
 impl GcJob {
     pub(crate) fn begin(shared: &Arc<StoreInner>, files: &[u64]) -> Result<Self, StoreError> {
+        Self::begin_with(shared, files, shared.gc_state.references.clone())
+    }
+
+    /// Begins a job that finds the references to its files in this cache.
+    pub(super) fn begin_with(
+        shared: &Arc<StoreInner>,
+        files: &[u64],
+        cache: Arc<Mutex<ReferenceCache>>,
+    ) -> Result<Self, StoreError> {
         shared.check()?;
         let began = shared.clock.monotonic();
         let files: BTreeSet<u64> = files.iter().copied().collect();
@@ -147,7 +157,7 @@ impl GcJob {
             let bytes = reader.file_bytes()?;
             victims.push(Victim { file, bytes, segments, reader });
         }
-        let live_references = LiveReferences::of(shared, &tables, segments, taken)?;
+        let live_references = LiveReferences::of(shared, cache, &tables, segments, taken)?;
         let parts = shared.manifest.parts.last();
         let live_bytes: u64 = shared
             .manifest
@@ -484,6 +494,52 @@ impl GcJob {
             tree.view().active.insert(&head.key, tree.newest_read_point().seq, value);
         }
         Ok(())
+    }
+}
+
+/// A job for one file that cannot be read. Its caller supplies the values, in any order, instead of calling [`GcJob::step`].
+impl GcJob {
+    /// Returns the number of live values. They are numbered in the order of the file.
+    pub(super) fn values(&self) -> usize {
+        self.values.len()
+    }
+
+    /// Returns the number of the live value to which a pointer leads, if there is one.
+    pub(super) fn number_of(&self, segment: u64, offset: u32) -> Result<Option<usize>, StoreError> {
+        let Some(victim) = self.victims.first() else { return Ok(None) };
+        let at = victim.reader.offset_of(segment, offset)?;
+        Ok(at.and_then(|at| self.values.binary_search_by_key(&at, |value| value.location.at).ok()))
+    }
+
+    /// Writes a verified value.
+    pub(super) fn supply(&mut self, number: usize, copy: ValueCopy) -> Result<(), StoreError> {
+        self.shared.check()?;
+        let length = (OP_HEADER_BYTES as usize + copy.key.len() + copy.value.stored_bytes()) as u64;
+        let to = self.write_value(copy)?;
+        if let Some(value) = self.values.get_mut(number) {
+            value.to = to;
+        }
+        self.done.values += 1;
+        self.progress.advance(length);
+        Ok(())
+    }
+
+    /// Returns the copy of a value that a read had fetched when the job began.
+    pub(super) fn take_copy(&mut self, number: usize) -> Option<ValueCopy> {
+        self.copies.remove(&self.values.get(number)?.location)
+    }
+
+    /// Ends the job without the values that were not supplied. It is cancelled if anything still points to one of them.
+    pub(super) fn finish_supplied(mut self) -> Result<GcStats, StoreError> {
+        let left_out =
+            BTreeSet::from_iter(self.values.extract_if(.., |value| value.to == 0).map(|it| it.location));
+        if !left_out.is_empty() {
+            let references = self.located_references.extract_if(.., |it| left_out.contains(&it.location));
+            let references = BTreeSet::from_iter(references.map(|it| (it.segment, it.from)));
+            self.live_references.retain(|segment, offset| !references.contains(&(segment, offset)));
+        }
+        self.phase = JobPhase::Copied;
+        self.finish()
     }
 }
 

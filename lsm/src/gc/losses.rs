@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use kv_vfs::Patience;
 
+use super::refill::lost_files;
 use super::repairs::{ValueName, is_lost};
 use crate::cold::access::waiting;
 use crate::compaction::damage::TableDamage;
@@ -31,27 +32,11 @@ pub fn search_damaged_files(store: &Store) -> Result<(), StoreError> {
     if files.is_empty() { Ok(()) } else { waiting(Patience::Client, || list_lost_values(store, &files)) }
 }
 
-/// Lists the values of the files that no value disk has, in one pass. Does nothing while a disk is absent: it may return.
-/// For a store without other replicas, which no refill helps.
-///
-/// # Errors
-/// A damaged table; a failed read.
-pub fn search_missing_files(store: &Store) -> Result<(), StoreError> {
-    let cold = &store.shared.cold.files;
-    let files: BTreeSet<u64> = cold.lost().iter().map(|file| file.number).collect();
-    if files.is_empty() || cold.disks.as_ref().is_none_or(|disks| disks.is_any_absent()) {
-        return Ok(());
-    }
-    waiting(Patience::Client, || list_lost_values(store, &files))
-}
-
 /// Returns true if [`Store::lost_values`] has the lost values of all files with known damage.
 #[must_use]
 pub fn lists_all_lost_values(store: &Store) -> bool {
-    store
-        .files_to_repair()
-        .into_iter()
-        .all(|file| store.shared.gc_state.repairs.search_of(file) == Some(true))
+    let mut files = store.files_to_repair().into_iter().chain(lost_files(store));
+    files.all(|file| store.shared.gc_state.repairs.search_of(file) == Some(true))
 }
 
 /// Finds the lost versions of one table, and reads all of it. `None` if the table is obsolete.

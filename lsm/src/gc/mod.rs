@@ -11,6 +11,7 @@
 
 mod backlog;
 pub(crate) mod cold_backlog;
+mod copies;
 mod decide;
 mod disk_usage;
 mod freeable;
@@ -19,6 +20,7 @@ pub(crate) mod job;
 mod losses;
 pub(crate) mod parts;
 mod references;
+mod refill;
 pub(crate) mod repairs;
 mod schedule;
 mod single;
@@ -40,9 +42,13 @@ pub use disk_usage::{options_for_urgency, options_when_idle};
 #[doc(hidden)]
 pub use freeable::freeable_bytes;
 #[doc(hidden)]
-pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files, search_missing_files};
+pub use heal::listed_values;
+#[doc(hidden)]
+pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files};
 #[doc(hidden)]
 pub use parts::Live;
+#[doc(hidden)]
+pub use refill::{FetchOutcome, FileRefiller, RefillStep, are_most_missing};
 #[doc(hidden)]
 pub use single::collect_segment;
 #[doc(hidden)]

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kv_vfs::planted_bug;
+use parking_lot::Mutex;
 
 use super::decide::{Candidate, SpaceLimits, garbage_ratio};
 use super::usage::{Eligibility, FileUsage};
@@ -32,6 +33,11 @@ pub(super) struct ReferenceCache {
 }
 
 impl ReferenceCache {
+    /// Returns a cache that covers these segments.
+    pub(super) fn of(segments: BTreeSet<u64>) -> Self {
+        Self { segments, tables: BTreeMap::new() }
+    }
+
     /// Makes the cache cover the files of the next job. If it does not yet, it begins anew with these and the next best files.
     pub(super) fn cover(&mut self, files: &[u64], candidates: &[Candidate], limits: &SpaceLimits) {
         let usages = candidates.iter().map(|candidate| &candidate.usage);
@@ -52,7 +58,7 @@ impl ReferenceCache {
         );
         let segments =
             next.into_iter().chain(best).flat_map(|usage| usage.segments.iter().copied()).collect();
-        *self = Self { segments, tables: BTreeMap::new() };
+        *self = Self::of(segments);
     }
 
     /// Returns the references of a table to these segments.
@@ -99,6 +105,7 @@ fn read_references(
 /// References in tables and memtables that point to the segments of a GC job.
 #[derive(Debug, Default)]
 pub(super) struct LiveReferences {
+    cache: Arc<Mutex<ReferenceCache>>,
     segments: BTreeSet<u64>,
     /// Offsets by segment, ascending and without duplicates.
     offsets: BTreeMap<u64, Vec<u32>>,
@@ -111,15 +118,16 @@ impl LiveReferences {
     /// `taken`: the pointers that memtables had taken into these segments, as of these tables.
     pub(super) fn of(
         store: &StoreInner,
+        cache: Arc<Mutex<ReferenceCache>>,
         tables: &Levels,
         segments: BTreeSet<u64>,
         taken: Vec<(u64, u32)>,
     ) -> Result<Self, StoreError> {
-        let mut found = Self { segments, ..Self::default() };
+        let mut found = Self { cache, segments, ..Self::default() };
         for (segment, offset) in taken {
             found.offsets.entry(segment).or_default().push(offset);
         }
-        store.gc_state.references.lock().forget_other_tables(tables);
+        found.cache.lock().forget_other_tables(tables);
         for table in searched_tables(tables) {
             found.tables.insert(table.meta.id);
             for (segment, offsets) in found.references(store, table)? {
@@ -134,7 +142,7 @@ impl LiveReferences {
     }
 
     fn references(&self, store: &StoreInner, table: &Table) -> Result<TableReferences, StoreError> {
-        store.gc_state.references.lock().references(&store.manifest, table, &self.segments)
+        self.cache.lock().references(&store.manifest, table, &self.segments)
     }
 
     /// Returns all references as pairs of segment and offset.
@@ -161,6 +169,14 @@ impl LiveReferences {
         }
         let taken = store.tree.taken_pointers.in_segments(&self.segments);
         Ok(taken.into_iter().find(|(segment, offset)| !self.has(*segment, *offset)))
+    }
+
+    /// Forgets the references for which `keep` returns false. [`Self::find_new`] then finds those that still exist.
+    pub(super) fn retain(&mut self, keep: impl Fn(u64, u32) -> bool) {
+        for (segment, offsets) in &mut self.offsets {
+            offsets.retain(|offset| keep(*segment, *offset));
+        }
+        self.tables.clear();
     }
 
     fn has(&self, segment: u64, offset: u32) -> bool {

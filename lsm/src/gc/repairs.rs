@@ -6,30 +6,39 @@
 //! repair_files            a GC job writes the file anew, with the copies in place of the damaged values
 //! ```
 //! If the process ends in between, a later read finds the damage again.
+//!
+//! After the loss of a disk, reads meet missing objects all the time. These values have a list and memory of their own, so
+//! they displace no other repair. Their copies only serve reads: the [refill](super::refill) writes the files anew.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_vfs::is_bad_sector;
+use kv_vfs::{is_bad_sector, planted_bug};
 use kv_vlog::format::OP_HEADER_BYTES;
-use kv_vlog::{Compression, StoredValue, Vlog};
+use kv_vlog::{Codec, Compression, StoredValue, Vlog};
 use parking_lot::Mutex;
 
-use crate::error::StoreError;
+use super::copies::ValueCopies;
+use crate::error::{StoreError, names_missing_object};
 use crate::key::{Seq, ValuePointer, pointer};
-use crate::store::ExportValue;
+use crate::store::{ExportRecord, ExportValue};
 
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;
 /// Maximum memory for copies in bytes. A longer copy is kept alone.
 const COPIES_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of values in missing objects that reads wait for. A further one displaces the oldest.
+const WANTED_MAX: usize = 4_096;
+/// Maximum memory for the copies of such values, in bytes.
+const MISSING_BYTES_MAX: u64 = 192 << 20;
 
 /// Time between two compactions for the same damaged file.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Location of a value, as tables name it: segment and offset.
-type Location = (u64, u32);
+pub(super) type Location = (u64, u32);
 
 /// A value that this store cannot read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +54,10 @@ pub struct DamagedValue {
     record_bytes: u32,
     /// The error of the read.
     why: String,
+    /// True if the whole object of the value is missing.
+    is_missing: bool,
+    /// Number of values that were listed up to this one.
+    serial: u64,
 }
 
 /// Name of a value record, as in a [`DamagedValue`].
@@ -78,8 +91,13 @@ pub(crate) struct Repairs(Mutex<State>);
 struct State {
     /// Values without a copy.
     damaged: BTreeMap<Location, DamagedValue>,
-    copies: BTreeMap<Location, ValueCopy>,
-    copies_bytes: u64,
+    /// Values in missing objects that reads have met. They count as damage only once the refill has found no copy.
+    wanted: BTreeMap<Location, DamagedValue>,
+    copies: ValueCopies,
+    /// Copies of values in missing objects.
+    missing_copies: ValueCopies,
+    /// Number of values that were listed so far.
+    listed: u64,
     /// Memory for copies besides [`COPIES_BYTES_MAX`], in bytes.
     extra_bytes: u64,
     /// Damaged files for which a compaction was run, and when.
@@ -89,17 +107,58 @@ struct State {
 }
 
 impl DamagedValue {
+    /// Returns a value of a missing object, which no read has met.
+    pub(super) fn missing(name: ValueName<'_>, location: Location, record_bytes: u32) -> Self {
+        let key = Bytes::copy_from_slice(name.key);
+        let owner = if name.owner == name.key { key.clone() } else { Bytes::copy_from_slice(name.owner) };
+        let revision = name.revision;
+        Self { key, revision, owner, location, record_bytes, why: String::new(), is_missing: true, serial: 0 }
+    }
+
+    /// Returns the length of the record in bytes.
+    #[must_use]
+    pub fn record_bytes(&self) -> u64 {
+        self.record_bytes.into()
+    }
+
+    /// Returns true if the whole object of the value is missing.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        self.is_missing
+    }
+
+    /// Returns the number that [`listed_values`](crate::gc::listed_values) had once this value was listed.
+    #[must_use]
+    pub fn serial(&self) -> u64 {
+        self.serial
+    }
+
     pub(super) fn segment(&self) -> u64 {
         self.location.0
     }
 
+    pub(super) fn location(&self) -> Location {
+        self.location
+    }
+
+    /// Verifies the record that another replica has sent, and returns it as this store had it.
+    pub(super) fn verified(
+        &self,
+        sent: ExportRecord,
+        compression: Compression,
+    ) -> Result<ValueCopy, StoreError> {
+        let wrong = |why: &str| StoreError::Received(format!("the copy of a damaged value: {why}"));
+        let is_revision = sent.seq == self.revision || planted_bug::is("copy of another revision accepted");
+        if sent.key != self.key || !is_revision {
+            return Err(wrong("it is another version"));
+        }
+        let value = self.replacement(sent.value, compression).map_err(|why| wrong(&why))?;
+        Ok(ValueCopy { key: self.key.clone(), seq: self.revision, value })
+    }
+
     /// Returns the stored form of a copy that can replace the record. Pointers have the length of the record, so the copy
     /// must be compressed and cut as the original was. A node has either `compression` of its own, the default, or none.
-    pub(super) fn replacement(
-        &self,
-        copy: ExportValue,
-        compression: Compression,
-    ) -> Result<StoredValue, String> {
+    fn replacement(&self, copy: ExportValue, compression: Compression) -> Result<StoredValue, String> {
         let fits = |stored: &StoredValue| {
             OP_HEADER_BYTES as usize + self.key.len() + stored.stored_bytes() == self.record_bytes as usize
         };
@@ -135,24 +194,71 @@ fn location(at: &ValuePointer) -> Location {
     (at.segment, at.offset)
 }
 
+impl State {
+    fn next_serial(&mut self) -> u64 {
+        self.listed += 1;
+        self.listed
+    }
+
+    fn copy_at(&self, location: Location) -> Option<&ValueCopy> {
+        self.copies.get(location).or_else(|| self.missing_copies.get(location))
+    }
+}
+
 impl Repairs {
     /// Lists a value that cannot be read.
-    pub(crate) fn list(
-        &self,
-        ValueName { key, revision, owner }: ValueName<'_>,
-        at: &ValuePointer,
-        error: &StoreError,
-    ) {
-        let mut state = self.0.lock();
+    pub(crate) fn list(&self, name: ValueName<'_>, at: &ValuePointer, error: &dyn std::fmt::Display) {
+        let why = error.to_string();
+        let is_missing = names_missing_object(&why);
         let location = location(at);
-        // After a join, other replicas find a part only by its joined value. So this owner replaces the key of the part.
-        let is_listed = state.damaged.contains_key(&location);
-        if is_listed && owner != key || !is_listed && state.damaged.len() < DAMAGED_MAX {
-            let [key, owner] = [key, owner].map(Bytes::copy_from_slice);
-            let why = error.to_string();
-            let damaged = DamagedValue { key, revision, owner, location, record_bytes: at.length, why };
-            state.damaged.insert(location, damaged);
+        let state = &mut *self.0.lock();
+        let serial = state.next_serial();
+        if let Some(listed) = state.damaged.get_mut(&location).or_else(|| state.wanted.get_mut(&location)) {
+            // After a join, other replicas find a part only by its joined value. So this owner replaces the key of the part.
+            if name.owner != name.key && listed.owner != name.owner {
+                listed.owner = Bytes::copy_from_slice(name.owner);
+                listed.serial = serial;
+            }
+            return;
         }
+        let value =
+            DamagedValue { why, is_missing, serial, ..DamagedValue::missing(name, location, at.length) };
+        if is_missing {
+            if state.wanted.len() >= WANTED_MAX
+                && let Some(oldest) =
+                    state.wanted.values().min_by_key(|value| value.serial).map(|it| it.location)
+            {
+                state.wanted.remove(&oldest);
+            }
+            state.wanted.insert(location, value);
+        } else if state.damaged.len() < DAMAGED_MAX {
+            state.damaged.insert(location, value);
+        }
+    }
+
+    /// Lists a value of a missing object as damage, because no other replica has it. Returns false if the list has no space.
+    pub(super) fn list_lacking(&self, value: &DamagedValue, why: &str) -> bool {
+        let state = &mut *self.0.lock();
+        // The other half stays free for damage that can be repaired.
+        let has_space = state.damaged.len() < DAMAGED_MAX / 2;
+        if has_space {
+            let value = DamagedValue { why: why.into(), serial: state.next_serial(), ..value.clone() };
+            state.wanted.remove(&value.location);
+            state.damaged.insert(value.location, value);
+        }
+        has_space || state.damaged.contains_key(&value.location)
+    }
+
+    /// Removes the values of these segments from the damage, unless `keep` returns true for their revision.
+    pub(super) fn retain_damaged(&self, segments: &BTreeSet<u64>, keep: impl Fn(Seq) -> bool) {
+        self.0
+            .lock()
+            .damaged
+            .retain(|(segment, _), value| !segments.contains(segment) || keep(value.revision));
+    }
+
+    pub(super) fn listed(&self) -> u64 {
+        self.0.lock().listed
     }
 
     /// Returns true if values of past revisions may be listed. Perhaps no replica has them, so they leave half of the list to
@@ -189,7 +295,8 @@ impl Repairs {
 
     /// Returns the values without a copy.
     pub(super) fn without_copy(&self) -> Vec<DamagedValue> {
-        self.0.lock().damaged.values().cloned().collect()
+        let state = self.0.lock();
+        state.damaged.values().chain(state.wanted.values()).cloned().collect()
     }
 
     /// Returns the errors of the listed values.
@@ -197,14 +304,30 @@ impl Repairs {
         self.0.lock().damaged.values().map(|damaged| damaged.why.clone()).collect()
     }
 
-    /// Returns the copy of a value, uncompressed.
-    pub(crate) fn copy_of(&self, revision: Seq, at: &ValuePointer) -> Option<Bytes> {
-        let copy = self.0.lock().copies.get(&location(at)).filter(|copy| copy.seq == revision)?.value.clone();
-        copy.decode().ok()
+    /// Returns the copy of a value as it is stored.
+    pub(crate) fn stored_copy(&self, revision: Seq, at: &ValuePointer) -> Option<StoredValue> {
+        Some(self.0.lock().copy_at(location(at)).filter(|copy| copy.seq == revision)?.value.clone())
+    }
+
+    /// Returns the copy of a value, uncompressed, or the bytes in `range`, which must be within the value.
+    pub(crate) fn copy_of(
+        &self,
+        revision: Seq,
+        at: &ValuePointer,
+        range: Option<Range<u64>>,
+    ) -> Option<Bytes> {
+        let copy = self.stored_copy(revision, at)?;
+        match range {
+            None => copy.decode().ok(),
+            Some(range) if range.is_empty() => Some(Bytes::new()),
+            Some(range) if range.end > copy.value_bytes => None,
+            Some(range) if copy.codec == Codec::Chunked => copy.decode_range(&range).ok(),
+            Some(range) => Some(copy.decode().ok()?.slice(range.start as usize..range.end as usize)),
+        }
     }
 
     pub(crate) fn has_copy(&self, revision: Seq, at: &ValuePointer) -> bool {
-        self.0.lock().copies.get(&location(at)).is_some_and(|copy| copy.seq == revision)
+        self.0.lock().copy_at(location(at)).is_some_and(|copy| copy.seq == revision)
     }
 
     /// Returns a value as it is stored, or its copy if it is damaged. Lists a damaged value that has no copy.
@@ -215,35 +338,30 @@ impl Repairs {
         at: &ValuePointer,
     ) -> Result<StoredValue, StoreError> {
         match log.read_stored_value(pointer(at), name.key, name.revision).map_err(StoreError::from) {
-            Err(error) if is_lost(&error) => {
-                let copy = self.copy_at(at.segment, at.offset).filter(|copy| copy.seq == name.revision);
-                copy.map(|copy| copy.value).ok_or(error).inspect_err(|error| self.list(name, at, error))
-            }
+            Err(error) if is_lost(&error) => self
+                .stored_copy(name.revision, at)
+                .ok_or(error)
+                .inspect_err(|error| self.list(name, at, error)),
             read => read,
         }
     }
 
     pub(super) fn copy_at(&self, segment: u64, offset: u32) -> Option<ValueCopy> {
-        self.0.lock().copies.get(&(segment, offset)).cloned()
+        self.0.lock().copy_at((segment, offset)).cloned()
     }
 
-    pub(super) fn add(&self, damaged: &DamagedValue, value: StoredValue) {
+    pub(super) fn add(&self, damaged: &DamagedValue, copy: ValueCopy) {
         let state = &mut *self.0.lock();
-        let bytes = value.stored_bytes() as u64;
-        while state.copies_bytes + bytes > COPIES_BYTES_MAX + state.extra_bytes
-            && let Some((_, removed)) = state.copies.pop_first()
-        {
-            state.copies_bytes -= removed.value.stored_bytes() as u64;
-        }
-        let copy = ValueCopy { key: damaged.key.clone(), seq: damaged.revision, value };
         state.damaged.remove(&damaged.location);
-        if let Some(replaced) = state.copies.insert(damaged.location, copy) {
-            state.copies_bytes -= replaced.value.stored_bytes() as u64;
+        state.wanted.remove(&damaged.location);
+        if damaged.is_missing {
+            state.missing_copies.add(damaged.location, copy, MISSING_BYTES_MAX);
+        } else {
+            state.copies.add(damaged.location, copy, COPIES_BYTES_MAX + state.extra_bytes);
         }
-        state.copies_bytes += bytes;
     }
 
-    /// Sets the additional memory for copies. A lost object needs copies of all its values at once.
+    /// Sets the additional memory for copies. A damaged object or stub may need copies of all its values at once.
     pub(super) fn set_extra_bytes(&self, bytes: u64) {
         self.0.lock().extra_bytes = bytes;
     }
@@ -251,10 +369,18 @@ impl Repairs {
     /// Forgets the values of these segments, which are deleted: value GC has written the live ones anew.
     pub(crate) fn forget(&self, segments: impl Iterator<Item = u64>) {
         let segments: BTreeSet<u64> = segments.collect();
+        self.forget_missing(&segments);
         let state = &mut *self.0.lock();
         state.damaged.retain(|(segment, _), _| !segments.contains(segment));
-        state.copies.retain(|(segment, _), _| !segments.contains(segment));
-        state.copies_bytes = state.copies.values().map(|copy| copy.value.stored_bytes() as u64).sum();
+        state.copies.forget(&segments);
+    }
+
+    /// Forgets that the object of these segments was missing.
+    pub(super) fn forget_missing(&self, segments: &BTreeSet<u64>) {
+        let state = &mut *self.0.lock();
+        state.damaged.retain(|(segment, _), value| !value.is_missing || !segments.contains(segment));
+        state.wanted.retain(|(segment, _), _| !segments.contains(segment));
+        state.missing_copies.forget(segments);
     }
 
     /// Returns true if no compaction was run for this file lately, and notes that one is run now.
@@ -271,7 +397,8 @@ impl Repairs {
     /// Returns the segments with listed values or copies.
     pub(super) fn segments(&self) -> BTreeSet<u64> {
         let state = self.0.lock();
-        state.damaged.keys().chain(state.copies.keys()).map(|(segment, _)| *segment).collect()
+        let listed = state.damaged.keys().chain(state.wanted.keys()).map(|(segment, _)| *segment);
+        listed.chain(state.copies.segments()).chain(state.missing_copies.segments()).collect()
     }
 }
 
@@ -296,6 +423,8 @@ mod tests {
                 location: (1, 4096),
                 record_bytes: OP_HEADER_BYTES + 1 + original.stored_bytes() as u32,
                 why: String::new(),
+                is_missing: false,
+                serial: 0,
             };
             let stored = forms.iter().cloned().map(ExportValue::Stored);
             for copy in stored.chain([ExportValue::Inline(value.clone(), Expiry::NEVER)]) {

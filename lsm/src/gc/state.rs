@@ -31,7 +31,7 @@ pub(crate) struct GcState {
     pub(super) damaged: Mutex<BTreeMap<u64, String>>,
     pub(super) file_ages: Mutex<FileAges>,
     /// Lock order: after `StoreInner::file_set_lock`, before the manifest.
-    pub(super) references: Mutex<ReferenceCache>,
+    pub(super) references: Arc<Mutex<ReferenceCache>>,
     pub(crate) usage_tracker: DiskUsageTracker,
     pub(crate) obsolete_files: ObsoleteFiles,
     /// Has one further reference for each [`crate::HeldValue`].
@@ -169,6 +169,8 @@ struct ReservationState {
     reserved: BTreeSet<u64>,
     /// Files that GC will collect after the running compactions. Later compactions redirect no pointers to them.
     awaiting_compaction: BTreeSet<u64>,
+    /// The same for the refill.
+    awaiting_refill: BTreeSet<u64>,
     /// For each [`PointerRewriter`], by its number: the files to which it redirects no pointers.
     rewriters: BTreeMap<u64, BTreeSet<u64>>,
     /// Number of the last [`PointerRewriter`].
@@ -214,8 +216,8 @@ impl FileReservations {
         let (number, left_alone) = {
             let mut state = self.0.lock();
             state.last += 1;
-            let left_alone: BTreeSet<u64> =
-                state.reserved.union(&state.awaiting_compaction).copied().collect();
+            let awaiting = state.awaiting_compaction.iter().chain(&state.awaiting_refill);
+            let left_alone: BTreeSet<u64> = state.reserved.iter().chain(awaiting).copied().collect();
             let number = state.last;
             state.rewriters.insert(number, left_alone.clone());
             (number, left_alone)
@@ -232,6 +234,11 @@ impl FileReservations {
     /// Replaces the set of files that GC will collect after the running compactions.
     pub(super) fn set_awaiting_compaction(&self, files: BTreeSet<u64>) {
         self.0.lock().awaiting_compaction = files;
+    }
+
+    /// Replaces the set of files that the refill will write anew next.
+    pub(super) fn set_awaiting_refill(&self, files: BTreeSet<u64>) {
+        self.0.lock().awaiting_refill = files;
     }
 
     pub(super) fn is_reserved(&self, file: u64) -> bool {

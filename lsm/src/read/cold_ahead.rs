@@ -132,6 +132,11 @@ impl Store {
     #[must_use]
     pub fn read_ahead(&self, mut items: Vec<ScanItem>, value_bytes_max: u64) -> ColdReadAhead {
         items.retain(|item| ColdReadAhead::reads_whole(item, value_bytes_max));
+        if self.shared.cold.files.is_any_lost() {
+            for item in &items {
+                self.values.list_missing(item, &self.shared.cold.files);
+            }
+        }
         let upcoming = Upcoming { items: items.into(), ..Upcoming::default() };
         let threads = self.prefetcher.downloads.clone();
         ColdReadAhead { upcoming, ..ColdReadAhead::new(ColdReader::Page, self.values.clone(), threads) }

@@ -10,7 +10,8 @@ use kv_vfs::Tally;
 use kv_vlog::{ChunkedRecord, Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
 
 use super::value_cache::{CachedValues, ValueCacheStats};
-use crate::error::StoreError;
+use crate::cold::files::ColdFiles;
+use crate::error::{StoreError, missing_object};
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::gc::repairs::{Repairs, ValueName, is_lost};
 use crate::input::{AsKey, KeyBounds};
@@ -423,12 +424,37 @@ impl ValueLoader {
         error: StoreError,
     ) -> Result<Bytes, StoreError> {
         if is_lost(&error) {
-            match self.repairs.copy_of(name.revision, at) {
-                Some(copy) => return Ok(part(&copy, range)),
+            match self.repairs.copy_of(name.revision, at, range) {
+                Some(copy) => return Ok(copy),
                 None => self.repairs.list(name, at, &error),
             }
         }
         Err(error)
+    }
+
+    /// Lists the records of an item that are in missing objects, so that one round fetches those of many items.
+    pub(super) fn list_missing(&self, item: &ScanItem, files: &ColdFiles) {
+        let list = |name: ValueName<'_>, at: &ValuePointer| {
+            let file = self.locate_on_disk(at).and_then(|located| files.get(located.file_number()));
+            if let Some(file) = file.filter(|file| file.is_lost.load(Ordering::Relaxed))
+                && !self.is_cached(at)
+                && !self.repairs.has_copy(name.revision, at)
+            {
+                self.repairs.list(name, at, &missing_object(file.number));
+            }
+        };
+        match (item.parts(), &item.slot) {
+            (Some(parts), _) => {
+                for part in parts.iter() {
+                    list(ValueName { key: &part.key, revision: part.seq, owner: &item.key }, &part.pointer);
+                }
+            }
+            (None, InternalValue::Pointer(at, _)) => {
+                let (key, seq) = item.record_name();
+                list(ValueName::of(&key, seq), at);
+            }
+            (None, _) => {}
+        }
     }
 
     /// Finds the values that must be read from files: see [`Vlog::locate`].

@@ -36,6 +36,28 @@ pub struct RangeHash {
     pub hash: u64,
 }
 
+/// The record of a value or of a part, before it is read.
+pub(super) struct FoundRecord {
+    /// Key in the record.
+    pub key: Bytes,
+    pub seq: Seq,
+    /// Key of the object.
+    owner: Bytes,
+    pub slot: InternalValue,
+}
+
+impl FoundRecord {
+    /// Returns the record with the sequence number `seq`, if it has the value or a part of this version of `key`.
+    fn in_row(key: &Bytes, row: &StoredVersion, seq: Seq) -> Option<Self> {
+        if row.has_value_of(seq) {
+            return Some(Self { key: key.clone(), seq, owner: key.clone(), slot: row.value.clone() });
+        }
+        let part = row.extras.parts.as_ref()?.iter().find(|part| part.seq == seq)?;
+        let slot = InternalValue::Pointer(part.pointer, Expiry::NEVER);
+        Some(Self { key: shared_key(&part.key), seq, owner: key.clone(), slot })
+    }
+}
+
 impl StateExport {
     /// Returns the next page: existing keys after `after` in order, or from the first key on if it is `None`.
     /// A page has about `bytes_max` bytes of records, but at least one record. It is empty if there are no
@@ -193,11 +215,21 @@ impl StateExport {
     /// # Errors
     /// Damage; a failed read.
     pub fn version(&self, key: &Bytes, revision: Seq) -> Result<Option<ExportRecord>, StoreError> {
+        self.find_record(key, revision)?.map(|record| self.read_record(&record)).transpose()
+    }
+
+    pub(super) fn read_record(&self, record: &FoundRecord) -> Result<ExportRecord, StoreError> {
+        let name = ValueName { key: &record.key, revision: record.seq, owner: &record.owner };
+        Ok(ExportRecord { key: record.key.clone(), seq: record.seq, value: self.value(name, &record.slot)? })
+    }
+
+    /// Finds the record of [`StateExport::version`] in the tree.
+    pub(super) fn find_record(&self, key: &Bytes, revision: Seq) -> Result<Option<FoundRecord>, StoreError> {
         // The other replica may be at an earlier or a later entry, at which the version has another key.
         let key = &object_of(key).unwrap_or_else(|| key.clone());
-        let record_in = |row: &StoredVersion| self.record_in(key, row, revision).transpose();
+        let record_in = |row: &StoredVersion| FoundRecord::in_row(key, row, revision);
         if let Some(found) = self.view.find(key, revision)?.as_ref().and_then(record_in) {
-            return found.map(Some);
+            return Ok(Some(found));
         }
         let mut newest = Seq::MAX;
         for _ in 0..OWNER_VERSIONS_MAX {
@@ -206,7 +238,7 @@ impl StateExport {
                 break;
             };
             if let Some(found) = record_in(&owner) {
-                return found.map(Some);
+                return Ok(Some(found));
             }
             newest = owner.seq - 1;
         }
@@ -218,26 +250,7 @@ impl StateExport {
             found = record_in(&StoredVersion { seq: kept.revision, value: kept.value.clone(), extras });
             found.is_none()
         })?;
-        found.transpose()
-    }
-
-    /// Returns the record with the sequence number `seq`, if it has the value or a part of this version of `key`.
-    fn record_in(
-        &self,
-        key: &Bytes,
-        row: &StoredVersion,
-        seq: Seq,
-    ) -> Result<Option<ExportRecord>, StoreError> {
-        if row.has_value_of(seq) {
-            let value = self.value(ValueName::of(key, seq), &row.value)?;
-            return Ok(Some(ExportRecord { key: key.clone(), seq, value }));
-        }
-        let Some(part) = row.extras.parts.iter().flat_map(|parts| parts.iter()).find(|part| part.seq == seq)
-        else {
-            return Ok(None);
-        };
-        let value = ExportValue::Stored(self.read_part(key, &part)?);
-        Ok(Some(ExportRecord { key: shared_key(&part.key), seq, value }))
+        Ok(found)
     }
 
     /// Hashes the contents of a range. Ends early, before the first key that follows about `bytes_max` bytes. Of a

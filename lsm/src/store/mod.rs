@@ -40,6 +40,7 @@ pub(crate) mod read_points;
 pub(crate) mod received_tables;
 pub(crate) mod received_values;
 mod replication;
+mod sent_values;
 pub(crate) mod sessions;
 pub(crate) mod stalls;
 mod stats;

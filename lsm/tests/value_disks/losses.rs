@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::cold::{MissingFiles, missing, names_missing_object, waiting};
-use kv_lsm::gc::search_missing_files;
+use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
 use kv_lsm::transfer::{IncomingTransfer, OutgoingTransfer, RoundLimits, ValueChoice, ValueFill};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::{Patience, Vfs};
@@ -46,7 +46,6 @@ fn absent_disk_concerns_only_its_own_values_until_it_returns() {
     let files = missing(store);
     assert_eq!(files.files, machine.objects_on(0).len() as u64);
     assert_eq!((scrub(store), store.damages()), (0, vec![]));
-    search_missing_files(store).unwrap();
     assert_eq!(store.lost_values(), []);
     let lost = process.unreadable(0..100);
     assert_eq!(lost.len() as u64, files.live_bytes / VALUE_BYTES);
@@ -79,7 +78,13 @@ fn only_disk_can_be_replaced_and_its_keys_are_named() {
     process.set.add(&disk_path(0)).unwrap();
     process.put_cold(40..80);
     assert!(machine.objects().len() >= 8);
-    search_missing_files(store).unwrap();
+    // No other replica sends a value.
+    let mut refiller = FileRefiller::new(store.clone());
+    refiller.begin();
+    while matches!(
+        refiller.step(FetchOutcome::Answered, u64::MAX),
+        RefillStep::Fetch(_) | RefillStep::Postponed(_)
+    ) {}
     let mut named: Vec<Bytes> = store.lost_values().into_iter().map(|lost| lost.key).collect();
     let mut lost: Vec<Bytes> = process.unreadable(0..80).into_iter().map(key).collect();
     named.sort();

@@ -72,6 +72,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("keys of joined parts not deleted", &[Lsm(PARTS_LIVE)]),
 
     ("held file recycled", &[Lsm("gc::holds::a_backup_keeps_only_its_own_files")]),
+    ("copy of another revision accepted", &[Lsm("compaction::healing::refill::another_revision_or_a_damaged_record_is_refused")]),
     ("cache of references misses a new table", &[Lsm("gc::worker::cached_references_include_those_of_new_tables")]),
 
     // Transfers.

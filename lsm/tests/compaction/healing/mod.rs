@@ -1,6 +1,7 @@
 //! Healing together with other features: entries that read keys, long values, cold files, snapshots and past revisions.
 
 mod pair;
+mod refill;
 
 use std::sync::Arc;
 

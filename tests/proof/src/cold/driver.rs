@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::cold::{self, home_name, waiting};
+use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
 use kv_lsm::{
-    ExportRecord, ExportValue, Options, ScanItem, ScanRange, Store, StoreError, StoreIdentity,
+    DamagedValue, ExportRecord, ExportValue, Options, ScanItem, ScanRange, Store, StoreError, StoreIdentity,
     VersionMetadata,
 };
 use kv_manifest::cross_check;
@@ -321,13 +322,34 @@ impl ColdNode {
     /// Those of the store.
     pub fn heal(&self) -> Result<(), StoreError> {
         for lost in self.store.lost_values() {
-            if self.store.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision) {
-                let value = stored(&lost.key, self.process.known().values[&lost.key].clone(), Expiry::NEVER);
-                let (key, seq) = (lost.key.clone(), lost.revision);
-                self.store.add_copy(&lost, ExportRecord { key, seq, value: ExportValue::Stored(value) })?;
+            if let Some(copy) = self.copy_of(&lost)? {
+                self.store.add_copy(&lost, copy)?;
             }
         }
-        self.store.repair_files().map(drop)
+        let mut refiller = FileRefiller::new(self.store.clone());
+        refiller.begin();
+        loop {
+            match refiller.step(FetchOutcome::Answered, u64::MAX) {
+                RefillStep::Fetch(values) => {
+                    for lost in values {
+                        if let Some(copy) = self.copy_of(&lost)? {
+                            refiller.add(&lost, copy)?;
+                        }
+                    }
+                }
+                RefillStep::Written { .. } | RefillStep::Postponed(_) => {}
+                _ => return self.store.repair_files().map(drop),
+            }
+        }
+    }
+
+    /// Returns the record that a replica without overwritten versions would send.
+    fn copy_of(&self, lost: &DamagedValue) -> Result<Option<ExportRecord>, StoreError> {
+        let is_newest = self.store.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision);
+        Ok(is_newest.then(|| {
+            let value = stored(&lost.key, self.process.known().values[&lost.key].clone(), Expiry::NEVER);
+            ExportRecord { key: lost.key.clone(), seq: lost.revision, value: ExportValue::Stored(value) }
+        }))
     }
 
     /// Lets all deletions happen, and stops the store. Checks that it and its checkpoints have all their values, and that
