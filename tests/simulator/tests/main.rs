@@ -29,6 +29,7 @@ mod once;
 mod questions;
 mod ranges;
 mod raw_writes;
+mod refill;
 mod s3;
 mod s3_programs;
 mod scans;

@@ -4,14 +4,18 @@
 //! - A damaged **value** or **log entry** is fetched, and returned from memory.
 //! - A damaged **table** is written anew at once. Other members list the versions that it has lost.
 //!
-//! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew.
+//! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew. The
+//! [`Refill`] does so for cold files whose objects are **missing**.
 
 pub(crate) mod contents;
+pub(crate) mod fetch;
 pub(crate) mod losses;
+pub(crate) mod reads;
 pub(crate) mod refill;
 pub(crate) mod requests;
+mod values;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -23,19 +27,21 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::blocking::run_blocking;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::gc::search_damaged_files;
+use kv_lsm::gc::{listed_values, search_damaged_files};
 use kv_lsm::keeping::EntryResult;
 use kv_lsm::{
-    DamagedValue, ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList,
-    without_check_advice,
+    ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList, without_check_advice,
 };
 use kv_vlog::DamagedEntry;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::contents::{Contents, PIN_MAX};
+use self::fetch::ValueFetcher;
 use self::refill::Refill;
 use self::requests::{Healing, REQUESTS_MAX, RoundRequest, RoundRequests};
+use self::values::ValueRounds;
+use crate::members::facts::MemberFacts;
 use crate::members::state::Members;
 use crate::raft::peer::wire::{VersionRange, WireEntry};
 use crate::raft::peer::{CallError, PeerConnection, peer_call};
@@ -51,9 +57,6 @@ const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(300);
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// The same for rounds in the background.
 const BACKGROUND_ATTEMPT_INTERVAL: Duration = Duration::from_secs(60);
-/// Time in failed attempts after which a round leaves the other values to the next one. A member fails only after
-/// seconds if its copy is in object storage that does not answer.
-const FAILED_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time between two rounds of questions to all members.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two repairs in the background.
@@ -73,53 +76,6 @@ enum Unrepaired {
 impl<T: Into<String>> From<T> for Unrepaired {
     fn from(why: T) -> Self {
         Self::Failed(why.into())
-    }
-}
-
-/// Times of the last failed repairs, of damage that the store still lists.
-#[derive(Default)]
-struct Failures {
-    values: Attempts<DamagedValue>,
-    tables: BTreeMap<u64, Instant>,
-}
-
-/// Chooses the lost values that a round fetches, and their order.
-struct Attempts<T> {
-    /// Values with the time of their last failure.
-    failed: Vec<(T, Instant)>,
-    due: VecDeque<T>,
-    /// Start of the last attempt, and the duration of the failed ones in this round.
-    began: Instant,
-    failed_time: Duration,
-}
-
-impl<T> Default for Attempts<T> {
-    fn default() -> Self {
-        Self { failed: Vec::new(), due: VecDeque::new(), began: Instant::now(), failed_time: Duration::ZERO }
-    }
-}
-
-impl<T: PartialEq> Attempts<T> {
-    /// New values come first, in their order. Then come those that have failed at least `interval` ago, the earliest first.
-    fn begin_round(&mut self, mut lost: Vec<T>, interval: Duration) {
-        self.failed.retain(|(value, _)| lost.contains(value));
-        let failed_at = |value: &T| self.failed.iter().find(|(known, _)| known == value).map(|(_, at)| *at);
-        lost.retain(|value| failed_at(value).is_none_or(|at| at.elapsed() >= interval));
-        lost.sort_by_cached_key(failed_at);
-        (self.due, self.failed_time) = (lost.into(), Duration::ZERO);
-    }
-
-    fn begin_next(&mut self) -> Option<T> {
-        self.began = Instant::now();
-        self.due.pop_front().filter(|_| self.failed_time < FAILED_TIME_MAX)
-    }
-
-    /// Records that the last attempt has failed. Returns true if it was the first one for this value.
-    fn note_failure(&mut self, value: T) -> bool {
-        self.failed_time += self.began.elapsed();
-        let is_first = self.failed.extract_if(.., |(known, _)| *known == value).count() == 0;
-        self.failed.push((value, Instant::now()));
-        is_first
     }
 }
 
@@ -147,10 +103,10 @@ impl Round<'_> {
         healing
     }
 
-    async fn repair_state(&mut self, failures: &mut Failures) -> Healing {
+    /// Repairs the damaged tables. `failed` has the time of the last failed repair of each.
+    async fn repair_state(&mut self, failed: &mut BTreeMap<u64, Instant>) -> Healing {
         let is_alone = self.members.is_empty();
-        self.fetch_values(&mut failures.values).await;
-        let is_delayed = self.repair_tables(&mut failures.tables).await;
+        let is_delayed = self.repair_tables(failed).await;
         match (is_alone, is_delayed) {
             (true, _) => Healing::Alone,
             (false, true) => Healing::Delayed,
@@ -199,30 +155,6 @@ impl Round<'_> {
         self.repairer.core.store().log().add_entry_copy(damaged, copy).map_err(|error| error.to_string())?;
         tracing::warn!(target: LOG, "a damaged log entry is replaced by a copy from another node: check the disk");
         Ok(())
-    }
-
-    async fn fetch_values(&mut self, attempts: &mut Attempts<DamagedValue>) {
-        let Ok(lost) = self.repairer.in_store(|store| Ok(store.lost_values())).await else { return };
-        attempts.begin_round(lost, self.attempt_interval);
-        while let Some(value) = attempts.begin_next() {
-            let added = match self.fetch_value(&value.owner, value.revision).await {
-                Some(copy) => {
-                    self.repairer.core.store().add_copy(&value, copy).map_err(|error| error.to_string())
-                }
-                None => Err("no other member has it".to_owned()),
-            };
-            match added {
-                Ok(()) => {
-                    self.repairer.counts.values.fetch_add(1, Relaxed);
-                    tracing::warn!(target: LOG, "a damaged value is replaced by a copy from another node: check the disk");
-                }
-                Err(why) => {
-                    if attempts.note_failure(value) {
-                        tracing::warn!(target: LOG, why, "no copy of a damaged value was added; trying again");
-                    }
-                }
-            }
-        }
     }
 
     async fn fetch_value(&mut self, key: &Bytes, revision: u64) -> Option<ExportRecord> {
@@ -358,6 +290,7 @@ struct RepairCounts {
 pub(crate) struct Repairer {
     core: Arc<Core>,
     members: Arc<Members>,
+    facts: Arc<MemberFacts>,
     counts: RepairCounts,
     /// Held while files of values are written anew.
     rewriting: Mutex<()>,
@@ -365,9 +298,10 @@ pub(crate) struct Repairer {
 }
 
 impl Repairer {
-    pub(crate) fn new(core: Arc<Core>, members: Arc<Members>) -> Self {
-        let refill = Refill::default();
-        Self { core, members, counts: RepairCounts::default(), rewriting: Mutex::default(), refill }
+    pub(crate) fn new(core: Arc<Core>, members: Arc<Members>, facts: Arc<MemberFacts>) -> Self {
+        let refill =
+            Refill::new(core.clone(), ValueFetcher::new(core.clone(), members.clone(), facts.clone()));
+        Self { core, members, facts, counts: RepairCounts::default(), rewriting: Mutex::default(), refill }
     }
 
     pub(crate) fn refill(&self) -> &Refill {
@@ -377,7 +311,10 @@ impl Repairer {
     /// Fetches the values that reads could not read, and repairs damaged tables.
     pub(crate) async fn heal(&self) -> Healing {
         let is_alone = self.core.others().next().is_none();
-        if is_alone { Healing::Alone } else { self.core.peers().healer.round().await }
+        if is_alone {
+            return Healing::Alone;
+        }
+        self.core.peers().healer.round_up_to(listed_values(self.core.store())).await
     }
 
     /// Returns the description of damage, with what happens next. Only a node without other members needs its operator.
@@ -391,18 +328,27 @@ impl Repairer {
     /// Returns the numbers of repairs since the start, each with the name of what was repaired.
     pub(crate) fn repair_counts(&self) -> [(&'static str, u64); 4] {
         let RepairCounts { values, entries, tables, segments } = &self.counts;
-        [("value", values), ("entry", entries), ("table", tables), ("segment", segments)]
-            .map(|(name, count)| (name, count.load(Relaxed)))
+        [
+            ("value", values.load(Relaxed)),
+            ("entry", entries.load(Relaxed)),
+            ("table", tables.load(Relaxed)),
+            ("segment", segments.load(Relaxed) + self.refill.written_files()),
+        ]
     }
 
-    /// Runs rounds of repairs for the waiting requests, and at intervals. Runs until aborted.
+    /// Runs rounds of repairs for the waiting requests, and at intervals, and the refill. Runs until aborted.
     pub(crate) async fn run(self: Arc<Self>, requests: RoundRequests) {
         let RoundRequests { mut of_state, mut of_entries } = requests;
         let repairing_state = async {
-            let mut failures = Failures::default();
+            let fetcher = ValueFetcher::new(self.core.clone(), self.members.clone(), self.facts.clone());
+            let mut values = ValueRounds::new(self.core.store().clone(), fetcher, &self.counts.values);
+            let mut failed_tables = BTreeMap::new();
             loop {
-                let (mut round, waiting) = self.next_round(&mut of_state).await;
-                answer(waiting, round.repair_state(&mut failures).await);
+                let (mut round, mut waiting) = self.next_round(&mut of_state).await;
+                if !round.members.is_empty() {
+                    values.fetch(&mut waiting, round.attempt_interval).await;
+                }
+                answer(waiting, round.repair_state(&mut failed_tables).await);
             }
         };
         let fetching_entries = async {
@@ -411,7 +357,7 @@ impl Repairer {
                 answer(waiting, round.fetch_entries().await);
             }
         };
-        let ((), ()) = futures::future::join(repairing_state, fetching_entries).await;
+        let ((), (), ()) = futures::future::join3(repairing_state, fetching_entries, self.refill.run()).await;
     }
 
     /// Waits for requests, or for the interval. Returns the round, and the requests that it answers.
@@ -473,7 +419,7 @@ impl Repairer {
 
 fn answer(waiting: Vec<RoundRequest>, healing: Healing) {
     for request in waiting {
-        _ = request.send(healing);
+        request.answer(healing);
     }
 }
 
@@ -543,36 +489,5 @@ async fn decide(core: &Core, index: u64) -> Option<EntryResult> {
             return None;
         }
         sleep(ASK_INTERVAL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the values that a round attempts. Each attempt takes `duration`.
-    async fn round(attempts: &mut Attempts<u8>, lost: &[u8], duration: Duration, fails: bool) -> Vec<u8> {
-        let mut attempted = Vec::new();
-        attempts.begin_round(lost.to_vec(), ATTEMPT_INTERVAL);
-        while let Some(value) = attempts.begin_next() {
-            tokio::time::advance(duration).await;
-            attempted.push(value);
-            _ = fails && attempts.note_failure(value);
-        }
-        attempted
-    }
-
-    /// Catches: an outage of the object storage that stops all repairs, because each cold value waits for it.
-    #[tokio::test(start_paused = true)]
-    async fn slow_failures_end_a_round_and_each_value_gets_its_turn() {
-        let (mut attempts, slow) = (Attempts::default(), Duration::from_secs(8));
-        assert_eq!(round(&mut attempts, &[1, 2], slow, true).await, [1]);
-        assert_eq!(round(&mut attempts, &[1, 2], slow, true).await, [2]);
-        assert_eq!(round(&mut attempts, &[1, 2, 3], slow, true).await, [3]);
-        assert_eq!(round(&mut attempts, &[2, 1, 3], slow, true).await, [1]);
-        // The last failure of 1 is too recent.
-        assert_eq!(round(&mut attempts, &[1, 2, 3, 4], slow, false).await, [4, 2, 3]);
-        assert_eq!(round(&mut attempts, &[5, 6, 7], FAILED_TIME_MAX / 2, true).await, [5, 6]);
-        assert!(!attempts.note_failure(5) && attempts.note_failure(1));
     }
 }

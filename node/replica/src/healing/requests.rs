@@ -40,7 +40,18 @@ pub enum Healing {
 }
 
 /// Request for a round of repairs that begins after it.
-pub(crate) type RoundRequest = oneshot::Sender<Healing>;
+#[derive(Debug)]
+pub(crate) struct RoundRequest {
+    answer: oneshot::Sender<Healing>,
+    /// The caller needs only the values up to this [serial](kv_lsm::DamagedValue::serial).
+    pub(super) last_value: u64,
+}
+
+impl RoundRequest {
+    pub(super) fn answer(self, healing: Healing) {
+        _ = self.answer.send(healing);
+    }
+}
 
 /// Requests of a [`Healer`].
 pub(crate) struct RoundRequests {
@@ -58,7 +69,7 @@ impl RoundRequests {
             tokio::select! {
                 biased;
                 started = &mut start => return started,
-                Some(request) = self.of_entries.recv() => { _ = request.send(Healing::Alone); }
+                Some(request) = self.of_entries.recv() => request.answer(Healing::Alone),
             }
         }
     }
@@ -97,17 +108,22 @@ impl Healer {
     /// Requests a round of repairs, and does not wait for it.
     pub(super) fn request_round(&self) {
         // If the queue is full, a round follows anyway.
-        _ = self.requests.try_send(oneshot::channel().0);
+        _ = self.requests.try_send(RoundRequest { answer: oneshot::channel().0, last_value: u64::MAX });
     }
 
     /// Waits for a round of repairs, which covers all damaged values and tables that reads have met before this call.
     pub(super) async fn round(&self) -> Healing {
-        wait_for_round(&self.requests).await
+        self.round_up_to(u64::MAX).await
+    }
+
+    /// [`Healer::round`] for a read, which goes on once its own values are fetched. Later copies could displace them.
+    pub(super) async fn round_up_to(&self, last_value: u64) -> Healing {
+        wait_for_round(&self.requests, last_value).await
     }
 
     /// Waits for a round that fetches the damaged log entries which reads have met before this call.
     async fn round_of_entries(&self) -> Result<Healing, Elapsed> {
-        timeout(ENTRY_DEADLINE, wait_for_round(&self.entry_requests)).await
+        timeout(ENTRY_DEADLINE, wait_for_round(&self.entry_requests, u64::MAX)).await
     }
 
     /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
@@ -186,10 +202,10 @@ impl Healer {
     }
 }
 
-async fn wait_for_round(requests: &mpsc::Sender<RoundRequest>) -> Healing {
-    let (request, done) = oneshot::channel();
+async fn wait_for_round(requests: &mpsc::Sender<RoundRequest>, last_value: u64) -> Healing {
+    let (answer, done) = oneshot::channel();
     // If the request is dropped, the node is stopping.
-    _ = requests.send(request).await;
+    _ = requests.send(RoundRequest { answer, last_value }).await;
     done.await.unwrap_or(Healing::Alone)
 }
 
@@ -276,7 +292,7 @@ mod tests {
                     log.add_entry_copy(&lost, entry(lost.at.index + 1)).unwrap_err();
                     log.add_entry_copy(&lost, entry(lost.at.index)).unwrap();
                 }
-                _ = request.send(Healing::Done);
+                request.answer(Healing::Done);
             }
         });
         assert_eq!(healer.read_entries(&store, 0..9, u64::MAX, false).await.unwrap().unwrap(), expected);

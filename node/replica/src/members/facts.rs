@@ -287,6 +287,14 @@ impl MemberFacts {
         self.core.addresses().into_iter().map(facts).collect()
     }
 
+    /// Returns true if the last answer of a member shows that it does not support a feature.
+    pub(crate) fn lacks(&self, id: u64, feature: Feature) -> bool {
+        self.told
+            .lock()
+            .get(&id)
+            .is_some_and(|told| !matches!(told, Told::NoAnswer(_)) && !told.has(feature.name))
+    }
+
     /// Returns the last figures of each member.
     pub(crate) fn figures(&self) -> BTreeMap<u64, Option<Figures>> {
         let figures = |facts: Facts| Some(*facts.figures?);

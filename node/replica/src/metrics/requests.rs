@@ -121,7 +121,7 @@ replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset St
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
-    RangeEnd VersionsWithMetadata BeginTransfer TransferStep EndTransfer Distrust CanRead PairedReadIndex);
+    RangeEnd VersionsWithMetadata BeginTransfer TransferStep EndTransfer Distrust CanRead PairedReadIndex Values);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

@@ -175,7 +175,7 @@ impl RaftNode {
         let poll =
             Arc::new(MemberPoll::new(core.clone(), members.clone(), directories.clone(), facts.clone()));
         let handover = Arc::new(Handover::new(core.clone(), poll.clone()));
-        let repairer = Arc::new(Repairer::new(core.clone(), members));
+        let repairer = Arc::new(Repairer::new(core.clone(), members, facts.clone()));
         let contents =
             Arc::new(Contents::new(core.clone(), poll.clone(), handover.clone(), repairer.clone()));
         let responder = Arc::new(Responder {

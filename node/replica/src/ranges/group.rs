@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use crate::disk::DiskGuard;
+use crate::healing::reads::HealedRead;
 use crate::raft::RaftNode;
 use crate::raft::features::{ATTRIBUTES, LOST_KEYS, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
 
@@ -267,7 +268,7 @@ impl OwnGroup {
     #[inline(never)]
     fn read_erased(&self, name: &'static str, read: ErasedRead) -> BoxFuture<'_, Result<AnyValue, KvError>> {
         Box::pin(async move {
-            let mut is_healed = false;
+            let mut healed = HealedRead::default();
             loop {
                 let (store, read) = (self.store().clone(), read.clone());
                 let result = run_blocking_as(name, move || {
@@ -275,11 +276,15 @@ impl OwnGroup {
                 })
                 .await;
                 match result.map_err(|error| KvError::Unavailable(error.to_string()))? {
-                    Err(error) if error.is_damage() && !is_healed => {
-                        is_healed = true;
-                        self.raft.heal().await;
+                    Ok(found) => return Ok(found),
+                    Err(error) => {
+                        let why = error.public_text();
+                        let kind = if error.is_damage() { KvError::Corrupt } else { KvError::Unavailable };
+                        healed
+                            .check(self.store(), kind(why.clone()))
+                            .map_err(|_| KvError::Unavailable(why))?;
+                        healed.note_round(self.raft.heal().await);
                     }
-                    result => return result.map_err(|error| KvError::Unavailable(error.public_text())),
                 }
             }
         })

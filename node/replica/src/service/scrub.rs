@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::ScrubReport;
 use kv_api::blocking::run_blocking;
+use kv_api::refill::RefillStatus;
 use kv_lsm::table::TableError;
 use kv_lsm::{StoreError, VerifiableFile};
 use kv_vfs::{Clock, is_bad_sector};
@@ -128,7 +129,14 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
         Ok(report)
     });
     let mut report = verified.await?;
+    let refill = shared.raft.repairer().refill();
+    refill.attempt().await;
     repair(shared).await;
+    let RefillStatus { missing_files, reason, .. } = refill.status();
+    if missing_files > 0 {
+        let reason = reason.unwrap_or_else(|| "the refill is under way".into());
+        report.damages.push(format!("the objects of {missing_files} cold files are missing: {reason}"));
+    }
     report.days = shared.scrubs.0.lock().days;
     report.damages.extend(shared.store.damages());
     Ok(report)

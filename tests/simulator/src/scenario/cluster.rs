@@ -3,11 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::sync::Arc;
 
 use kv_client::{Client, NodeStatus};
+use kv_lsm::Store;
+use kv_lsm::gc::{Eligibility, file_usage};
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
 use kv_tests::{metric, wait};
+use kv_vfs::MemObjects;
 use kvnode::FixedLimits;
 use kvnode::config::Settings;
 use kvnode::metrics::Metrics;
@@ -21,7 +25,7 @@ use crate::disk::{Backup, Disk};
 use crate::faults::{self, Fault};
 use crate::net::Host;
 use crate::rng::Rng;
-use crate::settings::NodeSettings;
+use crate::settings::{NodeSettings, OBJECTS};
 use crate::{check, operator};
 
 /// Nodes whose clocks are right. While they run, the invariants of Raft and of the data directories are checked.
@@ -68,6 +72,13 @@ impl SimulatedCluster {
     #[must_use]
     pub fn limits(mut self, limits: FixedLimits) -> Self {
         self.machines.limits = limits;
+        self
+    }
+
+    /// Gives all nodes of the scenario one object store, in place of `cold.url`.
+    #[must_use]
+    pub fn with_objects(self) -> Self {
+        OBJECTS.get_or_init(MemObjects::new);
         self
     }
 
@@ -166,6 +177,48 @@ impl SimulatedCluster {
     #[track_caller]
     pub fn metric(&self, id: Host, series: &str) -> f64 {
         metric(&self.metrics(id), series)
+    }
+
+    /// Returns the sum of the series of a running node that `is_chosen` accepts.
+    #[must_use]
+    pub fn metric_sum(&self, id: Host, is_chosen: fn(&str) -> bool) -> f64 {
+        let page = self.metrics(id);
+        let samples =
+            page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
+        samples
+            .filter(|(series, _)| is_chosen(series))
+            .filter_map(|(_, value)| value.parse::<f64>().ok())
+            .sum()
+    }
+
+    /// Returns the engine of a running node.
+    #[must_use]
+    pub fn store(&self, id: Host) -> Arc<Store> {
+        self.machines.running().lock().get(&id).expect("a running node").store.clone()
+    }
+
+    /// Returns the object store of [`with_objects`](Self::with_objects).
+    #[must_use]
+    pub fn objects(&self) -> &MemObjects {
+        OBJECTS.get().expect("an object store")
+    }
+
+    /// Makes a node purge its log, and move all complete files. Returns the names of its objects, oldest first.
+    pub async fn move_all_to_objects(&self, id: Host) -> Vec<String> {
+        let store = self.store(id);
+        let applied = self.status_of(self.leader().await).applied;
+        wait().until(async || self.status_of(id).applied, |own| *own >= applied).await;
+        // A follower keeps the entries that its leader keeps.
+        for id in self.ids().into_iter().filter(|id| self.machines.runs(*id)) {
+            self.store(id).flush().expect("a flush");
+        }
+        // More than the share that a node keeps for the others.
+        let is_purged = async || store.purge_candidate(store.state().live_bytes() / 16);
+        wait().until(is_purged, Option::is_none).await;
+        for file in file_usage(&store.state()).iter().filter(|file| file.standing == Eligibility::Complete) {
+            store.move_to_cold(file.file).expect("a move");
+        }
+        store.cold_report().expect("a report").into_iter().filter_map(|verdict| verdict.object).collect()
     }
 
     fn metrics(&self, id: Host) -> String {

@@ -20,11 +20,12 @@ use super::SnapshotReceiver;
 use super::network::Turns;
 use super::wire::{
     Answer, AppendEntries, AppendEntriesReply, ComparisonStep, Declined, Peer, RequestVote, RequestVoteReply,
-    SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, StepAnswer, TransferEnd, TransferLeadership,
-    TransferStep, VersionPage, VersionPageWithMetadata, VersionRange, WireEntry, WirePosition, WireRecord,
-    WireVote, from_wire_vote, to_wire_vote,
+    SentValues, SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, StepAnswer, TransferEnd,
+    TransferLeadership, TransferStep, VersionPage, VersionPageWithMetadata, VersionRange, WantedValues,
+    WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
 };
 use crate::healing::contents::Contents;
+use crate::healing::fetch::send_values;
 use crate::healing::losses::has_intact_bytes;
 use crate::identity::{Envelope, MessageRefusal};
 use crate::members::MemberPoll;
@@ -428,6 +429,10 @@ impl Peer for PeerService {
             Ok(found.map(WireRecord::from))
         };
         self.answer(envelope, reading).await
+    }
+
+    async fn values(self, _: Context, envelope: Envelope, wanted: WantedValues) -> Answer<SentValues> {
+        self.answer(envelope, send_values(&self.parts.core, wanted)).await
     }
 
     async fn can_read(

@@ -17,7 +17,9 @@ mod golden;
 mod repair;
 mod transfer;
 
-pub use repair::{ComparisonStep, VersionPage, VersionPageWithMetadata, VersionRange};
+pub use repair::{
+    ComparisonStep, SentValue, SentValues, VersionPage, VersionPageWithMetadata, VersionRange, WantedValues,
+};
 pub use transfer::{StepAnswer, TransferEnd, TransferStep};
 
 /// New entries for a follower. A heartbeat contains none.
@@ -203,6 +205,9 @@ pub trait Peer {
         envelope: Envelope,
         vote: WireVote,
     ) -> Answer<Result<Option<WirePosition>, kv_api::KvError>>;
+    /// Returns what `value` does for the first ones of these values: about 4 MiB, and at least one. Nodes of commit fe6043cd
+    /// do not support this call.
+    async fn values(envelope: Envelope, wanted: WantedValues) -> Answer<SentValues>;
 }
 
 /// Reason why a message of a peer is invalid.

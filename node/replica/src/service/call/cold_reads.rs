@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::erased::spawn;
-use kv_lsm::cold::{DiskSet, names_missing_object};
+use kv_lsm::cold::DiskSet;
 use kv_lsm::{Store, StoreError, cold};
 use kv_vfs::{Patience, is_bad_sector};
 use parking_lot::Mutex;
@@ -116,19 +116,6 @@ impl ColdReads {
             unavailable(&format_args!("it has not sent the value within {} s", CLIENT_WAIT_MAX.as_secs()))
         };
         timeout(CLIENT_WAIT_MAX, reading).await.map_err(late)?
-    }
-
-    /// Returns true if this is the damage of a read whose value is on no value disk that is there.
-    pub(super) fn is_missing(&self, damage: &str) -> bool {
-        self.disks.is_some() && names_missing_object(damage)
-    }
-
-    /// Returns the error of a read that has met this damage, and has got no copy.
-    pub(super) fn without_copy(&self, damage: &str) -> KvError {
-        if self.is_missing(damage) && self.disks.as_ref().is_some_and(|disks| disks.is_any_absent()) {
-            return self.unavailable(&"the disk is absent, and no other node has sent a copy");
-        }
-        KvError::Corrupt(format!("no other node has sent a copy: {damage}"))
     }
 
     fn unavailable(&self, why: &dyn Display) -> KvError {

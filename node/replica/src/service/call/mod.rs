@@ -28,12 +28,8 @@ pub(super) use page_turns::PageTurns;
 
 use super::errors::{read_result, to_wire};
 use super::shared::Shared;
+use crate::healing::reads::HealedRead;
 use crate::raft::Healing;
-
-/// Number of repairs for which one read waits: it may meet a damaged table, and then a damaged value.
-const REPAIR_ROUNDS_MAX: u32 = 3;
-/// Number of further repairs for values on a lost value disk. A page of a scan meets one after the other.
-const MISSING_VALUES_MAX: usize = 256;
 
 type ErasedRead = Arc<dyn Fn(&Shared, &Attempt) -> Result<AnyValue, StoreError> + Send + Sync>;
 
@@ -219,9 +215,7 @@ impl ClientCall {
         read: ErasedRead,
     ) -> BoxFuture<'_, Result<AnyValue, KvError>> {
         Box::pin(async move {
-            let mut rounds = 0;
-            let mut healing = Healing::Done;
-            let mut missing = Vec::new();
+            let mut healed = HealedRead::default();
             loop {
                 let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
                 let local = move || unless_cold(local(&shared, &attempt));
@@ -234,26 +228,9 @@ impl ClientCall {
                     Some(found) => found,
                     None => Box::pin(self.read_cold(read.clone())).await,
                 };
-                let Err(KvError::Corrupt(why)) = found else { return found };
-                if self.cold_reads.is_missing(&why) && !missing.contains(&why) && healing == Healing::Done {
-                    if missing.len() == MISSING_VALUES_MAX {
-                        return Err(KvError::Unavailable(format!(
-                            "too many values wait for a refill: {why}"
-                        )));
-                    }
-                    missing.push(why);
-                    healing = Box::pin(self.heal()).await;
-                    continue;
-                }
-                match healing {
-                    Healing::Done if rounds < REPAIR_ROUNDS_MAX => healing = Box::pin(self.heal()).await,
-                    // The client asks another node.
-                    Healing::Delayed => {
-                        return Err(KvError::Unavailable(format!("a repair waits for a scan: {why}")));
-                    }
-                    _ => return Err(self.cold_reads.without_copy(&why)),
-                }
-                rounds += 1;
+                let Err(error) = found else { return found };
+                healed.check(&self.store, error)?;
+                healed.note_round(Box::pin(self.heal()).await);
             }
         })
     }

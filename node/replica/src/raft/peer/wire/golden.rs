@@ -21,7 +21,9 @@ use super::{
 };
 use crate::golden_frames::{Sample, compare, reply_of, request_of};
 use crate::identity::{BootstrapId, ClusterState, Credentials, Directory, Envelope, MessageRefusal};
-use crate::raft::peer::wire::{ComparisonStep, StepAnswer, TransferEnd, TransferStep, VersionRange};
+use crate::raft::peer::wire::{
+    ComparisonStep, SentValue, SentValues, StepAnswer, TransferEnd, TransferStep, VersionRange, WantedValues,
+};
 use crate::raft::peer::{CONTROL, ENTRIES, SNAPSHOTS};
 
 const BOOTSTRAP: BootstrapId = BootstrapId { cluster_id: [7; 16], number: 70_000 };
@@ -338,6 +340,9 @@ fn states() -> Vec<Sample> {
     };
     let listed = vec![version("b", Some("short".into())), version("c", None)];
     let versions = VersionList { at: 300, versions: listed, is_complete: true };
+    let record =
+        ExportRecord { key: "k".into(), seq: 300, value: ExportValue::Inline("v".into(), Expiry::at(9)) };
+    let sent = vec![SentValue::Lacking, SentValue::Unreadable, SentValue::Record(record.into())];
     let compare_step =
         |name: &str, step| request_of(&format!("compare, {name}"), &PeerRequest::Compare { envelope, step });
     vec![
@@ -367,6 +372,11 @@ fn states() -> Vec<Sample> {
             },
         ),
         reply_of("paired read index", &PeerResponse::PairedReadIndex(answer(Ok(Some(at(2, 200)))))),
+        request_of(
+            "values",
+            &PeerRequest::Values { envelope, wanted: WantedValues(vec![("k".into(), 300)]) },
+        ),
+        reply_of("values", &PeerResponse::Values(answer(SentValues(sent)))),
         reply_of("range end", &PeerResponse::RangeEnd(answer(Some("k".into())))),
         reply_of("entry", &PeerResponse::Entry(answer(None))),
         reply_of("compare", &PeerResponse::Compare(answer(70_000))),

@@ -1,4 +1,4 @@
-//! Messages for the repair of tables, and for the comparison of contents.
+//! Messages for the repair of values and tables, and for the comparison of contents.
 
 use bytes::Bytes;
 use kv_api::encoding;
@@ -6,8 +6,41 @@ use kv_lsm::{ListedVersion, VersionList, VersionMetadata};
 use kv_vlog::{Expiry, PartList};
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::WireRecord;
+
 /// Maximum number of versions in a page. The sender limits a page to 1 MiB, and counts at least 40 bytes for each.
 const VERSIONS_MAX: usize = 1 << 18;
+
+/// Values that a node has lost, each as the key of its owner, and its revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WantedValues(#[serde(deserialize_with = "values")] pub Vec<(Bytes, u64)>);
+
+impl WantedValues {
+    /// Maximum number of values in a request.
+    pub const COUNT_MAX: usize = 1_024;
+    /// Length of the records after which an answer ends, in bytes.
+    pub const BYTES_MAX: u64 = 4 << 20;
+}
+
+/// Answers for the first ones of some [`WantedValues`], in their order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SentValues(#[serde(deserialize_with = "values")] pub Vec<SentValue>);
+
+/// Answer for one value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SentValue {
+    /// The node no longer has the version, or has lost its value, too.
+    Lacking,
+    /// A disk or the object storage of the node does not answer. A later call may get the value.
+    Unreadable,
+    /// The value, without metadata.
+    Record(WireRecord),
+}
+
+/// Deserialises a list with one item for each value, at most [`WantedValues::COUNT_MAX`].
+fn values<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+    encoding::bounded(deserializer, WantedValues::COUNT_MAX, |_value| 1)
+}
 
 /// Range of keys of which a node has lost versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,6 +165,14 @@ pub enum ComparisonStep {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_for_too_many_values_is_not_decoded() {
+        for (count, is_decoded) in [(WantedValues::COUNT_MAX, true), (WantedValues::COUNT_MAX + 1, false)] {
+            let bytes = postcard::to_stdvec(&WantedValues(vec![("k".into(), 1); count])).unwrap();
+            assert_eq!(postcard::from_bytes::<WantedValues>(&bytes).is_ok(), is_decoded);
+        }
+    }
 
     #[test]
     fn each_listed_version_gets_its_own_metadata() {

@@ -1,0 +1,97 @@
+//! The part of a round of repairs that fetches the values which reads could not read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kv_api::blocking::run_blocking;
+use kv_lsm::{DamagedValue, Store};
+use tokio::time::Instant;
+
+use super::NEXT_MEMBER_AFTER;
+use super::fetch::{ValueFetcher, ValueSink, take_batch};
+use super::requests::{Healing, RoundRequest};
+
+/// Target of the log messages. Filters in `RUST_LOG` depend on it.
+const LOG: &str = "kvnode::raft::healing";
+/// Minimum time between two lines in the log about values in missing objects.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// State that the rounds for values share.
+pub(super) struct ValueRounds<'a> {
+    store: Arc<Store>,
+    fetcher: ValueFetcher,
+    /// Number of fetched values.
+    fetched: &'a AtomicU64,
+    /// Time of the last failure of each listed value, by its serial.
+    failed: BTreeMap<u64, Instant>,
+    /// Time of the last line about missing objects.
+    logged: Option<Instant>,
+}
+
+impl<'a> ValueRounds<'a> {
+    pub(super) fn new(store: Arc<Store>, fetcher: ValueFetcher, fetched: &'a AtomicU64) -> Self {
+        Self { store, fetcher, fetched, failed: BTreeMap::new(), logged: None }
+    }
+
+    /// Fetches all new values, and then one batch of those that have failed at least `interval` ago: their failures may
+    /// be slow. Answers the reads among `waiting` as soon as they can go on.
+    pub(super) async fn fetch(&mut self, waiting: &mut Vec<RoundRequest>, interval: Duration) {
+        let store = self.store.clone();
+        let Ok(lost) = run_blocking(move || store.lost_values()).await else { return };
+        let serials = BTreeSet::from_iter(lost.iter().map(DamagedValue::serial));
+        self.failed.retain(|serial, _| serials.contains(serial));
+        let (mut again, mut new): (Vec<_>, Vec<_>) =
+            lost.into_iter().partition(|value| self.failed.contains_key(&value.serial()));
+        // Damage comes first, in the order of the store. Then the reads are served in their order.
+        new.sort_by_key(|value| value.is_missing().then(|| value.serial()));
+        while !new.is_empty() {
+            self.fetch_batch(&mut new).await;
+            // A read may also wait for the repair of a table.
+            if self.store.damaged_tables().is_empty() {
+                let next = new.iter().map(DamagedValue::serial).min().unwrap_or(u64::MAX);
+                for request in waiting.extract_if(.., |request| request.last_value < next) {
+                    request.answer(Healing::Done);
+                }
+            }
+        }
+        let failed_at = |value: &DamagedValue| self.failed.get(&value.serial()).copied();
+        again.retain(|value| failed_at(value).is_some_and(|at| at.elapsed() >= interval));
+        again.sort_by_key(failed_at);
+        self.fetch_batch(&mut again).await;
+    }
+
+    /// Fetches the first ones of these values.
+    async fn fetch_batch(&mut self, values: &mut Vec<DamagedValue>) {
+        // Other members probably have the values of a missing object in slower storage, too.
+        let Some(is_missing) = values.first().map(DamagedValue::is_missing) else { return };
+        let alike = values.iter().take_while(|value| value.is_missing() == is_missing).count();
+        let batch = take_batch(values, alike);
+        let count = batch.len();
+        let store = self.store.clone();
+        let sink: ValueSink = Arc::new(move |value, copy| store.add_copy(value, copy));
+        let fetched = self.fetcher.fetch(batch, Some(NEXT_MEMBER_AFTER), &sink).await;
+        let values = count - fetched.lacking.len();
+        self.fetched.fetch_add(values as u64, Relaxed);
+        let mut new_failures = 0;
+        for value in &fetched.lacking {
+            new_failures += usize::from(self.failed.insert(value.serial(), Instant::now()).is_none());
+        }
+        if is_missing {
+            if values > 0 && self.logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                self.logged = Some(Instant::now());
+                tracing::warn!(target: LOG, "objects are missing, so reads fetch their values from other nodes");
+            }
+            return;
+        }
+        if values > 0 {
+            tracing::warn!(target: LOG, values, "a damaged value is replaced by a copy from another node: check the disk");
+        }
+        if new_failures > 0 {
+            let why = fetched.refusal.as_deref().unwrap_or("no other member has it");
+            tracing::warn!(target: LOG, why, values = new_failures, "no copy of a damaged value was added; trying again");
+        }
+    }
+}
