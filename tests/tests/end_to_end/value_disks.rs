@@ -256,6 +256,25 @@ async fn replaced_disk_of_a_member_is_refilled() {
     );
 }
 
+/// Catches: a refusal that blames only the data directory; puts that do not resume.
+#[test]
+fn full_disks_refuse_puts_and_name_the_cause() {
+    let machine = Machine::new();
+    let launch = Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &machine.path("data"));
+    let mut node = launch.setting("value_dirs", machine.text("d1")).start();
+    node.kvadmin(["put", "key", "value"]).expect_code(0);
+    node.process.ask("space 50000000");
+    let margin = || metric(&node.http_get("/metrics").1, "kvnode_put_margin_bytes");
+    wait().block_until(margin, |bytes| *bytes == 0.0);
+    wait_for_problems(&node, &["disk-low"]);
+    node.kvadmin(["put", "key", "value"])
+        .fails_with_code(1, &["nearly full", "value disks", "kvadmin disk list"]);
+    node.kvadmin(["delete", "key"]).expect_code(0);
+    node.process.ask("space all");
+    wait_for_problems(&node, &[]);
+    node.kvadmin(["put", "key", "value"]).expect_code(0);
+}
+
 /// Catches: two names for one disk, or a disk that fills the data directory.
 #[test]
 fn wrong_lists_of_disks_are_refused() {
