@@ -47,7 +47,7 @@ impl Machine {
 
 /// Returns three nodes, each with the disks `ID-d1` and `ID-d2`.
 pub(crate) fn cluster_with_disks(dir: &Path) -> Cluster {
-    IDS.into_iter().fold(Cluster::new(dir, &programs().kvnode), |cluster, id| {
+    IDS.fold(Cluster::new(dir, &programs().kvnode), |cluster, id| {
         let paths = ["d1", "d2"].map(|disk| dir.join(format!("{id}-{disk}")));
         paths.iter().for_each(|path| files::make_dir(path, 0o700));
         cluster.env(id, "KVNODE_VALUE_DIRS", &paths.map(|path| path.display().to_string()).join(","))
