@@ -32,13 +32,13 @@ pub(super) struct MovePlanner {
     disks: Arc<DiskSet>,
     losses: LossWatch,
     histories: FileHistories,
-    last_plan: Option<MovePlan>,
+    last_plan: Option<QueuePlan>,
     /// Time since which a command waits for the running jobs.
     command_since: Option<Duration>,
     pause: WorkerPause,
 }
 
-struct MovePlan {
+struct QueuePlan {
     inputs: MoveInputs,
     at: Duration,
     /// True if more files may move than the queue holds.
@@ -150,7 +150,7 @@ impl MovePlanner {
     }
 
     /// Fills the queue with the files that move first.
-    fn plan(&mut self, inputs: MoveInputs, now: Duration) -> Result<MovePlan, StoreError> {
+    fn plan(&mut self, inputs: MoveInputs, now: Duration) -> Result<QueuePlan, StoreError> {
         let store = &*self.store;
         let options = &store.tree.options.cold;
         self.histories.update(store, now);
@@ -177,6 +177,6 @@ impl MovePlanner {
             .take(QUEUED_MAX)
             .map(|(file, is_long)| QueuedFile { usage: file.usage, is_long });
         store.cold.disk_work.queue.replace(queued.collect());
-        Ok(MovePlan { inputs, at: now, is_cut, awaits_purge })
+        Ok(QueuePlan { inputs, at: now, is_cut, awaits_purge })
     }
 }
