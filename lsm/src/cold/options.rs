@@ -68,7 +68,8 @@ impl Default for ColdOptions {
 }
 
 impl ColdOptions {
-    /// Returns the defaults for value disks: no minimum age, and no rate limit. The cache and the deletion delay do not apply.
+    /// Returns the defaults for value disks: no minimum age, and no rate limit. There is no cache, and the deletion delay
+    /// applies only to objects that the manifest does not know.
     #[doc(hidden)]
     #[must_use]
     pub fn on_disks(set: Arc<DiskSet>) -> Self {
@@ -90,7 +91,7 @@ impl ColdOptions {
         if self.tidy_interval.is_zero() || self.tidy_interval > 365 * DAY {
             return Err("cold.tidy_interval must be larger than 0, and a year at most".into());
         }
-        if self.deletion_delay <= self.tidy_interval {
+        if self.deletion_delay <= self.tidy_interval && self.disks.is_none() {
             return Err("cold.deletion_delay must be longer than cold.tidy_interval".into());
         }
         Ok(())

@@ -401,7 +401,7 @@ section! {
     /// Maximum rate of uploads, in bytes per second. It is reached only on a nearly full disk. 0: unlimited.
     bytes_per_second_max: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
     /// Time for which an unused object stays in `cold.url`. A copy of the data directory is usable for as long. Value disks
-    /// delete such an object at once.
+    /// delete such an object at once; there, this is the time for objects that the data directory does not know.
     deletion_delay_ms: u64 = 7 * 86_400_000, SettingKind::millis(1_000, 3_650 * 86_400_000);
     /// Time for which files are missing before the node fetches their values from other nodes. `kvadmin disk add`,
     /// `disk retire` and `scrub run` end the wait.

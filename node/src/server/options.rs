@@ -71,7 +71,6 @@ pub(super) fn object_storage_options(
         home,
         seed: rand::random(),
         cache_bytes: settings.cache_bytes,
-        deletion_delay,
         // Clones of a machine must notice each other within the delay.
         tidy_interval: defaults.tidy_interval.min(deletion_delay / 2),
         ..defaults
@@ -85,6 +84,7 @@ pub(super) fn cold_options(settings: &ColdSettings, of_storage: ColdOptions) -> 
         age_min: Duration::from_millis(settings.age_ms),
         value_bytes_min: settings.value_bytes_min,
         bytes_per_second_max: settings.bytes_per_second_max,
+        deletion_delay: Duration::from_millis(settings.deletion_delay_ms),
         refill_after: Duration::from_millis(settings.refill_after_ms),
         ..of_storage
     }

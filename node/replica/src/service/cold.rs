@@ -24,8 +24,10 @@ const UNREACHABLE_AFTER_MS: u64 = 60_000;
 pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<String, StoreError> {
     let (store, node_id) = (&shared.store, shared.raft.id());
     let stats = store.cold_status();
-    let file =
-        |ColdVerdict { file, object, decision }| ColdFileStatus { file, object, why: decision.to_string() };
+    let file = |ColdVerdict { file, object, decision }| {
+        let why = if set_of(store).is_some() { decision.text_on_disks() } else { decision.to_string() };
+        ColdFileStatus { file, object, why }
+    };
     let verdicts = if with_files { store.cold_report()? } else { Vec::new() };
     let text = |error: StoreError| if is_admin { error.to_string() } else { error.public_text() };
     let status = ColdStatus {
