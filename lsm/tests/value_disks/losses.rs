@@ -58,6 +58,7 @@ fn absent_disk_concerns_only_its_own_values_until_it_returns() {
     assert!(process.cold_files().len() >= cold_before + 8 && store.cold_accepts_files());
     machine.mount(0);
     process.pass(10);
+    assert_eq!(store.repair_files().unwrap(), 0);
     assert_eq!((missing(store), store.damages()), (MissingFiles::default(), vec![]));
     assert_eq!(process.unreadable(0..140), [0; 0]);
 }

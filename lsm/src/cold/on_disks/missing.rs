@@ -1,6 +1,5 @@
 //! Cold files whose objects no disk has: follows the changes of the set, and sums these files up.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -72,8 +71,6 @@ pub(super) struct LossWatch {
     next_at: Duration,
     /// Time at which the last pass is repeated.
     repeat_at: Option<Duration>,
-    /// Files that were found again since the last repetition.
-    returned: BTreeSet<u64>,
 }
 
 impl LossWatch {
@@ -85,27 +82,12 @@ impl LossWatch {
             return;
         }
         self.changes = changes;
-        self.next_at = now + pause_for(self.compare(store, disks), PAUSE_PER_FILE);
+        self.next_at = now + pause_for(Self::compare(store, disks), PAUSE_PER_FILE);
         self.repeat_at = has_changed.then_some(now + REPEAT_AFTER);
-        // Reads have listed the values of these files as damaged. Without other replicas, that would never end.
-        self.returned.retain(|file| !store.cold.files.is_missing_on_disks(*file));
-        if !self.returned.is_empty() {
-            let segments: Vec<u64> = store.manifest.with_state(|state| {
-                self.returned
-                    .iter()
-                    .flat_map(|file| state.segments_in(*file))
-                    .map(|segment| segment.segment)
-                    .collect()
-            });
-            store.gc_state.repairs.forget(segments.into_iter());
-        }
-        if !has_changed {
-            self.returned.clear();
-        }
     }
 
     /// Does one pass, and returns the number of files.
-    fn compare(&mut self, store: &StoreInner, disks: &DiskSet) -> usize {
+    fn compare(store: &StoreInner, disks: &DiskSet) -> usize {
         let cold = &store.cold;
         let files = cold.files.all();
         let mut lost = 0;
@@ -122,7 +104,6 @@ impl LossWatch {
                     lost += 1;
                 } else {
                     found += 1;
-                    self.returned.insert(file.number);
                 }
             }
             if let (Err(why), false) = (&file.stub, is_lost) {
