@@ -1,6 +1,7 @@
 //! Integration tests of the engine. They are one program, so that they are linked once and share the processors.
 
 mod compaction;
+mod disks;
 mod engine;
 mod gc;
 mod model;

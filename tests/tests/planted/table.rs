@@ -9,6 +9,8 @@ const DAMAGE: &str = "sweeps::damage::damage_never_becomes_a_wrong_answer";
 const ERRORS: &str = "sweeps::errors::failing_file_operations_lose_no_acknowledged_write";
 const FILL_CRASHES: &str = "transfer::staged::a_power_loss_during_the_fill_keeps_all_complete_batches";
 const KEPT_POINTER: &str = "transfer::taken_pointers::pointer_in_the_memtable_survives_a_compaction_and_gc";
+const DISK_CRASHES: &str = "disks::crash::no_crash_loses_an_object_or_a_hold";
+const DISK_ERRORS: &str = "disks::faults::failed_write_or_sync_fails_only_its_disk";
 const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
 
 /// Each bug, with the tests that must find it.
@@ -97,6 +99,15 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("copy deletes objects of its original", &[Scenario(35)]),
     ("manifest read before the listing", &[Scenario(36)]),
     ("GC thread waits for the store", &[Scenario(37)]),
+
+    // The set of value disks.
+    ("home created below an empty mount point", &[Lsm("disks::states::nothing_is_written_below_an_empty_mount_point")]),
+    ("object renamed before its sync", &[Lsm(DISK_CRASHES)]),
+    ("retirement deletes before it syncs", &[Lsm(DISK_CRASHES)]),
+    ("hold on one disk only", &[Lsm("disks::holds::hold_outlives_all_disks_but_one")]),
+    ("failed sync of an object retried", &[Lsm(DISK_ERRORS)]),
+    ("failed sync of an object ends the process", &[Lsm(DISK_ERRORS)]),
+    ("stalled disk blocks reads of another", &[Lsm("disks::stalls::hanging_disk_stalls_alone_and_returns")]),
 
     // Healing, restore and repair.
     ("healing does not flush first", &[Proof(DAMAGE)]),

@@ -213,6 +213,7 @@ impl AttachPlan {
                 facts.attached = attached.take();
                 facts.failure = facts.failure.take().or(failure);
                 facts.is_unlistable = false;
+                facts.former_home = None;
             }
         });
         access.require_attached().map(|()| None)
@@ -240,7 +241,10 @@ pub(super) fn probe(group: &DiskGroup, disk: &Arc<ValueDisk>) -> io::Result<()> 
 
 fn check_attached(access: &DiskAccess, holder: Option<String>) -> io::Result<()> {
     let locked = access.with(|disk| disk.lock.as_ref().map(|(_, identity)| *identity)).flatten();
-    if locked.is_some() && if_exists(access.vfs().identity(&access.in_home(LOCK)))? != locked {
+    let device = access.vfs().device(&access.disk.home_dir)?;
+    let has_other_lock =
+        locked.is_some() && if_exists(access.vfs().identity(&access.in_home(LOCK)))? != locked;
+    if has_other_lock || access.with(|disk| disk.device != device) == Some(true) {
         // Another disk of ours is there now. The keeper attaches it next.
         access.detach("the disk was exchanged".into());
         return Ok(());

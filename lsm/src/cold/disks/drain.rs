@@ -63,13 +63,17 @@ impl DiskDrain {
     /// Does one step. After an error, the next one begins another object.
     pub(super) fn step(&mut self, group: &DiskGroup, disk: &Arc<ValueDisk>) -> io::Result<DrainProgress> {
         let Some(mut copy) = self.copy.take() else { return self.begin_next(group, disk) };
-        if disk.facts().bytes_of(copy.object).is_none() {
-            // The store has deleted the object.
+        if !copy.is_on_source() {
             self.failures.remove(&copy.object);
         } else if copy.copied_bytes < copy.bytes {
-            let piece = copy.read_piece().inspect_err(|error| {
-                *self.failures.entry(copy.object).or_default() += u32::from(read::is_damage(error));
-            })?;
+            let piece = match copy.read_piece() {
+                Ok(piece) => piece,
+                Err(_) if !copy.is_on_source() => return Ok(DrainProgress::Advanced),
+                Err(error) => {
+                    *self.failures.entry(copy.object).or_default() += u32::from(read::is_damage(&error));
+                    return Err(error);
+                }
+            };
             copy.write_piece(piece)?;
             self.copy = Some(copy);
         } else if copy.verified_bytes < copy.bytes {
@@ -95,9 +99,11 @@ impl DiskDrain {
         let found = source.with(|attached| {
             let objects = attached.objects();
             let next = objects.range((after, Bound::Unbounded)).chain(objects).next();
+            let next = next.map(|(object, bytes)| (*object, *bytes));
+            attached.drained_object = next.map(|(object, _)| object);
             let is_settled =
                 attached.listed_at.is_some() && !attached.is_being_listed() && attached.uploads.is_empty();
-            (next.map(|(object, bytes)| (*object, *bytes)), is_settled)
+            (next, is_settled)
         });
         match found {
             Some((Some((object, bytes)), _)) => {
@@ -147,6 +153,11 @@ fn finish(group: &DiskGroup, source: &DiskAccess) -> io::Result<()> {
 }
 
 impl DrainedObject {
+    /// Returns false if the object is deleted or lost, or if its disk was detached.
+    fn is_on_source(&self) -> bool {
+        self.source.with(|attached| attached.objects().contains_key(&self.object)) == Some(true)
+    }
+
     fn read_piece(&mut self) -> io::Result<Vec<u8>> {
         let start = self.copied_bytes;
         let end = self.bytes.min(start + STEP_BYTES);
@@ -171,7 +182,7 @@ impl DrainedObject {
     fn read(&self, start: u64, end: u64) -> io::Result<Vec<u8>> {
         let source = self.source.clone();
         let object = self.object;
-        let bytes = self.source.disk.run(DiskWork::Slow, move |_| {
+        self.source.disk.run(DiskWork::Slow, move |_| {
             let no_damage = |why: String| io::Error::new(ErrorKind::TimedOut, why);
             source.require_attached().map_err(|error| no_damage(error.to_string()))?;
             match read_direct(&source, object, start, (end - start) as usize) {
@@ -183,12 +194,7 @@ impl DrainedObject {
                 Err(error) if source.note_read_error() && source.read_device().is_ok() => Err(error),
                 Err(error) => Err(no_damage(error.to_string())),
             }
-        });
-        match bytes {
-            // The next step sees that the store has deleted the object.
-            Err(_) if self.source.disk.facts().bytes_of(object).is_none() => Ok(Vec::new()),
-            bytes => bytes,
-        }
+        })
     }
 
     fn write_piece(&mut self, piece: Vec<u8>) -> io::Result<()> {
@@ -213,16 +219,21 @@ impl DrainedObject {
             upload.publish(UploadName::Object(object))?;
         }
         drop(group.search_lock.write());
-        source.require_attached()?;
-        if disk.facts().bytes_of(object).is_none() {
-            // Deleted by the store, or lost. In doubt the copy stays: the store deletes objects that it does not know.
-            return Ok(());
+        if source.with(|attached| attached.drained_object != Some(object)) == Some(true) {
+            // The store has deleted the object during the last step, perhaps before the copy had its name.
+            return objects::remove_object(&target, object);
         }
         if !matches!(target.state(), (DiskState::InUse | DiskState::Retiring, _)) {
             return Err(target.named(io::Error::other("it has failed after the copy")));
         }
         if unreadable_blocks == 0 && !keeps_other {
-            return objects::remove_object(disk, object);
+            return match objects::remove_object(disk, object) {
+                // A disk that cannot be written keeps its files, and is given up at the end.
+                Err(_) if disk.facts().failure.is_some() => {
+                    source.require_attached().map(|()| source.set_object(object, None))
+                }
+                removed => removed,
+            };
         }
         set_aside(disk, object)?;
         if !keeps_other {

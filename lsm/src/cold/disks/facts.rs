@@ -20,7 +20,7 @@ pub(super) struct DiskFacts {
     pub epoch: u64,
     /// The line in `DISKS`.
     pub role: Option<DiskRole>,
-    /// Home of the original of a copied data directory, until its objects on this disk are linked.
+    /// Home of the original of a copied data directory, until this disk has the own home.
     pub former_home: Option<u64>,
     /// First failed write or sync since the start, or since the disk was added.
     pub failure: Option<String>,
@@ -54,6 +54,8 @@ pub(super) struct AttachedDisk {
     pub is_listing_due: bool,
     /// Names of the temporary files of running uploads.
     pub uploads: BTreeSet<String>,
+    /// Object that the retirement copies, unless the store has deleted it since.
+    pub drained_object: Option<u128>,
     /// Objects that were added or removed since the running listing began.
     changed_in_listing: Option<BTreeSet<u128>>,
     /// Lengths of the objects.

@@ -60,9 +60,13 @@ pub(super) fn delete(group: &DiskGroup, name: &str) -> io::Result<()> {
     let mut result = Ok(());
     for disk in group.present() {
         let path = disk.path.join(name);
-        let deleted = disk.write(move |access| match if_exists(access.vfs().remove(&path))? {
-            Some(()) => access.vfs().sync_dir(path.parent().unwrap_or(&path)),
-            None => Ok(()),
+        let deleted = disk.write(move |access| {
+            // A read-only file system also refuses to delete a file that it does not have.
+            if !access.vfs().exists(&path)? {
+                return Ok(());
+            }
+            access.vfs().remove(&path)?;
+            access.vfs().sync_dir(path.parent().unwrap_or(&path))
         });
         // A disk that has vanished meanwhile counts as absent.
         if disk.facts().may_be_there() {

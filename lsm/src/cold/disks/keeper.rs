@@ -14,7 +14,7 @@ use super::drain::{DiskDrain, DrainProgress};
 use super::group::DiskGroup;
 use super::records::DiskRole;
 use super::status::DiskState;
-use super::threads::DiskWork;
+use super::threads::{DiskWork, NO_ANSWER};
 use super::{holds, listing, placement};
 
 /// Keeps the facts about one disk current. Waits for the disk only through its threads.
@@ -81,7 +81,11 @@ impl DiskKeeper {
                 disk.change(|facts| facts.absence = Some(why.clone()));
                 Err(why)
             }
-            AttachOutcome::Unanswered(error) => Err(error.to_string()),
+            AttachOutcome::Unanswered(error) => {
+                // The call may still attach the disk.
+                self.group.are_holds_due.store(true, Ordering::SeqCst);
+                Err(error.to_string())
+            }
         }
     }
 
@@ -89,7 +93,7 @@ impl DiskKeeper {
         self.disk.facts().attached.is_some()
     }
 
-    /// Makes `DISKS` name an attached disk, with the home that has its objects.
+    /// Makes `DISKS` name an attached disk, with the own home.
     fn record_use(&self) {
         if !self.is_attached() {
             return;
@@ -107,13 +111,16 @@ impl DiskKeeper {
     pub(super) fn add(&mut self) -> Result<(), String> {
         let disk = &self.disk;
         if disk.threads.replace_if_stalled() {
-            disk.threads.discard(Box::new(disk.detach(super::threads::NO_ANSWER.into())));
+            disk.threads.discard(Box::new(disk.detach(NO_ANSWER.into())));
             disk.change(|facts| facts.is_stalled = false);
         }
         let is_added = true;
         self.look(is_added)?;
-        // The sync also tests a failed disk. No object depends on an earlier failed one: its upload has failed.
-        disk.write(|access| set_mark(access, false)).map_err(|error| error.to_string())?;
+        // The syncs also test a failed disk. No object depends on an earlier failed one: its upload has failed.
+        let unmark = |access: &DiskAccess| {
+            set_mark(access, false).and_then(|()| access.vfs().sync_dir(&access.disk.path))
+        };
+        disk.write(unmark).map_err(|error| error.to_string())?;
         self.group.record(disk, DiskRole::Used).map_err(|error| error.to_string())?;
         disk.change(|facts| {
             facts.failure = None;

@@ -1,20 +1,17 @@
 //! Lists the home on one disk, which may take minutes. Also deletes what unfinished uploads have left.
-//!
-//! A copied data directory first links all objects of its original. So it also gets those of a disk that returns after the start.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::Arc;
 
 use kv_manifest::names::TEMPORARY_SUFFIX;
-use kv_vfs::{is_exhausted, is_link_impossible};
+use kv_vfs::is_exhausted;
 
 use super::disk::{DiskAccess, ValueDisk, if_exists, unreadable};
 use super::facts::AttachedDisk;
 use super::threads::DiskWork;
 use crate::cold::homes::parse_number;
 use crate::cold::options::DAY;
-use crate::cold::stub::home_name;
 
 /// Begins a listing if one is due, and does not wait for it. A daily one finds files that other programs have changed.
 pub(super) fn begin_if_due(disk: &Arc<ValueDisk>, is_read_only: bool) {
@@ -41,7 +38,6 @@ fn run(access: &DiskAccess, is_read_only: bool) {
         Ok(objects) => {
             drop(access.with(|attached| attached.end_listing(objects, disk.clock.monotonic())));
             disk.changes.announce();
-            disk.request_probe();
         }
         Err(error) if is_exhausted(&error) => _ = access.with(AttachedDisk::cancel_listing),
         Err(error) => {
@@ -53,13 +49,6 @@ fn run(access: &DiskAccess, is_read_only: bool) {
 
 fn list(access: &DiskAccess, is_read_only: bool) -> io::Result<BTreeMap<u128, u64>> {
     let may_write = || !is_read_only && access.change(|facts| facts.failure.is_none()) == Some(true);
-    let former_home = access.disk.facts().former_home;
-    if let Some(home) = former_home.filter(|_| may_write()) {
-        match link_objects(access, home) {
-            Ok(()) => _ = access.change(|facts| facts.former_home = None),
-            Err(error) => access.note_write_error(&error),
-        }
-    }
     let mut objects = BTreeMap::new();
     let mut has_deleted = false;
     for entry in access.vfs().list(&access.disk.home_dir)?.into_iter().filter(|entry| !entry.is_dir) {
@@ -85,21 +74,4 @@ fn list(access: &DiskAccess, is_read_only: bool) -> io::Result<BTreeMap<u128, u6
 fn is_temporary(name: &str) -> bool {
     name.ends_with(TEMPORARY_SUFFIX)
         || name.split_once('#').is_some_and(|(object, _)| parse_number(object, 32).is_some())
-}
-
-/// Links the objects of another home into the own one. The store deletes the links that it does not need.
-fn link_objects(access: &DiskAccess, home: u64) -> io::Result<()> {
-    let vfs = access.vfs();
-    let folder = access.disk.path.join(home_name(home));
-    for entry in if_exists(vfs.list(&folder))?.unwrap_or_default() {
-        let Some(object) = parse_number(&entry.name, 32) else { continue };
-        match vfs.hard_link(&folder.join(&entry.name), &access.object_path(object)) {
-            // The original may run, and delete objects.
-            Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => {}
-            // The store then copies the objects that it needs.
-            Err(error) if is_link_impossible(&error) => break,
-            linked => linked?,
-        }
-    }
-    vfs.sync_dir(&access.disk.home_dir)
 }

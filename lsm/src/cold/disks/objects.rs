@@ -12,7 +12,7 @@ use super::disk::{ValueDisk, if_exists};
 use super::group::DiskGroup;
 use super::holds::FolderListing;
 use super::status::DiskState;
-use super::threads::DiskWork;
+
 use super::upload::{DiskUpload, UploadName};
 use super::{DiskSet, holds, placement, read};
 
@@ -176,21 +176,23 @@ fn delete_object(group: &DiskGroup, object: u128) -> io::Result<()> {
     }
 }
 
-/// Deletes the copy on one disk. If the disk refuses that, it has failed, and its next listing shows the object again.
+/// Deletes the copy on one disk. After an error, the disk still has it, or is absent.
 pub(super) fn remove_object(disk: &Arc<ValueDisk>, object: u128) -> io::Result<()> {
-    let removed = disk.run(DiskWork::Slow, move |access| {
-        let Some(has_failed) = access.change(|facts| facts.failure.is_some()) else { return Ok(()) };
+    let removed = disk.write(move |access| {
+        let bytes = access.disk.facts().bytes_of(object);
         // First, so that no reader keeps the file open, or takes it for lost.
         access.set_object(object, None);
-        let vfs = access.vfs();
-        let removed = match if_exists(vfs.remove(&access.object_path(object))) {
-            // Some file systems free the space only then.
-            Ok(Some(())) if !has_failed => vfs.sync_dir(&access.disk.home_dir),
-            removed => removed.map(drop),
-        };
+        access.with(|attached| attached.drained_object.take_if(|drained| *drained == object));
+        let removed = if_exists(access.vfs().remove(&access.object_path(object)));
         // Again, for a listing that has begun in between.
-        access.set_object(object, None);
-        if let Err(error) = removed {
+        access.set_object(object, bytes.filter(|_| removed.is_err()));
+        if removed?.is_none() {
+            access.confirm_home();
+            return access.require_attached();
+        }
+        // Some file systems free the space only then. If this fails, a crash can only bring back an unknown object.
+        let has_failed = access.disk.facts().failure.is_some();
+        if !has_failed && let Err(error) = access.vfs().sync_dir(&access.disk.home_dir) {
             access.note_write_error(&error);
         }
         access.refresh_space();

@@ -53,7 +53,7 @@ impl DiskRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DiskRecord {
     pub role: DiskRole,
-    /// Home that has the objects. In a copied data directory, it is at first that of the original.
+    /// Home at the path. In a copied data directory, it is at first that of the original.
     pub home: u64,
 }
 

@@ -55,11 +55,17 @@ struct TemporaryWriter {
 }
 
 impl DiskUpload {
-    /// Counts an upload as running. Does no I/O.
+    /// Counts an upload as running. Does no I/O. If the disk no longer takes objects, all steps fail.
     pub(super) fn new(group: &DiskGroup, disk: &Arc<ValueDisk>) -> Self {
         let access = disk.access();
         let name = temporary_name(&format!("{:016x}", group.random()));
-        access.with(|attached| attached.uploads.insert(name.clone()));
+        // Under one lock, so that a retirement sees each upload that can still succeed.
+        access.change(|facts| {
+            let is_target = facts.target().is_some();
+            if let Some(attached) = facts.attached.as_mut().filter(|_| is_target) {
+                attached.uploads.insert(name.clone());
+            }
+        });
         Self(Arc::new(TemporaryFile { access, name, writer: Mutex::default() }))
     }
 
@@ -73,8 +79,10 @@ impl DiskUpload {
     ) -> io::Result<T> {
         let temporary = self.0.clone();
         let result = self.disk().run(DiskWork::Slow, move |_| {
-            temporary.access.require_attached()?;
             let mut writer = temporary.writer.lock();
+            if !temporary.is_running() {
+                return Err(io::Error::other("it is no longer in use"));
+            }
             if writer.has_failed {
                 return Err(io::Error::other("an earlier step of the upload has failed"));
             }
@@ -212,8 +220,14 @@ impl TemporaryFile {
         if matches!(name, UploadName::Other(_)) && vfs.exists(&self.path())? {
             create_dir(vfs, folder)?;
         }
+        let is_new = !vfs.exists(&path)?;
         vfs.rename(&self.path(), &path)?;
-        vfs.sync_dir(folder)
+        vfs.sync_dir(folder).inspect_err(|_| {
+            // A later listing must not show a name that may not be durable.
+            if is_new {
+                let _ = vfs.remove(&path);
+            }
+        })
     }
 
     fn is_running(&self) -> bool {

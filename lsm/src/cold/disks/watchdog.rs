@@ -62,7 +62,7 @@ impl WatchdogWorker {
             disk.request_probe();
         }
         let (state, state_for) = disk.state();
-        if is_stalled && state == DiskState::Stalled && state_for >= self.group.options.absent_after {
+        if state == DiskState::Stalled && state_for >= self.group.options.absent_after {
             let note = format!(
                 "{NO_ANSWER}; it is used again when it does. If you replace it, run `kvadmin disk add`"
             );
