@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use kv_lsm::cold::DiskState::{Failed, InUse, Retired, Retiring};
 use kv_lsm::cold::{DiskSet, Presence};
@@ -169,11 +169,11 @@ fn wrong_copy_fails_its_disk() {
 /// there are fewer operations.
 fn during_retirement(nth: u64, call: fn(&DiskSet, u128), remaining: fn(u128, u128) -> bool) -> bool {
     let machine = DiskMachine::new();
-    let set = machine.filled(12);
+    let set = machine.filled(20);
     let object = machine.objects_on(0)[0];
     set.retire(&path(0)).unwrap();
     let was_called = Arc::new(AtomicBool::new(false));
-    let count = Arc::new(std::sync::atomic::AtomicU64::new(0));
+    let count = Arc::new(AtomicU64::new(0));
     for faults in &machine.faults {
         let set = Arc::downgrade(&set);
         let was_called = was_called.clone();
@@ -189,7 +189,7 @@ fn during_retirement(nth: u64, call: fn(&DiskSet, u128), remaining: fn(u128, u12
     machine.faults.iter().for_each(|faults| faults.observe(|_, _| {}));
     machine.probe();
     assert_eq!(states(&set), [Retired, InUse, InUse], "at operation {nth}");
-    let expected = Vec::from_iter((0..12).filter(|other| remaining(object, *other)));
+    let expected = Vec::from_iter((0..20).filter(|other| remaining(object, *other)));
     assert_eq!(machine.copies(), expected, "at operation {nth}");
     assert_eq!(machine.temporary_files(), [Path::new(""); 0]);
     was_called.load(Ordering::SeqCst)

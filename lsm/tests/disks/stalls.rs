@@ -77,14 +77,6 @@ impl ThreadedMachine {
         DiskSet::open(&environment, options).unwrap()
     }
 
-    /// Opens the set, and waits until its keepers have looked for holds on all disks. They then have no call under way.
-    fn open_idle(&self) -> Arc<DiskSet> {
-        let set = self.open();
-        // A deletion of a hold waits for a keeper that copies them.
-        set.delete(&hold("none")).unwrap();
-        set
-    }
-
     fn hang(&self, disk: usize, kind: OpKind) -> HangingDisk {
         HangingDisk::new(&self.machine.faults[disk], move |op| op == kind)
     }
@@ -100,7 +92,7 @@ fn wait_for_states(set: &DiskSet, expected: [DiskState; DISKS]) {
 #[test]
 fn hanging_disk_stalls_alone_and_returns() {
     let world = ThreadedMachine::new();
-    let set = world.open_idle();
+    let set = world.open();
     let object = world.machine.objects_on(1)[0];
     thread::scope(|scope| {
         let hang = world.hang(1, OpKind::Read);
@@ -142,8 +134,9 @@ fn start_replacement_and_stop_do_not_wait_for_a_hanging_disk() {
         world.clock.advance(STALLED_AFTER);
         opening.join().unwrap()
     });
-    wait().block_until(|| set.disks()[0].objects, |objects| *objects > 0);
-    assert_readable(&set, world.machine.objects_on(0));
+    // The jump of the clock may have stalled this disk, too, until its call has ended.
+    let healthy = world.machine.objects_on(0)[0];
+    wait().block_until(|| read(&set, healthy).map(drop), Result::is_ok);
     let object = world.machine.objects_on(1)[0];
     assert_eq!(read(&set, object).unwrap_err().kind, ObjectErrorKind::Unreachable);
     assert_eq!(set.presence(&name(object)), Presence::Unknown);
@@ -160,7 +153,7 @@ fn start_replacement_and_stop_do_not_wait_for_a_hanging_disk() {
 #[test]
 fn interruption_and_time_limit_end_the_wait_for_a_sync() {
     let world = ThreadedMachine::new();
-    let set = world.open_idle();
+    let set = world.open();
     thread::scope(|scope| {
         let hangs = [0, 1, 2].map(|disk| world.hang(disk, OpKind::Sync));
         let blocked = || hangs.iter().map(|hang| hang.blocked.load(Ordering::SeqCst)).sum::<usize>();
@@ -172,6 +165,10 @@ fn interruption_and_time_limit_end_the_wait_for_a_sync() {
         wait().block_until(blocked, |blocked| *blocked == 2);
         world.clock.advance(ABSENT_AFTER);
         assert_refused(late.join().unwrap(), "does not answer");
+        wait().block_until(
+            || states(&set),
+            |states| states.iter().filter(|state| **state == Stalled).count() == 2,
+        );
     });
     wait_for_states(&set, [InUse; 3]);
     assert_readable(&set, 0..20);
@@ -181,7 +178,7 @@ fn interruption_and_time_limit_end_the_wait_for_a_sync() {
 #[test]
 fn queue_of_a_disk_takes_256_calls() {
     let world = ThreadedMachine::new();
-    let set = world.open_idle();
+    let set = world.open();
     let object = world.machine.objects_on(1)[0];
     thread::scope(|scope| {
         let hang = world.hang(1, OpKind::Read);

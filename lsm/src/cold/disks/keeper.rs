@@ -51,10 +51,10 @@ impl DiskKeeper {
             self.record_use();
         }
         listing::begin_if_due(&self.disk, is_read_only);
-        self.disk.facts().is_tended = true;
         if !is_read_only {
             holds::spread_if_due(&self.group);
         }
+        self.disk.facts().is_tended = true;
     }
 
     /// Probes the attached disk, or attaches one. Fails if none is attached afterwards.
