@@ -99,8 +99,8 @@ fn check(machine: &DiskMachine, promises: &Promises, context: &str) {
     assert!(!machine.disks.iter().any(is_left), "a temporary file stays {context}");
 }
 
-/// Catches: a rename before its sync; a deletion before the copy is durable; a recorded disk without its home; a
-/// retirement that is forgotten, or that trusts a copy which a kill has left unsynced.
+/// Catches: a rename before its sync; a deletion before the copy is durable; a recorded disk without its home.
+/// Also a retirement that is forgotten, or that trusts a copy which a kill has left unsynced.
 #[test]
 fn no_crash_loses_an_object_or_a_hold() {
     let kills = kills();

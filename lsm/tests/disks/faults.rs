@@ -27,7 +27,7 @@ fn failed_write_or_sync_fails_only_its_disk() {
         assert_readable(&set, 0..50);
         set.add(&path(1)).unwrap();
         assert_eq!(states(&set), [InUse; 3]);
-        assert_eq!(machine.temporary_files(), [Path::new(""); 0]);
+        assert!(machine.temporary_files().is_empty());
     }
 }
 

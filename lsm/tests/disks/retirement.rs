@@ -1,6 +1,5 @@
 //! Disks that leave the set.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -191,7 +190,7 @@ fn during_retirement(nth: u64, call: fn(&DiskSet, u128), remaining: fn(u128, u12
     assert_eq!(states(&set), [Retired, InUse, InUse], "at operation {nth}");
     let expected = Vec::from_iter((0..20).filter(|other| remaining(object, *other)));
     assert_eq!(machine.copies(), expected, "at operation {nth}");
-    assert_eq!(machine.temporary_files(), [Path::new(""); 0]);
+    assert!(machine.temporary_files().is_empty());
     was_called.load(Ordering::SeqCst)
 }
 

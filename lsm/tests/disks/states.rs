@@ -249,7 +249,7 @@ fn copy_of_a_directory_links_the_objects_of_its_original() {
     assert_eq!(machine.disks[1].link_count(Path::new(&name(linked))).unwrap(), 2);
     set.delete(&own(linked)).unwrap();
     assert_eq!(machine.copies(), Vec::from_iter(0..20));
-    assert_eq!(machine.temporary_files(), [Path::new(""); 0]);
+    assert!(machine.temporary_files().is_empty());
 }
 
 /// Catches: a read of the short copy that an interrupted `mv` has left; a second copy that outlives its object.
