@@ -136,7 +136,7 @@ fn start_replacement_and_stop_do_not_wait_for_a_hanging_disk() {
     });
     // The jump of the clock may have stalled this disk, too, until its call has ended.
     let healthy = world.machine.objects_on(0)[0];
-    wait().block_until(|| read(&set, healthy).map(drop), Result::is_ok);
+    wait().block_until(|| read(&set, healthy).err(), Option::is_none);
     let object = world.machine.objects_on(1)[0];
     assert_eq!(read(&set, object).unwrap_err().kind, ObjectErrorKind::Unreachable);
     assert_eq!(set.presence(&name(object)), Presence::Unknown);
