@@ -81,8 +81,8 @@ fn failed_reads(cluster: &SimulatedCluster, id: u64) -> f64 {
     cluster.metric_sum(id, |series| series.contains("unavailable") || series.contains("corrupt"))
 }
 
-/// Catches: reads that fail, or go to another node, because the rounds were made for rare damage; a line in the log for
-/// each value; a refill from a wrong URL.
+/// Catches: reads that fail, or go to another node, because the rounds were made for rare damage. Also a line in the log
+/// for each value, and a refill from a wrong URL.
 #[test]
 fn node_without_its_objects_serves_all_reads_and_refills_only_on_request() {
     simulate(async |world| {
@@ -140,7 +140,10 @@ fn lost_objects_are_refilled_at_the_rate_with_one_pass() {
             received <= live_bytes * 105 / 100 + (seconds + 1) * NOISE_PER_SECOND,
             "{received} of {live_bytes}"
         );
-        assert_eq!(world.log().matches("the refill has read the tables").count(), 1);
+        wait()
+            .until(async || world.log(), |log| log.contains("the refill has ended: no file is missing"))
+            .await;
+        assert!(world.log().contains(&format!("bytes={live_bytes} passes=1\n")), "{}", world.log());
         assert_eq!(cluster.metric(2, "kvnode_repairs_total{of=\"segment\"}"), files as f64);
         cluster.stop().await;
     });

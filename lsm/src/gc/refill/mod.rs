@@ -270,7 +270,6 @@ impl FileRefiller {
             Arc::new(Mutex::new(ReferenceCache::of(segments_of(store, self.named.keys().copied()))));
         self.may_compact = true;
         self.passes += 1;
-        tracing::info!(files = self.named.len(), "the refill has read the tables for its next files");
         Ok(())
     }
 

@@ -118,8 +118,8 @@ fn read(store: &Store, key: &str) -> Result<usize, StoreError> {
     waiting(Patience::Client, || Ok(store.get(key.as_bytes(), None)?.unwrap().value.len()))
 }
 
-/// Catches: a part that is fetched for each version that shares it; an overwritten value that is fetched; a file with a
-/// remap, or a compressed value, that gets other bytes.
+/// Catches: a part that is fetched for each version that shares it. Also a compressed value, or one in a file with a remap,
+/// that gets other bytes.
 #[test]
 fn each_live_value_is_fetched_once() {
     let mut loss = Loss::prepare(40);
@@ -163,9 +163,9 @@ fn overwritten_values_and_those_that_reads_have_fetched_are_not_requested() {
 /// Catches: a pass over all keys for each file.
 #[test]
 fn one_pass_serves_as_many_files_as_fit() {
-    for (pass_values, passes) in [(42, 1), (41, 2), (14, 3), (1, 6)] {
-        let mut loss = Loss::of(42);
-        assert_eq!(loss.missing(), 6);
+    for (pass_values, passes) in [(40, 1), (39, 2), (15, 3), (1, 8)] {
+        let mut loss = Loss::of(40);
+        assert_eq!(loss.missing(), 8);
         loss.refiller = FileRefiller::new(loss.pair.store.clone()).with_pass_values(pass_values);
         loss.assert_refilled();
         assert_eq!(loss.refiller.passes(), passes, "{pass_values} values for each pass");
@@ -235,7 +235,7 @@ fn a_file_waits_for_a_snapshot_whose_version_the_others_have_dropped() {
 #[test]
 fn a_file_waits_for_values_that_no_replica_has_and_lists_them() {
     let mut loss = Loss::of(14);
-    let lost = [key(1), key(5)];
+    let lost = [key(1), key(3)];
     let sends = |value: &DamagedValue| !lost.iter().any(|key| value.key == *key);
     assert!(!lists_all_lost_values(&loss.pair.store));
     for requested in [14, 1] {
@@ -268,8 +268,8 @@ fn a_file_without_live_values_needs_no_request() {
 #[test]
 fn a_power_loss_repeats_at_most_one_file() {
     let whole = |loss: &Loss| cold::missing(&loss.pair.store).live_bytes;
-    for steps in 1..9 {
-        let mut loss = Loss::of(21);
+    for steps in 1..10 {
+        let mut loss = Loss::of(20);
         let live_bytes = whole(&loss);
         loss.refiller.begin();
         for _ in 0..steps {
@@ -279,7 +279,7 @@ fn a_power_loss_repeats_at_most_one_file() {
         pair.store.tidy_cold().unwrap();
         let mut loss = Loss { refiller: FileRefiller::new(pair.store.clone()), pair, ..loss };
         loss.assert_refilled();
-        assert!(loss.requested_bytes <= live_bytes + live_bytes / 3, "after {steps} steps");
+        assert!(loss.requested_bytes <= live_bytes + live_bytes / 4, "after {steps} steps");
     }
 }
 
@@ -325,6 +325,8 @@ fn a_sender_answers_the_first_values_in_the_order_of_the_request() {
     let write = |number| (key(number).into(), pair.write(put(key(number), noise(number, VALUE_BYTES))));
     let mut names = Vec::from_iter((0..14).map(write));
     names.reverse();
+    // In the output of GC, values lie side by side.
+    pair.store.collect(&pair.complete_files()).unwrap();
     for file in pair.complete_files() {
         pair.store.move_to_cold(file).unwrap();
     }

@@ -276,6 +276,8 @@ impl<'a> RefillAttempt<'a> {
                 }
             }
         }
+        let passes = self.files.lock().passes();
+        tracing::info!(target: LOG, bytes = self.written_bytes, passes, "an attempt of the refill has ended");
         if let Some(why) = &reason {
             tracing::warn!(target: LOG, why, files = postponed, "the refill leaves files missing; trying again later");
         }
