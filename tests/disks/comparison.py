@@ -9,7 +9,7 @@ from pathlib import Path
 
 from disk import drop_from_page_cache
 from drives import Drive
-from losses import FETCHED_SHARE_MAX, fullest
+from losses import FETCHED_SHARE_MAX, checks_of_copies, fullest
 from machines import ALL_FILES_MOVE, KvnodeMachines, Machines
 from meter import wait_until_idle
 from peers import Garage, Minio
@@ -133,7 +133,7 @@ class GarageContender(Contender, Garage):
         return [program("garage", self.folders.peers), "-c", self.path(f"{node}.toml")]
 
 
-def lose_one_disk(setup: Setup, system: Contender, has_goals: bool) -> Iterator[Result]:
+def lose_one_disk(setup: Setup, system: Contender) -> Iterator[Result]:
     with system:
         values = Values("values", VALUE_BYTES, setup.scaled_bytes(512))
         values.store(system)
@@ -151,7 +151,7 @@ def lose_one_disk(setup: Setup, system: Contender, has_goals: bool) -> Iterator[
             system.repair(node, drive, traffic)
             while not (is_whole := system.is_whole(node)) and time.monotonic() - replaced < REPAIR_SECONDS_MAX:
                 time.sleep(POLL_SECONDS)
-            seconds, fetched_bytes = time.monotonic() - replaced, network.extra_bytes() - at_replacement
+            seconds, at_end = time.monotonic() - replaced, network.extra_bytes()
 
         lacking = "" if is_whole else f", and {system.lacking_bytes(node) / lost_bytes:.0%} are still missing"
         results = [
@@ -161,22 +161,27 @@ def lose_one_disk(setup: Setup, system: Contender, has_goals: bool) -> Iterator[
             Result("p99 of reads before the loss, ms", text(p99_ms(traffic.calls("GET", before=died)))),
             Result("p99 of reads from then on, ms", text(p99_ms(traffic.calls("GET", since=died)))),
             Result("MiB fetched while the disk is dead", text((at_replacement - at_death) / MIB)),
-            Result("MiB fetched after the replacement", text(fetched_bytes / MIB)),
-            at_most("these for each byte of the disk", fetched_bytes / lost_bytes, FETCHED_SHARE_MAX),
+            Result("MiB fetched after the replacement", text((at_end - at_replacement) / MIB)),
+            at_most("both, for each byte of the disk", (at_end - at_death) / lost_bytes, FETCHED_SHARE_MAX),
             Result("all copies are back after, s", text(seconds) + lacking, f"at most {REPAIR_SECONDS_MAX}", is_whole),
             none_of("unreadable values", values.unreadable(system, system.ports[node]) + traffic.lost_writes()),
         ]
-        yield from results if has_goals else (Result(result.figure, result.value) for result in results)
+        if isinstance(system, KvnodeMachines):
+            yield from results
+            yield from checks_of_copies(system, node)
+        else:
+            # The goals are not those of the peers.
+            yield from (Result(result.figure, result.value) for result in results)
 
 
 def kvnode(setup: Setup) -> Iterator[Result]:
     config = ALL_FILES_MOVE | {"raft.snapshot_bytes_per_second_max": 0}
-    return lose_one_disk(setup, KvnodeContender(setup, 3, config), has_goals=True)
+    return lose_one_disk(setup, KvnodeContender(setup, 3, config))
 
 
 def minio(setup: Setup) -> Iterator[Result]:
-    return lose_one_disk(setup, MinioContender(setup, 3), has_goals=False)
+    return lose_one_disk(setup, MinioContender(setup, 3))
 
 
 def garage(setup: Setup) -> Iterator[Result]:
-    return lose_one_disk(setup, GarageContender(setup, 3), has_goals=False)
+    return lose_one_disk(setup, GarageContender(setup, 3))

@@ -69,6 +69,9 @@ class Drive:
     def device_number(self) -> str:
         return self._device().name
 
+    def read_bytes(self) -> int:
+        return int((self._device() / "stat").read_text().split()[2]) * SECTOR_BYTES
+
     def written_bytes(self) -> int:
         return int((self._device() / "stat").read_text().split()[6]) * SECTOR_BYTES
 

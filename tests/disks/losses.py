@@ -62,7 +62,7 @@ def wait_for_refill(nodes: KvnodeMachines, node: int) -> float:
     return wait_for(f"the refill of node {node + 1}", lambda: not nodes.missing_bytes(node), 120)
 
 
-def is_whole(nodes: KvnodeMachines, *affected: int) -> Iterator[Result]:
+def checks_of_copies(nodes: KvnodeMachines, *affected: int) -> Iterator[Result]:
     complaints = [complaint for node in affected for complaint in nodes.complaints(node, "verify", "--cold")]
     yield none_of("failures of `verify --cold`", complaints)
     yield none_of("failures of `cluster compare`", nodes.complaints(0, "cluster", "compare"))
@@ -143,7 +143,7 @@ def start_with_empty_mount_points(setup: Setup) -> Iterator[Result]:
         for drive in drives:
             drive.mount()
         yield at_most("return of the disks, s", sum(wait_for_return(nodes, node, drive) for drive in drives), 15)
-        yield from is_whole(nodes, node)
+        yield from checks_of_copies(nodes, node)
 
 
 def one_disk_is_lost(setup: Setup) -> Iterator[Result]:
@@ -153,13 +153,13 @@ def one_disk_is_lost(setup: Setup) -> Iterator[Result]:
         node = nodes.follower()
         (other,) = set(range(nodes.nodes)) - {node, nodes.leader()}
         drive = fullest(nodes.disks[node])
-        # No value was overwritten or deleted.
-        live_bytes = drive.file_bytes()
         nodes.stop(other)
         traffic = Traffic(nodes, values, reads_per_second=5, writes_per_second=10)
         traffic.ports.remove(nodes.ports[other])
         with traffic:
             network = NetworkMeter(5, traffic)
+            # No value was overwritten or deleted.
+            live_bytes = drive.file_bytes()
             before = network.extra_bytes()
             lose(drive)
             wait_for_loss(nodes, node)
@@ -173,7 +173,7 @@ def one_disk_is_lost(setup: Setup) -> Iterator[Result]:
         yield at_most("longest write, ms", max(call.seconds for call in traffic.calls("PUT")) * 1e3, 1000)
         nodes.start_again(other)
         yield none_of("unreadable values", values.unreadable(nodes, nodes.ports[node]) + traffic.lost_writes())
-        yield from is_whole(nodes, node)
+        yield from checks_of_copies(nodes, node)
 
 
 def lose_a_disk_of_each_node(nodes: KvnodeMachines, values: Values, loses_values: bool) -> tuple[set[int], set[int]]:
@@ -187,7 +187,7 @@ def lose_a_disk_of_each_node(nodes: KvnodeMachines, values: Values, loses_values
         return (a & b | a & c | b & c) - (a & b & c), a & b & c
 
     choices = [drives for drives in itertools.product(*nodes.disks) if bool(damage(drives)[1]) == loses_values]
-    worst = max(choices, key=lambda drives: len(damage(drives)[0]))
+    worst = max(choices, key=lambda drives: len(damage(drives)[1 if loses_values else 0]))
     for drive in worst:
         lose(drive)
     return damage(worst)
@@ -206,7 +206,7 @@ def each_node_loses_a_disk(setup: Setup) -> Iterator[Result]:
         yield none_of("unreadable values", unreadable_on_any_node(nodes, values, set(values.numbers)))
         replace_lost_disks(nodes)
         yield Result("refills, s", text(sum(wait_for_refill(nodes, node) for node in range(nodes.nodes))))
-        yield from is_whole(nodes, *range(nodes.nodes))
+        yield from checks_of_copies(nodes, *range(nodes.nodes))
 
 
 def replace_lost_disks(nodes: KvnodeMachines) -> None:
@@ -230,12 +230,16 @@ def some_values_lose_all_copies(setup: Setup) -> Iterator[Result]:
         replace_lost_disks(nodes)
         for node in range(nodes.nodes):
             wait_for("the refill to wait", lambda: nodes.disk_list(node)["refill"]["state"] == "waiting")  # noqa: B023
+        waiting_bytes = max(nodes.missing_bytes(node) for node in range(nodes.nodes))
+        yield Result(
+            "MiB without a copy; MiB that wait", f"{text(len(lost) * values.size / MIB)}; {text(waiting_bytes / MIB)}"
+        )
         yield none_of("lost keys that cannot be written again", values.call_each(nodes, "PUT", lost))
         for node in range(nodes.nodes):
             nodes.admin(node, "scrub", "run")
         yield Result("refills, s", text(sum(wait_for_refill(nodes, node) for node in range(nodes.nodes))))
         yield none_of("unreadable values", values.unreadable(nodes))
-        yield from is_whole(nodes, *range(nodes.nodes))
+        yield from checks_of_copies(nodes, *range(nodes.nodes))
 
 
 def kill_repeatedly(nodes: KvnodeMachines, node: int, left_bytes: Callable[[], int], total_bytes: int) -> Result:
@@ -276,7 +280,7 @@ def kills_during_refill(setup: Setup) -> Iterator[Result]:
         wait_for_refill(nodes, node)
         yield repeated_files(network.extra_bytes() - before, files)
         yield none_of("unreadable values", values.unreadable(nodes, nodes.ports[node]))
-        yield from is_whole(nodes, node)
+        yield from checks_of_copies(nodes, node)
 
 
 def kills_during_retirement(setup: Setup) -> Iterator[Result]:
@@ -296,12 +300,16 @@ def kills_during_retirement(setup: Setup) -> Iterator[Result]:
         drop_from_page_cache(nodes)
         nodes.limit(drive, setup.scaled_bytes(16))
         nodes.command(node, "disk", "retire", nodes.value_dir(drive))
-        yield kill_repeatedly(nodes, node, drive.file_bytes, sum(files))
+
+        def left_bytes() -> int:
+            return sum(size for file, size in drive.files().items() if file.name != "LOCK")
+
+        yield kill_repeatedly(nodes, node, left_bytes, sum(files))
         wait_for("the retirement", lambda: nodes.state(node, drive) == "retired")
         yield repeated_files(written_bytes() - before, files)
-        yield at_most("bytes left on the disk", drive.file_bytes(), 0)
+        yield at_most("bytes left on the disk", left_bytes(), 0)
         nodes.lift_limits()
         lose(drive)
         yield none_of("unreadable values", values.unreadable(nodes, nodes.ports[node]))
         yield at_most("missing bytes", nodes.missing_bytes(node), 0)
-        yield from is_whole(nodes, node)
+        yield from checks_of_copies(nodes, node)

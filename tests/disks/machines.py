@@ -12,6 +12,7 @@ from typing import Self
 
 from drives import Drive, Throttle
 from kvnode import KvnodeS3
+from meter import wait_until_written
 from results import Setup, wait_for
 from stage import store
 from system import GIB, HOST, LOAD_SECONDS_MAX, MIB, Failure, Row, System, program, until
@@ -212,6 +213,8 @@ class KvnodeMachines(Machines, KvnodeS3):
             self.command(node, "flush")
         if self.disks[0]:
             wait_for("the moves", lambda: not any(own & self._local_files(node) for node, own in enumerate(files)))
+            # Some of the padding moves, too.
+            wait_until_written(self.pids())
 
     def _local_files(self, node: int) -> set[int]:
         files = json.loads(self.admin(node, "cold", "status", "--files").stdout)["segment_files"]

@@ -52,8 +52,8 @@ def puts_on_slow_disks(setup: Setup) -> Iterator[Result]:
         node.generate(Requests("verify", "first", MIB, 8, ops_max=128))
 
 
-def read_rate(setup: Setup, disks: int) -> float:
-    """Reads half of the values once each, in random order. Returns MB/s."""
+def read_rate(setup: Setup, disks: int) -> tuple[float, float]:
+    """Reads half of the values once each, in random order. Returns the MB/s of the clients, and those of the disks."""
     size = 512 * KIB
     keys = disks * setup.scaled_bytes(640) // size
     with KvnodeMachines(setup, 1, ALL_FILES_MOVE, [GIB + setup.scaled_bytes(1024)] * disks) as node:
@@ -62,16 +62,19 @@ def read_rate(setup: Setup, disks: int) -> float:
         node.move_all()
         limit_all(node)
         drop_from_page_cache(node)
+        before = sum(drive.read_bytes() for drive in node.disks[0])
         row = node.generate(Requests("get", "values", size, 64, ops_max=keys // 2, keys=keys, order="shuffled"))
-        return float(row["ops"] * size / 1e6 / row["seconds"])
+        read_bytes = sum(drive.read_bytes() for drive in node.disks[0]) - before
+        return row["ops"] * size / 1e6 / row["seconds"], read_bytes / 1e6 / row["seconds"]
 
 
 def reads_from_slow_disks(setup: Setup) -> Iterator[Result]:
-    one = read_rate(setup, 1)
+    one, of_one_disk = read_rate(setup, 1)
     # A higher rate would show that a cache has served the reads.
     yield at_most("reads of 512 KiB from one disk, MB/s", one, 1.1 * DISK_BYTES_PER_SECOND / 1e6)
-    four = read_rate(setup, 4)
+    four, of_four_disks = read_rate(setup, 4)
     yield Result("from four disks, MB/s", text(four))
+    yield Result("MB/s that one disk has read; four disks", f"{text(of_one_disk)}; {text(of_four_disks)}")
     yield at_least("factor", four / one, 3.5)
 
 
