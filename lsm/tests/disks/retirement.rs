@@ -185,13 +185,15 @@ fn during_retirement(nth: u64, call: fn(&DiskSet, u128), remaining: fn(u128, u12
         });
     }
     machine.executor.run_until_idle();
-    machine.faults.iter().for_each(|faults| faults.observe(|_, _| {}));
+    if !was_called.load(Ordering::SeqCst) {
+        return false;
+    }
     machine.probe();
     assert_eq!(states(&set), [Retired, InUse, InUse], "at operation {nth}");
     let expected = Vec::from_iter((0..20).filter(|other| remaining(object, *other)));
     assert_eq!(machine.copies(), expected, "at operation {nth}");
     assert!(machine.temporary_files().is_empty());
-    was_called.load(Ordering::SeqCst)
+    true
 }
 
 /// Catches: a moment at which no disk shows an object; a copy that outlives the deletion of its object.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! RETIRED -> holds -> for each object: copy -> sync -> read back -> rename -> sync the folder -> delete the original
-//!         -> holds again -> DISKS
+//!         -> holds again -> sync -> DISKS
 //! ```
 //! An object that cannot be read is tried again later. The last attempt copies zeroes for its unreadable blocks, which the
 //! checksums of the values then show as damage. The original stays, as `OBJECT.damaged`.
@@ -137,11 +137,16 @@ impl DiskDrain {
 fn finish(group: &DiskGroup, source: &DiskAccess) -> io::Result<()> {
     let disk = &source.disk;
     holds::hand_over(group, disk)?;
-    let is_marked = disk.run(DiskWork::Probe, |access| access.vfs().exists(&access.in_home(RETIRED)))?;
+    // A killed process may have left the mark, or its last deletion, unsynced.
+    let may_sync = disk.facts().failure.is_none();
+    let is_marked = may_sync
+        && disk.write(|access| {
+            access.vfs().sync_dir(&access.disk.home_dir)?;
+            access.vfs().exists(&access.in_home(RETIRED))
+        })?;
     source.require_attached()?;
     // The next start would take a home without the mark for one that is in use.
-    let is_mark_durable = is_marked && disk.facts().role != Some(DiskRole::Retiring);
-    group.record(disk, if is_mark_durable { DiskRole::Retired } else { DiskRole::GivenUp })?;
+    group.record(disk, if is_marked { DiskRole::Retired } else { DiskRole::GivenUp })?;
     let released = disk.run(DiskWork::Probe, |access| {
         access.detach("it is retired".into());
         Ok(())
