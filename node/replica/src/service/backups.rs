@@ -161,7 +161,7 @@ pub(super) async fn read(
     call.memory.reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
     // This never fails, because the semaphore is never closed.
     let slot = call.backups.reads.clone().acquire_owned().await.ok();
-    let read = move |_: &Shared| {
+    let read = move |shared: &Shared| {
         let _slot = slot;
         yield_processor();
         // The number of slots also limits the threads that wait for object storage.
@@ -171,7 +171,13 @@ pub(super) async fn read(
             StoreError::Io(lost) if kv_vfs::is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
             other => other,
         });
+        let has_disks = shared.store.options().cold.disks.is_some();
         Ok(match bytes {
+            Err(StoreError::Damaged(why)) if has_disks && kv_lsm::cold::names_missing_object(&why) => {
+                Err(KvError::Failed(format!(
+                    "{why}: see `kvadmin disk list`; mount its disk, wait for the refill, or back up another node"
+                )))
+            }
             // The caller is an administrator, and may see the answer of the object storage. It repeats a read that is
             // `Unavailable`, which cannot help if a key or a right is missing.
             Err(error) if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {
