@@ -28,7 +28,7 @@ use crate::{cold_storage, views};
 /// Runs the command.
 ///
 /// # Errors
-/// The directory has no data, is in use, or was written by a newer program; one of its value disks is absent; or the new directory exists or
+/// The directory has no data, is in use, or was written by a newer program. One of its value disks is absent. The new directory exists or
 /// cannot be written.
 pub fn run(args: &Repair, context: &mut Context) -> Result<Exit, Failure> {
     create_repaired(args, "nothing is lost", context)

@@ -253,8 +253,7 @@ async fn a_repair_needs_each_disk_unless_it_is_given_up() {
     rack.offline(&line).expect_code(0);
 }
 
-/// Catches: a backup with stubs; one that needs a missing object although the target has it, or succeeds without one that it
-/// lacks; a checkpoint that does not know its disks.
+/// Catches: a backup that has stubs, omits a missing object, or needs one that the target has; a checkpoint without its disks.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_and_checkpoints_have_all_values() {
     let rack = Rack::new();
