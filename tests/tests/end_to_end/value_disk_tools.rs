@@ -95,7 +95,7 @@ impl Rack {
             assert!(client.get(key(number)).await.unwrap().unwrap().bytes == value(number), "{number}");
         }
         let history = self.ask(&node, &format!("history {}", key(0))).json_with_code(0);
-        let id = history["versions"][1]["id"].as_str().unwrap_or_else(|| panic!("{history}"));
+        let id = history["versions"][1]["id"].as_str().unwrap();
         assert!(node.kvadmin(["get", &key(0), "--version", id]).stdout == value(KEYS));
         node.terminate().expect_code(0);
     }
