@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::Manifest;
-use kv_vfs::{Clock, Objects, Vfs};
+use kv_vfs::{Clock, Objects, Vfs, is_bad_sector};
 use kv_vlog::{Expiry, SegmentFiles};
 
 use super::replayed::{ReplayedDirectory, is_loss};
@@ -245,6 +245,8 @@ impl StoppedStore {
                 error if is_loss(&error) && !error.is_damage() && error.object_error().is_none() => {
                     StoreError::Damaged(without_check_advice(&error))
                 }
+                // A bad sector, or a missing object.
+                StoreError::Io(error) if is_bad_sector(&error) => StoreError::Damaged(error.to_string()),
                 error => error,
             })
         };
