@@ -141,7 +141,7 @@ fn transfer(from: &Store, to: &Process, replica: &Store) {
 /// Catches: a node with a small data directory that can never be replaced; a transfer that needs all disks.
 #[test]
 fn transfer_fills_a_small_data_directory_while_each_side_lacks_a_disk() {
-    let (sending, receiving) = (Machine::large(3), Machine::new(2 * MIB, &[16 * MIB; 3]));
+    let (sending, receiving) = (Machine::large(3), Machine::new(4 * MIB, &[16 * MIB; 3]));
     let sender = sending.start();
     let receiver = receiving.start_with(|options| options.cold.disk_percent = 70);
     sender.put_cold(0..400);

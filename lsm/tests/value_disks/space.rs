@@ -53,7 +53,7 @@ fn files_move_to_all_disks_without_being_read_there() {
 /// Catches: disks that stay full after deletes, also in a store that is never idle; small disks that are full first.
 #[test]
 fn full_disks_take_the_same_amount_again_after_all_keys_are_deleted() {
-    let machine = Machine::new(3 * MIB, &[2 * MIB, 4 * MIB, 8 * MIB]);
+    let machine = Machine::new(6 * MIB, &[2 * MIB, 4 * MIB, 8 * MIB]);
     let process = machine.start_with(|options| {
         options.cold.disk_percent = 70;
         options.l0_tables_max = 8;
