@@ -90,6 +90,8 @@ const LOCK_IS_HELD: &str = "cannot take the lock: ";
 const CHECK_ADVICE: &str = "; with the node stopped, `kvadmin check --data-dir D` lists all damage";
 /// Text after the name of an object that the object store does not have.
 pub(crate) const IS_MISSING: &str = "is missing";
+/// Advice in the cause of each failed request to value disks.
+pub(crate) const SEE_DISK_LIST: &str = "see `kvadmin disk list`";
 /// Text between the description of a [`Problem`](crate::offline::Problem) and the key whose value is damaged.
 pub const OF_KEY: &str = "; it is the value of the key ";
 
@@ -107,6 +109,11 @@ pub(crate) fn missing_object(file: u64) -> String {
 #[must_use]
 pub fn names_missing_object(why: &str) -> bool {
     without_key(why).split_once(" object ").is_some_and(|(_, rest)| rest.contains(IS_MISSING))
+}
+
+/// Returns true if this is the cause of a failed request to value disks.
+pub(crate) fn names_value_disks(cause: &str) -> bool {
+    cause.contains(SEE_DISK_LIST)
 }
 
 /// Returns true if the cause of a failed request to a directory is `ENOSPC` or `EDQUOT`.

@@ -17,7 +17,7 @@ use super::access::{if_found, wrong_answer};
 use super::on_disks::copy_objects_on_disks;
 use super::state::ColdState;
 use super::stub::{Stub, home_name, object_name};
-use crate::error::StoreError;
+use crate::error::{SEE_DISK_LIST, StoreError};
 
 /// Limit for the length of a hold in bytes: four million objects.
 const HOLD_BYTES_MAX: u32 = 64 << 20;
@@ -254,7 +254,7 @@ impl ColdState {
         let mut files = state.cold.files().filter_map(|(number, _)| self.files.get(number));
         if let Some(lost) = files.find(|file| file.is_lost.load(Ordering::Relaxed)) {
             let advice = if self.files.disks.is_some() {
-                "see `kvadmin disk list`, and wait for the disk or the refill"
+                &format!("{SEE_DISK_LIST}, and wait for the disk or the refill")
             } else {
                 "see `kvadmin cold status`, and check cold.url"
             };

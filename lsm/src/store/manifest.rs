@@ -249,8 +249,15 @@ impl SharedManifest {
         self.live_bytes().saturating_sub(self.cold_live_bytes())
     }
 
-    /// Part of [`SharedManifest::live_bytes`] that is in cold files.
+    /// Part of [`SharedManifest::live_bytes`] that is in cold files. In a large store with value disks, it may be some
+    /// seconds old: a server asks several times a second, and each move changes it.
     pub(crate) fn cold_live_bytes(&self) -> u64 {
+        if self.options.cold.disks.is_some() {
+            let totals = self.totals.lock();
+            if totals.serves_as_estimate(self.clock.monotonic()) {
+                return totals.cold_live_bytes;
+            }
+        }
         let has_cold_files = self.with_state(|state| state.cold.files().next().is_some());
         if has_cold_files { self.totals().cold_live_bytes } else { 0 }
     }
@@ -260,7 +267,7 @@ impl SharedManifest {
         let parts = self.parts.last();
         self.with_state(|state| {
             let mut totals = self.totals.lock();
-            totals.update(state, &parts);
+            totals.update(state, &parts, self.clock.monotonic());
             totals.clone()
         })
     }

@@ -15,9 +15,7 @@ use super::status::DiskState;
 
 use super::upload::{DiskUpload, UploadName};
 use super::{DiskSet, holds, placement, read};
-
-/// End of each error.
-const ADVICE: &str = "see `kvadmin disk list`";
+use crate::error::SEE_DISK_LIST;
 
 impl Objects for DiskSet {
     fn url(&self) -> String {
@@ -95,7 +93,7 @@ fn failed(operation: &str, name: &str, error: &io::Error) -> ObjectError {
     ObjectError {
         kind: if is_denied { ObjectErrorKind::Denied } else { ObjectErrorKind::Unreachable },
         request: format!("{operation} {name}"),
-        cause: format!("{error}; {ADVICE}"),
+        cause: format!("{error}; {SEE_DISK_LIST}"),
     }
 }
 
@@ -112,7 +110,7 @@ fn found<T>(
         ObjectError {
             kind: ObjectErrorKind::NotFound,
             request: format!("{operation} {name}"),
-            cause: format!("no value disk has it{absent}; {ADVICE}"),
+            cause: format!("no value disk has it{absent}; {SEE_DISK_LIST}"),
         }
     })
 }
