@@ -20,7 +20,7 @@ use super::group::DiskGroup;
 use super::records::DiskRole;
 use super::status::DiskState;
 use super::threads::DiskWork;
-use super::upload::{DiskUpload, UploadName};
+use super::upload::{DiskUpload, PublishedName};
 use super::{holds, objects, placement, read};
 
 /// Bytes that one step copies.
@@ -216,12 +216,12 @@ impl DrainedObject {
         let target = upload.disk().clone();
         if planted_bug::is("retirement deletes before it syncs") {
             objects::remove_object(disk, object)?;
-            return upload.publish(UploadName::Object(object));
+            return upload.publish(PublishedName::Object(object));
         }
         let is_other_better = |other: u64| other > bytes || (other == bytes && unreadable_blocks > 0);
         let keeps_other = target.facts().bytes_of(object).is_some_and(is_other_better);
         if !keeps_other {
-            upload.publish(UploadName::Object(object))?;
+            upload.publish(PublishedName::Object(object))?;
         }
         drop(group.search_lock.write());
         if source.with(|attached| attached.drained_object != Some(object)) == Some(true) {

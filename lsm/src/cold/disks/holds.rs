@@ -15,7 +15,7 @@ use super::group::DiskGroup;
 use super::read;
 use super::status::DiskState;
 use super::threads::DiskWork;
-use super::upload::{DiskUpload, UploadName};
+use super::upload::{DiskUpload, PublishedName};
 use crate::cold::homes::holds_folder;
 
 /// Limit for the length of a hold that is copied, in bytes.
@@ -51,7 +51,7 @@ fn write(group: &DiskGroup, disk: &Arc<ValueDisk>, name: &str, bytes: &[u8]) -> 
     let upload = DiskUpload::new(group, disk);
     upload.create(bytes.len() as u64)?;
     upload.write(bytes.into())?;
-    upload.publish(UploadName::Other(name.into()))
+    upload.publish(PublishedName::Other(name.into()))
 }
 
 /// Deletes a file on all disks that are there.

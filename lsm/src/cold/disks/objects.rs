@@ -13,7 +13,7 @@ use super::group::DiskGroup;
 use super::holds::FolderListing;
 use super::status::DiskState;
 
-use super::upload::{DiskUpload, UploadName};
+use super::upload::{DiskUpload, PublishedName};
 use super::{DiskSet, holds, placement, read};
 use crate::error::SEE_DISK_LIST;
 
@@ -150,7 +150,7 @@ fn link(group: &DiskGroup, from: &str, object: u128) -> io::Result<bool> {
         let upload = DiskUpload::new(group, disk);
         // After an error, the caller copies the bytes instead, or finds the cause again.
         if upload.link(from).is_ok_and(|is_linked| is_linked) {
-            return upload.publish(UploadName::Object(object)).map(|()| true);
+            return upload.publish(PublishedName::Object(object)).map(|()| true);
         }
     }
     Ok(false)
@@ -238,7 +238,7 @@ impl ObjectUpload for PlacedUpload {
         let published = if has_failed {
             Err(io::Error::other("a part has failed"))
         } else {
-            upload.publish(UploadName::Object(object))
+            upload.publish(PublishedName::Object(object))
         };
         published.map_err(|error| failed("upload", &name, &error))
     }

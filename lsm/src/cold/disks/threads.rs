@@ -1,6 +1,6 @@
 //! The threads of one disk, and their queue. A caller waits for a latch, which the watchdog opens if the disk does not.
 //!
-//! Even closing a file may hang. So the work of a call is dropped on a thread of the disk, also if the call was given up.
+//! Even closing a file may hang. So the work of a call is dropped on a thread of the disk, also if the call was cancelled.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -50,7 +50,7 @@ struct DiskCall {
 }
 
 impl DiskCall {
-    fn give_up(&self, why: &'static str) {
+    fn cancel(&self, why: &'static str) {
         if self.has_caller && self.refusal.set(why).is_ok() {
             self.ended.open();
         }
@@ -170,7 +170,7 @@ impl DiskThreads {
         }
     }
 
-    /// Gives up the calls that are overdue. Returns true if the disk is stalled.
+    /// Cancels the calls that are overdue. Returns true if the disk is stalled.
     pub(super) fn check(&self) -> bool {
         let mut queue = self.queue.lock();
         let now = self.clock.monotonic();
@@ -191,7 +191,7 @@ impl DiskThreads {
         };
         for call in queue.calls() {
             if queue.is_stalled || now.saturating_sub(call.began) >= self.time_max(call.work) {
-                call.give_up(NO_ANSWER);
+                call.cancel(NO_ANSWER);
             }
         }
         queue.is_stalled
@@ -209,7 +209,7 @@ impl DiskThreads {
 
     /// Makes the calls that wait now fail.
     pub(super) fn interrupt(&self) {
-        self.queue.lock().calls().for_each(|call| call.give_up(CLOSED));
+        self.queue.lock().calls().for_each(|call| call.cancel(CLOSED));
     }
 
     /// Forgets the threads if the disk is stalled, so that a new disk at its path gets new ones. Returns true if it was.
@@ -231,7 +231,7 @@ impl DiskThreads {
     pub(super) fn close(&self) {
         let mut queue = self.queue.lock();
         queue.is_closed = true;
-        queue.calls().for_each(|call| call.give_up(CLOSED));
+        queue.calls().for_each(|call| call.cancel(CLOSED));
         while queue.wake_idle() {}
     }
 }

@@ -23,7 +23,7 @@ const WRITE_BYTES: usize = 2 << 20;
 
 /// Final name of an uploaded file.
 #[derive(Clone)]
-pub(super) enum UploadName {
+pub(super) enum PublishedName {
     /// An object in the own home.
     Object(u128),
     /// Any other name, such as that of a hold.
@@ -36,7 +36,7 @@ pub(super) struct DiskUpload(Arc<TemporaryFile>);
 struct TemporaryFile {
     /// The disk on which the upload began.
     access: DiskAccess,
-    /// Each upload has its own name, because one that was given up may still run.
+    /// Each upload has its own name, because one that was cancelled may still run.
     name: String,
     /// Locked only on the threads of the disk.
     writer: Mutex<TemporaryWriter>,
@@ -166,7 +166,7 @@ impl DiskUpload {
     }
 
     /// Gives the file its name. Durable on return.
-    pub(super) fn publish(self, name: UploadName) -> io::Result<()> {
+    pub(super) fn publish(self, name: PublishedName) -> io::Result<()> {
         self.run(move |temporary, writer| {
             if !planted_bug::is("object renamed before its sync") {
                 writer.sync()?;
@@ -174,7 +174,7 @@ impl DiskUpload {
             temporary.rename(&name)?;
             writer.sync()?;
             writer.file = None;
-            if let UploadName::Object(object) = name {
+            if let PublishedName::Object(object) = name {
                 temporary.access.set_object(object, Some(writer.bytes));
             }
             temporary.end();
@@ -209,15 +209,15 @@ impl TemporaryFile {
         self.access.in_home(&self.name)
     }
 
-    fn rename(&self, name: &UploadName) -> io::Result<()> {
+    fn rename(&self, name: &PublishedName) -> io::Result<()> {
         let vfs = self.access.vfs();
         let path = match name {
-            UploadName::Object(object) => self.access.object_path(*object),
-            UploadName::Other(name) => self.access.disk.path.join(name),
+            PublishedName::Object(object) => self.access.object_path(*object),
+            PublishedName::Other(name) => self.access.disk.path.join(name),
         };
         let folder = path.parent().unwrap_or(&path);
         // The temporary file shows that the disk is still mounted.
-        if matches!(name, UploadName::Other(_)) && vfs.exists(&self.path())? {
+        if matches!(name, PublishedName::Other(_)) && vfs.exists(&self.path())? {
             create_dir(vfs, folder)?;
         }
         let is_new = !vfs.exists(&path)?;
