@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::repairs::{Location, ValueCopy};
+use super::repairs::{PointerLocation, ValueCopy};
 
 /// Copies by the locations of their originals. The oldest one yields first: the reader of a new one may not have run yet.
 #[derive(Debug, Default)]
 pub(super) struct ValueCopies {
     /// Each copy with its key in `by_age`.
-    by_location: BTreeMap<Location, (u64, ValueCopy)>,
-    by_age: BTreeMap<u64, Location>,
+    by_location: BTreeMap<PointerLocation, (u64, ValueCopy)>,
+    by_age: BTreeMap<u64, PointerLocation>,
     /// Number of copies that were added so far.
     added: u64,
     bytes: u64,
@@ -17,7 +17,7 @@ pub(super) struct ValueCopies {
 
 impl ValueCopies {
     /// Adds a copy. One that is longer than `bytes_max` is kept alone.
-    pub(super) fn add(&mut self, location: Location, copy: ValueCopy, bytes_max: u64) {
+    pub(super) fn add(&mut self, location: PointerLocation, copy: ValueCopy, bytes_max: u64) {
         self.remove(location);
         self.bytes += copy.value.stored_bytes() as u64;
         while self.bytes > bytes_max
@@ -30,7 +30,7 @@ impl ValueCopies {
         self.by_location.insert(location, (self.added, copy));
     }
 
-    pub(super) fn get(&self, location: Location) -> Option<&ValueCopy> {
+    pub(super) fn get(&self, location: PointerLocation) -> Option<&ValueCopy> {
         self.by_location.get(&location).map(|(_, copy)| copy)
     }
 
@@ -49,7 +49,7 @@ impl ValueCopies {
         self.by_location.keys().map(|(segment, _)| *segment)
     }
 
-    fn remove(&mut self, location: Location) {
+    fn remove(&mut self, location: PointerLocation) {
         if let Some((number, copy)) = self.by_location.remove(&location) {
             self.by_age.remove(&number);
             self.bytes -= copy.value.stored_bytes() as u64;

@@ -38,7 +38,7 @@ const MISSING_BYTES_MAX: u64 = 192 << 20;
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Location of a value, as tables name it: segment and offset.
-pub(super) type Location = (u64, u32);
+pub(super) type PointerLocation = (u64, u32);
 
 /// A value that this store cannot read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct DamagedValue {
     pub revision: Seq,
     /// Key by which another replica [finds](crate::StateExport::version) the value: for a part, that of its joined value.
     pub owner: Bytes,
-    location: Location,
+    location: PointerLocation,
     /// Length of the record in bytes, as the pointers to it have it.
     record_bytes: u32,
     /// The error of the read.
@@ -90,9 +90,9 @@ pub(crate) struct Repairs(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     /// Values without a copy.
-    damaged: BTreeMap<Location, DamagedValue>,
+    damaged: BTreeMap<PointerLocation, DamagedValue>,
     /// Values in missing objects that reads have met. They count as damage only once the refill has found no copy.
-    wanted: BTreeMap<Location, DamagedValue>,
+    wanted: BTreeMap<PointerLocation, DamagedValue>,
     copies: ValueCopies,
     /// Copies of values in missing objects.
     missing_copies: ValueCopies,
@@ -108,7 +108,7 @@ struct State {
 
 impl DamagedValue {
     /// Returns a value of a missing object, which no read has met.
-    pub(super) fn missing(name: ValueName<'_>, location: Location, record_bytes: u32) -> Self {
+    pub(super) fn missing(name: ValueName<'_>, location: PointerLocation, record_bytes: u32) -> Self {
         let key = Bytes::copy_from_slice(name.key);
         let owner = if name.owner == name.key { key.clone() } else { Bytes::copy_from_slice(name.owner) };
         let revision = name.revision;
@@ -137,7 +137,7 @@ impl DamagedValue {
         self.location.0
     }
 
-    pub(super) fn location(&self) -> Location {
+    pub(super) fn location(&self) -> PointerLocation {
         self.location
     }
 
@@ -190,7 +190,7 @@ pub(crate) fn is_lost(error: &StoreError) -> bool {
     error.is_damage() || matches!(error, StoreError::Io(error) if is_bad_sector(error))
 }
 
-fn location(at: &ValuePointer) -> Location {
+fn location(at: &ValuePointer) -> PointerLocation {
     (at.segment, at.offset)
 }
 
@@ -200,7 +200,7 @@ impl State {
         self.listed
     }
 
-    fn copy_at(&self, location: Location) -> Option<&ValueCopy> {
+    fn copy_at(&self, location: PointerLocation) -> Option<&ValueCopy> {
         self.copies.get(location).or_else(|| self.missing_copies.get(location))
     }
 }

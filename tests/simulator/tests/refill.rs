@@ -89,6 +89,13 @@ fn node_without_its_objects_serves_all_reads_and_refills_only_on_request() {
         let cluster = filled(cold_nodes(&world)).await;
         let id = cluster.leader().await;
         let client = cluster.client_of(id);
+        let s3 = cluster.s3(id);
+        s3.ask("PUT /shop").await.ok();
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        s3.send("PUT /shop?versioning", &[], enabled).await.ok();
+        let old = s3.send("PUT /shop/a", &[], noise(2_000, VALUE_BYTES)).await.ok();
+        let old_version = format!("GET /shop/a?versionId={}", old.header("x-amz-version-id").unwrap());
+        s3.send("PUT /shop/a", &[], "short").await.ok();
         let long = Bytes::from(noise(1_000, 9 << 20));
         let content = futures::stream::iter([Ok::<_, String>(long.clone())]);
         client.put_stream("long", content).await.unwrap();
@@ -104,6 +111,7 @@ fn node_without_its_objects_serves_all_reads_and_refills_only_on_request() {
         };
         let whole = async { assert!(client.get("long").await.unwrap().unwrap().bytes == long) };
         tokio::join!(read_all(&client), read_all(&client), range, whole);
+        assert!(s3.ask(&old_version).await.ok().body == noise(2_000, VALUE_BYTES));
         assert_eq!(failed_reads(&cluster, id) - failed, 0.0);
         assert!(cluster.metric(id, "kvnode_repairs_total{of=\"value\"}") >= (KEYS - 13) as f64);
         assert_eq!(world.log().matches("reads fetch their values from other nodes").count(), 1);

@@ -11,7 +11,7 @@ use crate::error::{StoreError, missing_object};
 use crate::gc::heal::is_current;
 use crate::gc::job::GcJob;
 use crate::gc::references::ReferenceCache;
-use crate::gc::repairs::{DamagedValue, Location};
+use crate::gc::repairs::{DamagedValue, PointerLocation};
 use crate::keeping::{history_of, object_of};
 use crate::read::values::ScanRange;
 use crate::store::{ExportRecord, Store};
@@ -26,7 +26,7 @@ pub(super) struct RefillJob {
     /// Values that were not requested yet, each with its number in the job.
     due: VecDeque<(usize, DamagedValue)>,
     /// Values of the last request that have not arrived.
-    requested: BTreeMap<Location, (usize, DamagedValue)>,
+    requested: BTreeMap<PointerLocation, (usize, DamagedValue)>,
     /// True until the first value is settled, if the file has waited for this one before.
     is_probing: bool,
     /// First value that a key needs, and that no replica has sent.

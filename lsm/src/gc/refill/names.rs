@@ -7,7 +7,7 @@ use kv_vfs::Yielder;
 
 use crate::cursor::Cursor as _;
 use crate::error::{StoreError, TableError};
-use crate::gc::repairs::{DamagedValue, Location, ValueName};
+use crate::gc::repairs::{DamagedValue, PointerLocation, ValueName};
 use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::store::StoreInner;
@@ -18,7 +18,7 @@ const KEYS_BYTES_MAX: usize = 64 << 20;
 
 /// Names of the values in one file, by the locations in their pointers. Two locations may lead to one value.
 #[derive(Default)]
-pub(super) struct FileNames(BTreeMap<Location, StoredName>);
+pub(super) struct FileNames(BTreeMap<PointerLocation, StoredName>);
 
 struct StoredName {
     key: Box<[u8]>,
