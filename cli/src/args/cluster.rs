@@ -16,7 +16,11 @@ pub enum Cluster {
     /// Show the nodes, their roles and log positions, and all problems. Exit 3 if no majority answers.
     Status,
     /// Show the problems of the cluster, and the commands that solve them. Exit 3 if there are any.
-    Health,
+    Health {
+        /// Show problems of these kinds as notes, such as refill.
+        #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+        ignore: Vec<String>,
+    },
     /// Add a new node before it starts. Without this command, a node that starts with --join adds itself.
     AddNode {
         /// Number of the new node; no other node may have it.

@@ -29,7 +29,7 @@ use crate::views::count;
 pub async fn run(command: &Cluster, context: &mut Context) -> Result<Exit, Failure> {
     match command {
         Cluster::Status => status(context).await,
-        Cluster::Health => health(context).await,
+        Cluster::Health { ignore } => health(ignore, context).await,
         Cluster::Compare => compare(context).await,
         Cluster::RebuildNode { id } => rebuild_node(*id, context).await,
         Cluster::TrustClock => trust_clock(context).await,
@@ -159,7 +159,7 @@ async fn versions(client: &Client) -> BTreeMap<u64, String> {
     overview.members.into_iter().filter_map(|member| Some((member.id, member.version?))).collect()
 }
 
-async fn health(context: &mut Context) -> Result<Exit, Failure> {
+async fn health(ignored_kinds: &[String], context: &mut Context) -> Result<Exit, Failure> {
     /// The document of `-o json`.
     #[derive(Serialize)]
     struct HealthJson<'a> {
@@ -173,7 +173,7 @@ async fn health(context: &mut Context) -> Result<Exit, Failure> {
     let health = context.ask_each(&client, ask, is_current);
     let (health, notices) = futures::future::join(health, client.admin().notices()).await;
     // An older node does not have the call `notices`.
-    let notices = notices.unwrap_or_default();
+    let mut notices = notices.unwrap_or_default();
     let mut health = health.map_err(|error| {
         let is_old = matches!(error, Error::Protocol { .. });
         let failure = Failure::from(error);
@@ -188,6 +188,7 @@ async fn health(context: &mut Context) -> Result<Exit, Failure> {
     {
         health.problems.extend(store.problems.iter().cloned().chain(problems_of_other_groups(&store)));
     }
+    notices.extend(health.problems.extract_if(.., |problem| ignored_kinds.contains(&problem.kind)));
     let healthy = health.problems.is_empty();
     if context.out.is_json() {
         context.out.json(&HealthJson { healthy, health: &health, notices: &notices })?;
@@ -416,7 +417,7 @@ fn requested_change(command: &Cluster) -> Option<(MemberChange, Change)> {
         Cluster::Compare
         | Cluster::RebuildNode { .. }
         | Cluster::Status
-        | Cluster::Health
+        | Cluster::Health { .. }
         | Cluster::TrustClock => return None,
     })
 }

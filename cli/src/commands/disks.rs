@@ -104,6 +104,11 @@ pub(super) fn disk_lines(listed: &NodeDisks, width: usize) -> Vec<String> {
 
 /// Changes the disk at `path`, and tells what follows.
 async fn change(change: &DiskChange, path: &str, context: &mut Context) -> Result<Exit, Failure> {
+    // Nodes usually have the same paths, so the first one that answers would retire a healthy disk.
+    if context.global.endpoints.len() > 1 {
+        let why = "this changes a disk of one node: name only that node, with --endpoints HOST:PORT";
+        return Err(Failure::new(Exit::Usage, why));
+    }
     let (id, node) = context.chosen_node().await?;
     node.change_disks(change).await.map_err(|error| match error {
         Error::Protocol { .. } => failure_of_new_call(error),

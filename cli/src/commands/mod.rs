@@ -88,7 +88,7 @@ fn is_for_one_group(command: &Command) -> bool {
         | Command::Checkpoint(_)
         | Command::Cluster(_)
         | Command::Cold(_)
-        | Command::Disk(_)
+        | Command::Disk(args::DiskAction::List { .. })
         | Command::Flush(_)
         | Command::Scrub(_)
         | Command::Stats(_)

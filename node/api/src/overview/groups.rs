@@ -146,11 +146,16 @@ pub fn problems_of_other_groups(status: &StoreStatus) -> Vec<Problem> {
     problems
 }
 
+/// Commands that change the one node in `--endpoints`. With a group, they would reach any of its members.
+const NODE_COMMANDS: [&str; 2] = ["disk add", "disk retire"];
+
 /// Makes the commands in a text go to this group.
 fn with_group(text: &str, group: GroupId) -> String {
     let mut pieces = text.split("kvadmin ");
     let start = pieces.next().unwrap_or_default().to_owned();
-    pieces.fold(start, |text, rest| match OFFLINE_COMMANDS.iter().any(|name| rest.starts_with(name)) {
+    let has_no_group =
+        |rest: &str| OFFLINE_COMMANDS.iter().chain(&NODE_COMMANDS).any(|name| rest.starts_with(name));
+    pieces.fold(start, |text, rest| match has_no_group(rest) {
         true => format!("{text}kvadmin {rest}"),
         false => format!("{text}kvadmin --group {group} {rest}"),
     })
@@ -163,6 +168,8 @@ mod tests {
 
     #[test]
     fn only_commands_that_ask_a_node_get_the_group() {
+        let for_one_node = "kvadmin disk retire /d --endpoints h:1";
+        assert_eq!(with_group(for_one_node, 2), for_one_node);
         assert_eq!(
             with_group("run `kvadmin scrub run`, or `kvadmin repair`", 2),
             "run `kvadmin --group 2 scrub run`, or `kvadmin repair`"
