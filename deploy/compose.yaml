@@ -27,7 +27,7 @@ services:
     volumes:
       - data:/var/lib/kvnode
       # For KVNODE_VALUE_DIRS: see docs/disks.md. With rslave, the node sees a disk that is mounted later.
-      # - /mnt:/mnt:rslave
+      # - /mnt/kvnode:/mnt/kvnode:rslave
       # `kvadmin restore --prefix` keeps the tables of a backup here.
       - /tmp
     restart: unless-stopped

@@ -302,6 +302,11 @@ pub(super) fn unreadable(error: &io::Error) -> String {
     if error.kind() == ErrorKind::PermissionDenied {
         return format!("{error}; give the directory to the user of the node");
     }
+    if error.kind() == ErrorKind::ReadOnlyFilesystem {
+        return format!(
+            "{error}; mount the disk for writing; under systemd, also see ReadWritePaths in docs/disks.md"
+        );
+    }
     format!("{error}; repair the disk, or replace it and run `kvadmin disk add`")
 }
 
