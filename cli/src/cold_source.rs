@@ -37,7 +37,7 @@ impl ColdSource {
         if let Some(objects) = cold_storage::open(cold)? {
             return Ok(Self::Storage(objects));
         }
-        Self::on_disks(dir, recorded_disks(dir))
+        recorded_disks(dir).map_or(Ok(Self::Unknown), |paths| Self::on_disks(dir, paths))
     }
 
     /// Finds the objects of a directory that is repaired. Also reads the disks of the new directory that have its home, so the
@@ -51,15 +51,18 @@ impl ColdSource {
         }
         let given_up = normalized(&values.without_disks)?;
         let new_disks = normalized(&values.value_dirs)?;
-        let mut paths = recorded_disks(dir);
+        let recorded = recorded_disks(dir);
+        let has_record = recorded.is_some();
+        let mut paths = recorded.unwrap_or_default();
         let named = StoppedDisks::open(&environment().vfs, dir, new_disks.clone()).map_err(failure)?;
         // Without a record, any of these disks may be one that is not mounted.
-        let needs_all = paths.is_empty() && !named.absent_files().is_empty();
+        let needs_all = !has_record && !named.absent_files().is_empty();
         let further = new_disks.iter().filter(|path| needs_all || !named.absent().contains(path));
         let further = Vec::from_iter(further.filter(|path| !paths.contains(path)).cloned());
         paths.extend(further);
 
-        let all = Self::on_disks(dir, paths.clone())?;
+        let all =
+            if has_record || !paths.is_empty() { Self::on_disks(dir, paths.clone())? } else { Self::Unknown };
         let absent = all.disks().map(StoppedDisks::absent).unwrap_or_default();
         if let Some(path) = given_up.iter().find(|path| !absent.contains(path)) {
             let why = format!("{} is no absent value disk of {}", path.display(), dir.display());
@@ -76,13 +79,10 @@ impl ColdSource {
             return Ok(all);
         }
         paths.retain(|path| !given_up.contains(path));
-        Ok(Self::Disks(StoppedDisks::open(&environment().vfs, dir, paths).map_err(failure)?))
+        Self::on_disks(dir, paths)
     }
 
     fn on_disks(dir: &Path, paths: Vec<PathBuf>) -> Result<Self, Failure> {
-        if paths.is_empty() {
-            return Ok(Self::Unknown);
-        }
         Ok(Self::Disks(StoppedDisks::open(&environment().vfs, dir, paths).map_err(failure)?))
     }
 
@@ -136,16 +136,16 @@ impl ColdSource {
     }
 }
 
-/// Returns the value disks of a directory. If their list cannot be read, says so, and returns none.
-fn recorded_disks(dir: &Path) -> Vec<PathBuf> {
+/// Returns the value disks of a directory, which may all be given up. `None`: it has no list of them, or, with a note, a damaged one.
+fn recorded_disks(dir: &Path) -> Option<Vec<PathBuf>> {
     // The command itself reports a directory that it cannot enter.
     if !crate::local::is_file(&dir.join(kv_manifest::names::DISKS)) {
-        return Vec::new();
+        return None;
     }
-    DiskSet::recorded_paths(&RealVfs, dir).unwrap_or_else(|error| {
+    let note = |error: &kv_lsm::StoreError| {
         message(&format!(
             "note: the value disks are unknown, but `repair` reads those of --value-dir: {error}"
         ));
-        Vec::new()
-    })
+    };
+    DiskSet::recorded_paths(&RealVfs, dir).inspect_err(note).ok()
 }

@@ -45,7 +45,7 @@ pub fn for_new_directory(cold: &ColdUrl) -> Result<ColdOptions, Failure> {
 }
 
 /// Closes the files that this process will create in a directory to other users, or says how to do that.
-pub fn protect_new_files(directory: &Path) {
+fn protect_new_files(directory: &Path) {
     let is_root = rustix::process::geteuid().is_root();
     // The node, which runs as that owner, could not read private files of root.
     if let Some(owner) = crate::local::owner(directory).filter(|owner| is_root && *owner != 0) {

@@ -39,7 +39,6 @@ impl ValueDirs {
                 return Err(of_path(Failure::error("is named twice")));
             }
         }
-        paths.iter().for_each(|path| cold_storage::protect_new_files(path));
         Ok((!paths.is_empty()).then_some(Self(paths)))
     }
 
