@@ -410,7 +410,8 @@ async fn open_store(
         if let Some(defaults) = disks.open(home)?.map(ColdOptions::on_disks).or(object_storage) {
             options.cold = cold_options(&cold_settings, defaults);
         }
-        Store::open(&environment, &path, options, Some(identity_if_new)).map_err(|error| to_failure(&error))
+        let opened = Store::open(&environment, &path, options, Some(identity_if_new));
+        opened.inspect(|store| disks.forget_if_unused(store)).map_err(|error| to_failure(&error))
     };
     let store = run_blocking(open).await.map_err(|error| {
         ExitError::refused(format!(

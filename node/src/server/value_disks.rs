@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use kv_api::blocking::is_single_threaded;
 use kv_lsm::cold::{DiskSet, DiskSetOptions};
-use kv_lsm::{Environment, StoreError};
+use kv_lsm::{Environment, Store, StoreError};
 use kv_manifest::names::{self, FileName};
-use kv_vfs::Vfs;
 
 use super::node::to_failure;
 use crate::config::Settings;
 use crate::process::ExitError;
+
+const LOG: &str = "kvnode::server::value_disks";
 
 /// The disks of `value_dirs`, before they are opened.
 pub(super) struct ConfiguredDisks {
@@ -39,39 +40,60 @@ impl ConfiguredDisks {
     }
 
     /// Opens the disks for the data directory with the number `home`. Returns `None` if the settings name none.
-    pub(super) fn open(self, home: u64) -> Result<Option<Arc<DiskSet>>, ExitError> {
+    pub(super) fn open(&self, home: u64) -> Result<Option<Arc<DiskSet>>, ExitError> {
         if self.options.paths.is_empty() {
             return self.check_none_is_needed().map(|()| None);
         }
-        let opened = DiskSet::open(&self.environment, DiskSetOptions { home, ..self.options });
+        let opened = DiskSet::open(&self.environment, DiskSetOptions { home, ..self.options.clone() });
         opened.map(Some).map_err(|error| to_failure(&error))
     }
 
-    /// Fails if values are on recorded disks that no setting names. Removes the record of disks that have no values.
-    fn check_none_is_needed(&self) -> Result<(), ExitError> {
-        let vfs = &*self.environment.vfs;
-        let data_dir = &self.options.data_dir;
-        let recorded = DiskSet::recorded_paths(vfs, data_dir).map_err(|error| to_failure(&error))?;
-        if recorded.is_empty() || forget_if_unused(vfs, data_dir).map_err(|error| to_failure(&error))? {
-            return Ok(());
+    /// Removes the record of the disks if the store no longer uses them. Offline commands and later starts would trust it.
+    /// Only an open store tells that: a damaged directory must stay as it is.
+    pub(super) fn forget_if_unused(&self, store: &Store) {
+        if !self.has_only_a_record() || store.cold_status().files > 0 && !self.is_cold_dir_the_only_disk() {
+            return;
         }
-        if recorded == self.cold_dir.as_slice() {
-            return Ok(());
+        // Needs no sync: if the file stays or returns, the next start removes it.
+        if let Err(error) = self.environment.vfs.remove(&self.options.data_dir.join(names::DISKS)) {
+            tracing::warn!(target: LOG, %error, "cannot remove the list of the former value disks");
         }
-        Err(ExitError::config(format!(
-            "value_dirs is not set, but this node has values on value disks: set value_dirs = {recorded:?}. To do without \
-             the setting, first run `kvadmin cold recall --all`; or retire all disks but one, and name that in cold.url"
-        )))
     }
-}
 
-/// Removes the record of the disks if the data directory has no cold file. Returns true if it did.
-fn forget_if_unused(vfs: &dyn Vfs, data_dir: &Path) -> Result<bool, StoreError> {
-    let entries = vfs.list(data_dir)?;
-    if entries.iter().any(|entry| matches!(names::parse(&entry.name), Some(FileName::Stub(_)))) {
-        return Ok(false);
+    /// Fails if the data directory has cold files of value disks that no setting names.
+    fn check_none_is_needed(&self) -> Result<(), ExitError> {
+        if !self.has_only_a_record() || self.is_cold_dir_the_only_disk() {
+            return Ok(());
+        }
+        let entries = self.environment.vfs.list(&self.options.data_dir);
+        let entries = entries.map_err(|error| to_failure(&error.into()))?;
+        if !entries.iter().any(|entry| matches!(names::parse(&entry.name), Some(FileName::Stub(_)))) {
+            return Ok(());
+        }
+        let recorded = self.recorded().map_err(|error| to_failure(&error))?;
+        Err(ExitError::config(if recorded.is_empty() {
+            "value_dirs is not set, but this node still lacks the values of a disk that it has given up: keep that path in \
+             value_dirs until the refill has ended"
+                .into()
+        } else {
+            format!(
+                "value_dirs is not set, but this node has values on value disks: set value_dirs = {recorded:?}. To do without \
+                 the setting, first run `kvadmin cold recall --all`; or retire all disks but one, and name that in cold.url"
+            )
+        }))
     }
-    // Needs no sync: if the file returns after a crash, the next start removes it again.
-    vfs.remove(&data_dir.join(names::DISKS))?;
-    Ok(true)
+
+    /// Returns true if the data directory records value disks, but the settings name none.
+    fn has_only_a_record(&self) -> bool {
+        self.options.paths.is_empty()
+            && matches!(self.environment.vfs.exists(&self.options.data_dir.join(names::DISKS)), Ok(true))
+    }
+
+    fn is_cold_dir_the_only_disk(&self) -> bool {
+        self.cold_dir.is_some() && self.recorded().is_ok_and(|paths| paths == self.cold_dir.as_slice())
+    }
+
+    fn recorded(&self) -> Result<Vec<PathBuf>, StoreError> {
+        DiskSet::recorded_paths(&*self.environment.vfs, &self.options.data_dir)
+    }
 }

@@ -213,6 +213,7 @@ async fn node_retires_a_disk_and_returns_to_one_directory() {
     let node = with_url().start();
     check(&node.client()).await;
     assert!(node.kvadmin(["disk", "add", &machine.text("d1")]).stderr.contains("has no value disks"));
+    assert!(!machine.path("data/DISKS").exists());
     node.terminate().expect_code(0);
 
     files::make_dir(&machine.path("d3"), 0o700);
@@ -238,6 +239,12 @@ async fn replaced_disk_of_a_member_is_refilled() {
     rename(&disk, &dir.path().join("dead"));
     let problems = wait_for_problems(&cluster.nodes[&1], &["disk-absent", "refill"]);
     assert_eq!(problems[0]["node"], 2);
+    let health = |kinds: &str| cluster.nodes[&1].kvadmin(["cluster", "health", "--ignore", kinds]);
+    health("refill").expect_code(3);
+    assert!(health("disk-absent,refill").expect_code(0).contains("note: node 2 lacks the value disk"));
+    let both = format!("{},{}", cluster.nodes[&1].listen, node.listen);
+    kv_tests::kvadmin(&both, ["disk", "retire", disk.to_str().unwrap()])
+        .fails_with_code(2, &["only that node"]);
     check(&cluster.client()).await;
 
     files::make_dir(&disk, 0o700);
@@ -254,6 +261,26 @@ async fn replaced_disk_of_a_member_is_refilled() {
         all["nodes"][1]["disks"][1]["state"] == "in-use" && all["nodes"][2]["error"].is_string(),
         "{all}"
     );
+}
+
+/// Catches: cold files of a disk that was given up, for which a start or an offline command asks for `cold.url`.
+#[tokio::test(flavor = "multi_thread")]
+async fn loss_of_all_disks_is_not_taken_for_object_storage() {
+    let machine = Machine::new();
+    let node = machine.filled().await;
+    for disk in ["d1", "d2"] {
+        rename(&machine.path(disk), &machine.path(&format!("dead-{disk}")));
+    }
+    wait_for_states(&node, &["absent", "absent"]);
+    for disk in ["d1", "d2"] {
+        node.kvadmin(["disk", "retire", &machine.text(disk), "--lose-data"]).expect_code(0);
+    }
+    let address = node.listen.clone();
+    node.terminate().expect_code(0);
+    machine.launch(&[]).run().fails_with_code(2, &["until the refill has ended"]);
+    let repair = ["repair", &machine.text("data"), "--into", &machine.text("new")];
+    kv_tests::kvadmin(&address, repair).expect_code(6);
+    assert!(machine.path("new/CURRENT").exists());
 }
 
 /// Catches: a refusal that blames only the data directory; puts that do not resume.
