@@ -94,13 +94,21 @@ impl StoppedDisks {
         self.present.iter().find(has_object).map(PathBuf::as_path)
     }
 
+    /// Opens the longest copy, because an interrupted `mv` leaves a short one.
     fn open_object(&self, name: &str) -> Result<Arc<dyn File>, ObjectError> {
         let mut failure = None;
-        for path in self.present.iter().map(|disk| disk.join(name)) {
-            match self.vfs.open_read(&path, IoMode::Buffered) {
-                Ok(file) => return Ok(file),
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => failure = Some(failed_read(&path, &error)),
+        // A retirement may move the object to a disk that was already asked.
+        for _ in 0..2 {
+            let mut copies = Vec::new();
+            for path in self.present.iter().map(|disk| disk.join(name)) {
+                match self.vfs.open_read(&path, IoMode::Buffered).and_then(|file| Ok((file.len()?, file))) {
+                    Ok(copy) => copies.push(copy),
+                    Err(error) if error.kind() == ErrorKind::NotFound => {}
+                    Err(error) => failure = Some(failed_read(&path, &error)),
+                }
+            }
+            if let Some((_, file)) = copies.into_iter().max_by_key(|(bytes, _)| *bytes) {
+                return Ok(file);
             }
         }
         let (kind, cause) = match self.absence() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kv_lsm::cold::DiskState::{Absent, InUse};
 use kv_lsm::cold::{DiskSet, DiskSetOptions, Presence, home_name, homes};
+use kv_lsm::offline::StoppedDisks;
 use kv_vfs::{MemVfs, ObjectErrorKind, Objects, Patience, Vfs};
 
 use super::world::*;
@@ -17,6 +18,15 @@ fn stub_in(home: u64) -> Vec<u8> {
     let crc = crc32fast::hash(&[&stub[..12], &stub[16..4096]].concat());
     stub[12..16].copy_from_slice(&crc.to_le_bytes());
     stub
+}
+
+fn stopped_disks(machine: &DiskMachine) -> Arc<StoppedDisks> {
+    StoppedDisks::open(&machine.environment.vfs, Path::new("/data"), machine.recorded()).unwrap()
+}
+
+#[track_caller]
+fn assert_stopped_read(reader: &StoppedDisks, object: u128) {
+    assert!(reader.get(&name(object), 0..u64::MAX, Patience::Client).unwrap() == contents(object, BYTES));
 }
 
 /// Catches: a list whose format changes; padding that stays in an object; a read beyond the end.
@@ -185,18 +195,13 @@ fn only_readers_work_beside_a_running_set() {
     let operations = || Vec::from_iter(machine.disks.iter().chain([&machine.root]).map(MemVfs::operations));
     let _running = set.upload_of(&name(99), 1).unwrap();
     let before = operations();
-    let reader = machine.open_with(DiskSetOptions { is_read_only: true, ..options() });
+    let reader = stopped_disks(&machine);
     assert_eq!(reader.delete(&name(1)).unwrap_err().kind, ObjectErrorKind::Denied);
-    assert!(
-        store(&reader, 30).is_err()
-            && reader.put(&hold("a"), b"a").is_err()
-            && reader.retire(&path(0)).is_err()
-    );
     assert_eq!(operations(), before);
     store(&set, 20).unwrap();
     set.retire(&path(0)).unwrap();
     machine.probe();
-    assert_readable(&reader, 0..21);
+    (0..21).for_each(|object| assert_stopped_read(&reader, object));
 }
 
 /// Catches: a home below the mount point of `cold.url`; files that its killed uploads have left; encrypted objects in use.
@@ -262,6 +267,7 @@ fn longest_copy_is_read_and_all_are_deleted() {
         machine.disks[1 - short_on].write_file(Path::new(&name(1)), &contents(1, BYTES)).unwrap();
         let set = machine.open();
         assert_readable(&set, [1]);
+        assert_stopped_read(&stopped_disks(&machine), 1);
         assert_eq!(set.list(&home_name(HOME)).unwrap()[0].bytes, Some(BYTES as u64));
         set.delete(&name(1)).unwrap();
         assert!(machine.copies().is_empty());

@@ -86,11 +86,8 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
         PathContents::Home { is_marked: false } => (false, false),
         _ if role == Some(DiskRole::Retired) && !is_added => return refuse("it is retired"),
         PathContents::Home { is_marked: true } => (false, true),
-        PathContents::FormerHome if options.is_read_only => {
-            return refuse("it has only the home of the original");
-        }
         PathContents::FormerHome => (true, false),
-        PathContents::Empty if is_new && !options.is_read_only => (true, false),
+        PathContents::Empty if is_new => (true, false),
         PathContents::Empty => {
             return refuse(
                 "the directory is empty; is its disk mounted? For a new disk, run `kvadmin disk add`",
@@ -104,16 +101,16 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
     let plan = AttachPlan {
         creates_home,
         // A crash may have left the name of a home that `DISKS` does not record unsynced.
-        syncs_home: !options.is_read_only && (creates_home || is_added || role.is_none()),
+        syncs_home: creates_home || is_added || role.is_none(),
         holder: holder(group),
         is_retiring: is_marked || role == Some(DiskRole::Retiring),
     };
     disk.run(DiskWork::Slow, move |access| plan.run(access))
 }
 
-/// Returns the text for the lock file; `None` if the set takes no locks.
-fn holder(group: &DiskGroup) -> Option<String> {
-    (!group.options.is_read_only).then(|| format!("the store in {}", group.options.data_dir.display()))
+/// Returns the text for the lock file.
+fn holder(group: &DiskGroup) -> String {
+    format!("the store in {}", group.options.data_dir.display())
 }
 
 fn inspect(access: &DiskAccess) -> io::Result<PathContents> {
@@ -165,7 +162,7 @@ fn without_home(disk: &ValueDisk, entries: &[DirEntry]) -> PathContents {
 struct AttachPlan {
     creates_home: bool,
     syncs_home: bool,
-    holder: Option<String>,
+    holder: String,
     is_retiring: bool,
 }
 
@@ -188,18 +185,17 @@ impl AttachPlan {
             failure = Some(error.to_string());
         }
         let mut attached = AttachedDisk::default();
-        match self.holder.map(|holder| lock(access, &holder)) {
-            None => {}
-            Some(Ok(lock)) => attached.lock = Some(lock),
-            Some(Err(LockError::Held { holder })) => {
+        match lock(access, &self.holder) {
+            Ok(lock) => attached.lock = Some(lock),
+            Err(LockError::Held { holder }) => {
                 return Ok(Some(format!(
                     "it is in use by {holder}: stop that process, or name each disk only once"
                 )));
             }
             // Only deletions can free the disk. A later probe takes the lock.
-            Some(Err(LockError::Io(error))) if is_full(&error) => {}
-            Some(Err(LockError::Io(error))) if is_exhausted(&error) => return Err(error),
-            Some(Err(LockError::Io(error))) => failure = failure.or(Some(error.to_string())),
+            Err(LockError::Io(error)) if is_full(&error) => {}
+            Err(LockError::Io(error)) if is_exhausted(&error) => return Err(error),
+            Err(LockError::Io(error)) => failure = failure.or(Some(error.to_string())),
         }
         access.read_device()?;
         attached.device = vfs.device(home_dir)?;
@@ -227,7 +223,7 @@ fn lock(access: &DiskAccess, holder: &str) -> Result<(Box<dyn DirLock>, FileIden
 
 /// Checks that the attached disk is still there, and detaches it otherwise. Measures its space.
 pub(super) fn probe(group: &DiskGroup, disk: &Arc<ValueDisk>) -> io::Result<()> {
-    let holder = holder(group).filter(|_| disk.facts().failure.is_none());
+    let holder = disk.facts().failure.is_none().then(|| holder(group));
     disk.run(DiskWork::Probe, move |access| {
         if access.confirm_home() {
             match check_attached(access, holder) {

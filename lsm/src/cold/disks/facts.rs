@@ -42,7 +42,7 @@ pub(super) struct DiskFacts {
 /// A disk that has the home. Dropping it closes files, which may hang.
 #[derive(Default)]
 pub(super) struct AttachedDisk {
-    /// The lock, and the identity of its file. `None` in a read-only set, and on a disk that cannot be written.
+    /// The lock, and the identity of its file. `None` on a disk that cannot be written.
     pub lock: Option<(Box<dyn DirLock>, FileIdentity)>,
     pub device: Option<u64>,
     pub space: Option<Space>,

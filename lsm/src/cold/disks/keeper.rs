@@ -46,14 +46,9 @@ impl DiskKeeper {
         let is_added = false;
         // The state of the disk shows a refusal, and the next probe tries again.
         let _ = self.look(is_added);
-        let is_read_only = self.group.options.is_read_only;
-        if !is_read_only {
-            self.record_use();
-        }
-        listing::begin_if_due(&self.disk, is_read_only);
-        if !is_read_only {
-            holds::spread_if_due(&self.group);
-        }
+        self.record_use();
+        listing::begin_if_due(&self.disk);
+        holds::spread_if_due(&self.group);
         self.disk.facts().is_tended = true;
     }
 
@@ -194,7 +189,7 @@ impl DiskKeeper {
             self.tend();
         }
         let (state, _) = self.disk.state();
-        if state != DiskState::Retiring || self.group.options.is_read_only {
+        if state != DiskState::Retiring {
             return Step::After(self.next_probe.saturating_sub(self.group.clock.monotonic()));
         }
         if self.group.clock.monotonic() >= self.next_drain && self.drain_once() {

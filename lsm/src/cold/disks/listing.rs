@@ -14,7 +14,7 @@ use crate::cold::homes::parse_number;
 use crate::cold::options::DAY;
 
 /// Begins a listing if one is due, and does not wait for it. A daily one finds files that other programs have changed.
-pub(super) fn begin_if_due(disk: &Arc<ValueDisk>, is_read_only: bool) {
+pub(super) fn begin_if_due(disk: &Arc<ValueDisk>) {
     let access = disk.access();
     let now = disk.clock.monotonic();
     let begin = |attached: &mut AttachedDisk| {
@@ -28,13 +28,13 @@ pub(super) fn begin_if_due(disk: &Arc<ValueDisk>, is_read_only: bool) {
         is_due
     };
     if access.with(begin) == Some(true) {
-        disk.threads.post(DiskWork::Listing, Box::new(move || run(&access, is_read_only)));
+        disk.threads.post(DiskWork::Listing, Box::new(move || run(&access)));
     }
 }
 
-fn run(access: &DiskAccess, is_read_only: bool) {
+fn run(access: &DiskAccess) {
     let disk = &access.disk;
-    match list(access, is_read_only) {
+    match list(access) {
         Ok(objects) => {
             drop(access.with(|attached| attached.end_listing(objects, disk.clock.monotonic())));
             disk.changes.announce();
@@ -47,8 +47,8 @@ fn run(access: &DiskAccess, is_read_only: bool) {
     }
 }
 
-fn list(access: &DiskAccess, is_read_only: bool) -> io::Result<BTreeMap<u128, u64>> {
-    let may_write = || !is_read_only && access.change(|facts| facts.failure.is_none()) == Some(true);
+fn list(access: &DiskAccess) -> io::Result<BTreeMap<u128, u64>> {
+    let may_write = || access.change(|facts| facts.failure.is_none()) == Some(true);
     let mut objects = BTreeMap::new();
     let mut has_deleted = false;
     for entry in access.vfs().list(&access.disk.home_dir)?.into_iter().filter(|entry| !entry.is_dir) {

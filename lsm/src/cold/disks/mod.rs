@@ -78,10 +78,8 @@ impl DiskSet {
                 keeper.lock().tend();
             }
         }
-        if has_threads || !group.options.is_read_only {
-            for (number, keeper) in keepers.iter().enumerate() {
-                KeeperWorker::start(&*environment.executor, number, keeper);
-            }
+        for (number, keeper) in keepers.iter().enumerate() {
+            KeeperWorker::start(&*environment.executor, number, keeper);
         }
         if has_threads {
             environment.executor.wait(&ready);
@@ -190,9 +188,6 @@ impl DiskSet {
     }
 
     fn command(&self, path: &Path, run: fn(&mut DiskKeeper) -> Result<(), String>) -> Result<(), StoreError> {
-        if self.group.options.is_read_only {
-            return Err(StoreError::ReadOnly);
-        }
         let refused = |why: &str| StoreError::Invalid(format!("{}: {why}", path.display()));
         let found = self.group.disks.iter().zip(&self.keepers).find(|(disk, _)| disk.path == path);
         let (disk, keeper) = found.ok_or_else(|| {

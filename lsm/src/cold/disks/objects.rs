@@ -12,7 +12,6 @@ use super::disk::{ValueDisk, if_exists};
 use super::group::DiskGroup;
 use super::holds::FolderListing;
 use super::status::DiskState;
-
 use super::upload::{DiskUpload, PublishedName};
 use super::{DiskSet, holds, placement, read};
 use crate::error::SEE_DISK_LIST;
@@ -32,8 +31,7 @@ impl Objects for DiskSet {
             upload.write_part(bytes.into())?;
             return upload.finish();
         }
-        let written = require_writable(&self.group).and_then(|()| holds::put(&self.group, name, bytes));
-        written.map_err(|error| failed("put", name, &error))
+        holds::put(&self.group, name, bytes).map_err(|error| failed("put", name, &error))
     }
 
     fn upload(&self, name: &str) -> Result<Box<dyn ObjectUpload>, ObjectError> {
@@ -76,10 +74,10 @@ impl Objects for DiskSet {
     /// A copy on an absent disk stays. It is listed when the disk returns, and the store deletes objects that it does not know.
     fn delete(&self, name: &str) -> Result<(), ObjectError> {
         let group = &self.group;
-        let deleted = require_writable(group).and_then(|()| match group.own_object(name) {
+        let deleted = match group.own_object(name) {
             Some(object) => delete_object(group, object),
             None => holds::delete(group, name),
-        });
+        };
         deleted.map_err(|error| failed("delete", name, &error))
     }
 
@@ -115,16 +113,8 @@ fn found<T>(
     })
 }
 
-fn require_writable(group: &DiskGroup) -> io::Result<()> {
-    if group.options.is_read_only {
-        return Err(io::Error::new(ErrorKind::PermissionDenied, "the value disks were opened read-only"));
-    }
-    Ok(())
-}
-
 /// Returns the number of an object that the set may write.
 fn writable_object(group: &DiskGroup, name: &str) -> io::Result<u128> {
-    require_writable(group)?;
     let foreign =
         || io::Error::new(ErrorKind::PermissionDenied, format!("{name} is no object of the own home"));
     group.own_object(name).ok_or_else(foreign)

@@ -16,8 +16,6 @@ pub struct DiskSetOptions {
     pub home: u64,
     /// Random number for the placement, and for temporary names. Use a new one for each start.
     pub seed: u64,
-    /// True: creates, locks, writes and deletes nothing, and works beside a running node.
-    pub is_read_only: bool,
     /// Threads for each disk. 0: calls run on the caller's thread, and no disk is ever stalled. Default 8.
     pub threads: usize,
     /// A disk is stalled if a read waits, and none has ended for this time. Default 2 s.
@@ -35,7 +33,6 @@ impl Default for DiskSetOptions {
             paths: Vec::new(),
             home: 0,
             seed: 0,
-            is_read_only: false,
             threads: 8,
             stalled_after: Duration::from_secs(2),
             absent_after: Duration::from_secs(60),

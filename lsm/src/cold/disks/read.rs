@@ -92,18 +92,14 @@ type DiskQuestion<'a, T> = &'a mut dyn FnMut(&Arc<ValueDisk>) -> io::Result<Opti
 /// Asks the disks that may have a name, until one has it. Fails if none has, but one could not answer.
 fn search<T>(group: &DiskGroup, name: &str, ask: DiskQuestion<'_, T>) -> io::Result<Option<T>> {
     let object = group.own_object(name);
-    // The node beside a read-only set may move the object to a disk that was already asked.
-    let passes = if group.options.is_read_only { 2 } else { 1 };
     let mut failure = None;
-    for _ in 0..passes {
-        let mut asked = Vec::new();
-        while let Some(disk) = next_candidate(group, object, &asked) {
-            asked.push(disk);
-            match require_probed(disk).and_then(|()| ask(disk)) {
-                Ok(None) => {}
-                Ok(found) => return Ok(found),
-                Err(error) => failure = Some(disk.named(error)),
-            }
+    let mut asked = Vec::new();
+    while let Some(disk) = next_candidate(group, object, &asked) {
+        asked.push(disk);
+        match require_probed(disk).and_then(|()| ask(disk)) {
+            Ok(None) => {}
+            Ok(found) => return Ok(found),
+            Err(error) => failure = Some(disk.named(error)),
         }
     }
     failure.map_or(Ok(None), Err)
@@ -128,7 +124,7 @@ fn next_candidate<'a>(
     let rank = |disk: &'a Arc<ValueDisk>| {
         let facts = disk.facts();
         let bytes = object.and_then(|object| facts.bytes_of(object));
-        let is_listing_trusted = object.is_some() && !group.options.is_read_only && !facts.is_unlisted();
+        let is_listing_trusted = object.is_some() && !facts.is_unlisted();
         (bytes.is_some() || (facts.may_be_there() && !is_listing_trusted)).then_some((bytes, disk))
     };
     let unasked = group.disks.iter().filter(|disk| !asked.iter().any(|other| Arc::ptr_eq(other, disk)));

@@ -84,9 +84,7 @@ impl DiskRecords {
                 let record =
                     DiskRecord { role: DiskRole::Used, home: records.stub_home.unwrap_or(options.home) };
                 records.by_path = options.paths.iter().map(|path| (path.clone(), record)).collect();
-                if !options.is_read_only {
-                    records.write(&records.by_path)?;
-                }
+                records.write(&records.by_path)?;
             }
         }
         Ok(records)
