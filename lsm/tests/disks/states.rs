@@ -34,7 +34,7 @@ fn assert_stopped_read(reader: &StoppedDisks, object: u128) {
 fn new_disks_are_recorded_and_keep_their_objects() {
     let machine = DiskMachine::new();
     drop(machine.filled(20));
-    let lines: String = (0..DISKS).map(|disk| format!("used 00000000000000a1 /mnt/d{disk}\n")).collect();
+    let lines: String = (0..DISKS).map(|disk| format!("used 00000000000000a1 2 /mnt/d{disk}\n")).collect();
     let list = format!("{lines}crc32 {:08x}\n", crc32fast::hash(lines.as_bytes()));
     assert_eq!(machine.root.read_file(Path::new("/data/DISKS")).unwrap(), list.as_bytes());
     let set = machine.open();
@@ -153,6 +153,29 @@ fn replaced_disk_is_used_after_add() {
     assert_eq!((states(&set), set.commands()), (vec![InUse; 3], 1));
     (20..40).for_each(|object| store(&set, object).unwrap());
     assert!(set.disks()[1].objects > 0);
+}
+
+/// Catches: values that fill the system disk, because `add` came before `mount`; no way to use that disk on purpose.
+#[test]
+fn add_refuses_a_mount_point_without_its_disk() {
+    let machine = DiskMachine::new();
+    drop(machine.filled(20));
+    machine.unmount(1);
+    let set = machine.open();
+    assert_refused(set.add(&path(1)), "no disk is mounted at /mnt/d1, so the values would fill /:");
+    set.retire(&path(1)).unwrap();
+    assert_refused(set.add(&path(1)), "create the folder /mnt/d1/00000000000000a1");
+    assert!(machine.root.list(&path(1)).unwrap().is_empty());
+    let home = path(1).join(home_name(HOME));
+    machine.root.create_dir_all(&home).unwrap();
+    set.add(&path(1)).unwrap();
+    drop(set);
+    // From now on, it is a plain directory, which may be emptied and added again.
+    machine.root.remove(&home.join("LOCK")).unwrap();
+    machine.root.remove_dir(&home).unwrap();
+    let set = machine.open();
+    set.add(&path(1)).unwrap();
+    assert_eq!(states(&set), [InUse; 3]);
 }
 
 /// Catches: a damaged list that makes an empty mount point a new disk; damage that goes unnoticed.

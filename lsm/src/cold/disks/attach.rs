@@ -5,6 +5,7 @@
 //! ```
 
 use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_manifest::names;
@@ -80,6 +81,7 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
     let is_new = is_added
         || (role.is_none() && !group.lacks_first_home())
         || planted_bug::is("home created below an empty mount point");
+    let is_empty = matches!(contents, PathContents::Empty);
     let (creates_home, is_marked) = match contents {
         PathContents::Unusable(why) => return Ok(Some(why)),
         PathContents::Encrypted => return refuse(ENCRYPTED),
@@ -94,6 +96,19 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
             );
         }
     };
+    let mount_depth = disk.run(DiskWork::Probe, mount_depth)?;
+    let recorded_depth = disk.facts().mount_depth;
+    let has_lost_mount = mount_depth < recorded_depth;
+    if is_empty && is_added && has_lost_mount {
+        let mount_point = |depth: usize| PathBuf::from_iter(disk.path.components().take(depth + 1));
+        return refuse(&format!(
+            "no disk is mounted at {}, so the values would fill {}: mount it. If you mean to use that file system, \
+             create the folder {} as the user of the node, and repeat the command",
+            mount_point(recorded_depth).display(),
+            mount_point(mount_depth).display(),
+            disk.home_dir.display()
+        ));
+    }
     if disk.facts().is_unlistable && !is_added {
         // Otherwise the disk would come and go with each probe, and its objects would never count as lost.
         disk.run(DiskWork::Slow, |access| access.vfs().list(&access.disk.home_dir).map(drop))?;
@@ -101,7 +116,8 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
     let plan = AttachPlan {
         creates_home,
         // A crash may have left the name of a home that `DISKS` does not record unsynced.
-        syncs_home: creates_home || is_added || role.is_none(),
+        syncs_home: creates_home || is_added || role.is_none() || has_lost_mount,
+        mount_depth,
         holder: holder(group),
         is_retiring: is_marked || role == Some(DiskRole::Retiring),
     };
@@ -111,6 +127,14 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
 /// Returns the text for the lock file.
 fn holder(group: &DiskGroup) -> String {
     format!("the store in {}", group.options.data_dir.display())
+}
+
+/// Returns the number of names in the mount point of the path: 2 for `/mnt/d1`.
+fn mount_depth(access: &DiskAccess) -> io::Result<usize> {
+    let path = &access.disk.path;
+    let device = access.vfs().device(path)?;
+    let is_same = |above: &&Path| access.vfs().device(above).is_ok_and(|other| other == device);
+    Ok(path.ancestors().skip(1).skip_while(is_same).count())
 }
 
 fn inspect(access: &DiskAccess) -> io::Result<PathContents> {
@@ -162,6 +186,7 @@ fn without_home(disk: &ValueDisk, entries: &[DirEntry]) -> PathContents {
 struct AttachPlan {
     creates_home: bool,
     syncs_home: bool,
+    mount_depth: usize,
     holder: String,
     is_retiring: bool,
 }
@@ -210,6 +235,7 @@ impl AttachPlan {
                 facts.failure = facts.failure.take().or(failure);
                 facts.is_unlistable = false;
                 facts.former_home = None;
+                facts.mount_depth = self.mount_depth;
             }
         });
         access.require_attached().map(|()| None)

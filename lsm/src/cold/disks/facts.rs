@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kv_vfs::{DirLock, File, FileIdentity, Space};
 
-use super::records::DiskRole;
+use super::records::{DiskRecord, DiskRole};
 use super::status::DiskState;
 use super::threads::NO_ANSWER;
 
@@ -20,6 +20,8 @@ pub(super) struct DiskFacts {
     pub epoch: u64,
     /// The line in `DISKS`.
     pub role: Option<DiskRole>,
+    /// See [`DiskRecord::mount_depth`].
+    pub mount_depth: usize,
     /// Home of the original of a copied data directory, until this disk has the own home.
     pub former_home: Option<u64>,
     /// First failed write or sync since the start, or since the disk was added.
@@ -67,12 +69,13 @@ pub(super) struct AttachedDisk {
 }
 
 impl DiskFacts {
-    pub(super) fn new(role: Option<DiskRole>, former_home: Option<u64>, since: Duration) -> Self {
+    pub(super) fn new(record: Option<DiskRecord>, former_home: Option<u64>, since: Duration) -> Self {
         Self {
             attached: None,
             absence: None,
             epoch: 0,
-            role,
+            role: record.map(|record| record.role),
+            mount_depth: record.map_or(0, |record| record.mount_depth),
             former_home,
             failure: None,
             obstacle: None,

@@ -55,9 +55,8 @@ impl DiskGroup {
         let unnamed = records.paths().into_iter().filter(|path| !options.paths.contains(path));
         let mut disks: Vec<Arc<ValueDisk>> = Vec::new();
         for path in options.paths.iter().cloned().chain(unnamed) {
-            let role = records.get(&path).map(|record| record.role);
             let former_home = records.former_home(&path, options.home);
-            let facts = DiskFacts::new(role, former_home, environment.clock.monotonic());
+            let facts = DiskFacts::new(records.get(&path), former_home, environment.clock.monotonic());
             let threads = match disks.first() {
                 Some(first) if planted_bug::is("stalled disk blocks reads of another") => {
                     first.threads.clone()
@@ -103,7 +102,8 @@ impl DiskGroup {
     /// Writes the line of a disk in `DISKS`, unless it is there. Durable on return.
     pub(super) fn record(&self, disk: &ValueDisk, role: DiskRole) -> io::Result<()> {
         let home = disk.facts().former_home.unwrap_or(self.options.home);
-        self.records.lock().set(&disk.path, DiskRecord { role, home })?;
+        let mount_depth = disk.facts().mount_depth;
+        self.records.lock().set(&disk.path, DiskRecord { role, home, mount_depth })?;
         if disk.change(|facts| facts.role.replace(role)) != Some(role) {
             // The disk may take objects only now.
             self.changes.announce();

@@ -1,8 +1,8 @@
 //! The file `DISKS` in the data directory: the paths that have had a home. It tells a new disk from an empty mount point.
 //!
 //! ```text
-//! ROLE HOME PATH     for each path
-//! crc32 CRC          of all lines before
+//! ROLE HOME DEPTH PATH   for each path
+//! crc32 CRC              of all lines before
 //! ```
 
 use std::collections::BTreeMap;
@@ -55,6 +55,8 @@ pub(super) struct DiskRecord {
     pub role: DiskRole,
     /// Home at the path. In a copied data directory, it is at first that of the original.
     pub home: u64,
+    /// Number of names in the mount point that the path had when it was last attached. 0: `/`, or unknown.
+    pub mount_depth: usize,
 }
 
 type RecordsByPath = BTreeMap<PathBuf, DiskRecord>;
@@ -81,8 +83,8 @@ impl DiskRecords {
             Err(damage) => {
                 tracing::warn!("{damage}");
                 records.stub_home = home_of_stubs(&**vfs, &options.data_dir)?;
-                let record =
-                    DiskRecord { role: DiskRole::Used, home: records.stub_home.unwrap_or(options.home) };
+                let home = records.stub_home.unwrap_or(options.home);
+                let record = DiskRecord { role: DiskRole::Used, home, mount_depth: 0 };
                 records.by_path = options.paths.iter().map(|path| (path.clone(), record)).collect();
                 records.write(&records.by_path)?;
             }
@@ -164,7 +166,7 @@ fn encode(by_path: &RecordsByPath) -> String {
     let mut text = String::new();
     for (path, record) in by_path {
         let word = ROLE_WORDS.iter().find(|(role, _)| *role == record.role).map_or("", |(_, word)| word);
-        text += &format!("{word} {} {}\n", home_name(record.home), path.display());
+        text += &format!("{word} {} {} {}\n", home_name(record.home), record.mount_depth, path.display());
     }
     format!("{text}crc32 {:08x}\n", crc32fast::hash(text.as_bytes()))
 }
@@ -176,9 +178,11 @@ fn decode(bytes: &[u8]) -> Option<RecordsByPath> {
     }
     let parse = |line: &str| {
         let (word, rest) = line.split_once(' ')?;
-        let (home, path) = rest.split_once(' ')?;
+        let (home, rest) = rest.split_once(' ')?;
+        let (depth, path) = rest.split_once(' ')?;
         let (role, _) = ROLE_WORDS.into_iter().find(|(_, known)| *known == word)?;
-        Some((PathBuf::from(path), DiskRecord { role, home: parse_number(home, 16)? as u64 }))
+        let home = parse_number(home, 16)? as u64;
+        Some((PathBuf::from(path), DiskRecord { role, home, mount_depth: depth.parse().ok()? }))
     };
     lines.split_terminator('\n').map(parse).collect()
 }
