@@ -53,3 +53,22 @@ fn hold_fails_without_any_disk_and_its_listing_without_all() {
     machine.fail(1, OpKind::List, "holds", 1, Times::Forever);
     assert_refused(set.list(hold("").trim_end_matches('/')), "/mnt/d1");
 }
+
+/// Catches: a released hold that returns with an absent disk, or with a retired one.
+#[test]
+fn released_hold_stays_released() {
+    let machine = DiskMachine::new();
+    let set = machine.open();
+    set.put(&hold("a"), b"objects").unwrap();
+    set.retire(&path(0)).unwrap();
+    machine.probe();
+    machine.unmount(1);
+    // Before the absence is noticed, and after it.
+    (0..2).for_each(|_| assert_refused(set.delete(&hold("a")), "absent disk"));
+    machine.mount(1, 1);
+    machine.probe();
+    set.delete(&hold("a")).unwrap();
+    set.add(&path(0)).unwrap();
+    machine.probe();
+    assert_eq!(listed(&*set), [""; 0]);
+}

@@ -92,7 +92,8 @@ impl DiskDrain {
             return Ok(DrainProgress::Waiting);
         }
         if !std::mem::replace(&mut self.has_copied_holds, true) {
-            holds::hand_over(group, disk)?;
+            let is_last = false;
+            holds::hand_over(group, disk, is_last)?;
         }
         let source = disk.access();
         let after = self.cursor.map_or(Bound::Unbounded, Bound::Excluded);
@@ -136,7 +137,8 @@ impl DiskDrain {
 /// Records that an empty disk is retired, and releases it.
 fn finish(group: &DiskGroup, source: &DiskAccess) -> io::Result<()> {
     let disk = &source.disk;
-    holds::hand_over(group, disk)?;
+    let is_last = true;
+    holds::hand_over(group, disk, is_last)?;
     // A killed process may have left the mark, or its last deletion, unsynced.
     let may_sync = disk.facts().failure.is_none();
     let is_marked = may_sync

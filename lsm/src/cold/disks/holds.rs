@@ -1,6 +1,7 @@
 //! Short files that all disks have, such as holds. So a hold outlives each single disk. A listing is the union of all disks.
 //!
-//! A disk that was absent when a hold was released brings it back. That keeps objects, and loses none.
+//! An absent disk would bring a released hold back, so a release needs all disks. One that was given up and is added again may
+//! still do so. That keeps objects, and loses none.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -54,26 +55,41 @@ fn write(group: &DiskGroup, disk: &Arc<ValueDisk>, name: &str, bytes: &[u8]) -> 
     upload.publish(PublishedName::Other(name.into()))
 }
 
-/// Deletes a file on all disks that are there.
+/// Deletes a file on all disks that are there. For a hold of the own home, none may be absent.
 pub(super) fn delete(group: &DiskGroup, name: &str) -> io::Result<()> {
     let _holds = group.holds_lock.lock();
+    let require_all = || {
+        if name.starts_with(&holds_folder(group.options.home)) && group.is_any_absent() {
+            return Err(io::Error::other(
+                "an absent disk would bring the hold back: mount, replace or retire it, and release the hold then",
+            ));
+        }
+        Ok(())
+    };
+    require_all()?;
     let mut result = Ok(());
     for disk in group.present() {
-        let path = disk.path.join(name);
-        let deleted = disk.write(move |access| {
-            // A read-only file system also refuses to delete a file that it does not have.
-            if !access.vfs().exists(&path)? {
-                return Ok(());
-            }
-            access.vfs().remove(&path)?;
-            access.vfs().sync_dir(path.parent().unwrap_or(&path))
-        });
+        let deleted = delete_on(disk, name);
         // A disk that has vanished meanwhile counts as absent.
         if disk.facts().may_be_there() {
-            result = result.and(deleted.map_err(|error| disk.named(error)));
+            result = result.and(deleted);
         }
     }
-    result
+    result.and_then(|()| require_all())
+}
+
+fn delete_on(disk: &Arc<ValueDisk>, name: &str) -> io::Result<()> {
+    let path = disk.path.join(name);
+    let deleted = disk.write(move |access| {
+        // A read-only file system also refuses to delete a file that it does not have.
+        if !access.vfs().exists(&path)? {
+            access.confirm_home();
+            return Ok(());
+        }
+        access.vfs().remove(&path)?;
+        access.vfs().sync_dir(path.parent().unwrap_or(&path))
+    });
+    deleted.map_err(|error| disk.named(error))
 }
 
 /// Lists a folder on all disks that are there. Fails if one does not answer, because it may have the only copy of a hold.
@@ -114,8 +130,9 @@ pub(super) fn spread_if_due(group: &DiskGroup) {
     }
 }
 
-/// Makes sure that another disk has each hold of a retiring one, unless no other disk is left.
-pub(super) fn hand_over(group: &DiskGroup, retiring: &Arc<ValueDisk>) -> io::Result<()> {
+/// Makes sure that another disk has each hold of a retiring one, unless no other disk is left. `is_last`: then
+/// deletes its own copies, which would return if it is added again.
+pub(super) fn hand_over(group: &DiskGroup, retiring: &Arc<ValueDisk>, is_last: bool) -> io::Result<()> {
     let _holds = group.holds_lock.lock();
     let others = || group.disks.iter().filter(|disk| !Arc::ptr_eq(disk, retiring));
     if others().all(|disk| matches!(disk.state(), (DiskState::Retired | DiskState::Retiring, _))) {
@@ -123,12 +140,17 @@ pub(super) fn hand_over(group: &DiskGroup, retiring: &Arc<ValueDisk>) -> io::Res
     }
     let folder = holds_folder(group.options.home);
     let spread = spread(group);
-    let mut only_here = list_on(retiring, &folder)?;
+    let here = list_on(retiring, &folder)?;
+    let mut only_here = here.clone();
     for other in others().filter(|disk| matches!(disk.state(), (DiskState::InUse, _))) {
         let there = list_on(other, &folder)?;
         only_here.retain(|name, _| !there.contains_key(name));
     }
-    let Some(name) = only_here.keys().next() else { return Ok(()) };
+    let Some(name) = only_here.keys().next() else {
+        let may_delete = is_last && retiring.facts().failure.is_none();
+        let mut copies = here.keys().filter(|_| may_delete);
+        return copies.try_for_each(|hold| delete_on(retiring, &format!("{folder}/{hold}")));
+    };
     let why = spread.err().map_or("no other disk is in use".into(), |error| error.to_string());
     Err(io::Error::other(format!("the hold {name} cannot be copied: {why}; add a disk, or release the hold")))
 }
