@@ -8,7 +8,8 @@ use kv_lsm::cold::{MissingFiles, missing, names_missing_object, waiting};
 use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
 use kv_lsm::transfer::{IncomingTransfer, OutgoingTransfer, RoundLimits, ValueChoice, ValueFill};
 use kv_lsm::{Store, StoreError};
-use kv_vfs::{Patience, Vfs};
+use kv_vfs::fault::{Fault, Rule, Times};
+use kv_vfs::{OpKind, Patience, Vfs};
 
 use super::machine::*;
 use crate::snapshot::node::{World, key, memory};
@@ -109,6 +110,30 @@ fn flipped_bit_on_a_disk_is_found_and_healed_like_a_local_one() {
     process.pass(5);
     assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
     assert!(!machine.objects().contains(&object));
+}
+
+/// Catches: zeroes of a retirement that are served, or that stay until a scrub finds them.
+#[test]
+fn bad_sector_of_a_retiring_disk_is_healed_without_a_scrub() {
+    let machine = Machine::large(2);
+    let process = machine.start();
+    let store = &process.node.store;
+    process.put_cold(0..40);
+    let object = machine.objects_on(1).remove(0);
+    // Three whole reads, and then the sixth block.
+    for nth in [1, 2, 3, 9] {
+        let path_contains = object.to_str().unwrap().into();
+        let rule = Rule { op: OpKind::Read, path_contains, nth, times: Times::Once, error: Fault::Eio };
+        machine.disks[1].1.fail(rule);
+    }
+    process.set.retire(&disk_path(1)).unwrap();
+    process.pass(30);
+    assert_eq!(store.damages().len(), 1);
+    assert_eq!(process.unreadable(0..40).len(), 1);
+    fetch_copies(store, &replica(40));
+    assert_eq!(store.repair_files().unwrap(), 1);
+    process.pass(5);
+    assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
 }
 
 /// Runs a transfer. The sender gets its missing values from `replica`.

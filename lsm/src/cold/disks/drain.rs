@@ -5,7 +5,7 @@
 //!         -> holds again -> sync -> DISKS
 //! ```
 //! An object that cannot be read is tried again later. The last attempt copies zeroes for its unreadable blocks, which the
-//! checksums of the values then show as damage. The original stays, as `OBJECT.damaged`.
+//! checksums of the values then show as damage. The store is told, and heals the file. The original stays, as `OBJECT.damaged`.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -242,16 +242,17 @@ impl DrainedObject {
                 removed => removed,
             };
         }
-        set_aside(disk, object)?;
         if !keeps_other {
             disk.facts().damaged_objects += 1;
+            group.damaged_copies.lock().insert(object);
+            group.changes.announce();
             tracing::error!(
                 path = %disk.path.display(),
                 "{unreadable_blocks} blocks of the object {object:032x} cannot be read, so its copy has damaged values: \
-                 run `kvadmin scrub run`"
+                 see `kvadmin scrub status`; if the node restarts before it has healed them, run `kvadmin scrub run`"
             );
         }
-        Ok(())
+        set_aside(disk, object)
     }
 }
 

@@ -103,7 +103,7 @@ impl DiskFacts {
     /// Returns the reason of the state, and what to do.
     pub(super) fn note(&self) -> Option<String> {
         let damage = (self.damaged_objects > 0).then(|| {
-            format!("{} objects had unreadable sectors: run `kvadmin scrub run`", self.damaged_objects)
+            format!("{} objects had unreadable sectors: see `kvadmin scrub status`", self.damaged_objects)
         });
         match self.state() {
             DiskState::InUse => self.obstacle.clone(),

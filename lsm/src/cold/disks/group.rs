@@ -1,5 +1,6 @@
 //! The disks of a set together, as its callers and its workers share them.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub(super) struct DiskGroup {
     pub holds_lock: Mutex<()>,
     /// True if a disk may lack a hold.
     pub are_holds_due: AtomicBool,
+    /// Objects that a retirement has copied with zeroes, until the store has taken note.
+    pub damaged_copies: Mutex<BTreeSet<u128>>,
     records: Mutex<DiskRecords>,
     /// See [`DiskRecords::lacks_first_home`]. It is read without a wait for the data directory.
     lacks_first_home: AtomicBool,
@@ -78,6 +81,7 @@ impl DiskGroup {
             placement_lock: Mutex::new(()),
             holds_lock: Mutex::new(()),
             are_holds_due: AtomicBool::new(false),
+            damaged_copies: Mutex::default(),
             lacks_first_home: AtomicBool::new(records.lacks_first_home()),
             records: Mutex::new(records),
             drawn: AtomicU64::new(0),

@@ -30,6 +30,7 @@ mod threads;
 mod upload;
 mod watchdog;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -143,6 +144,11 @@ impl DiskSet {
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.group.changes.count()
+    }
+
+    /// Returns the objects that a retirement has copied with zeroes for unreadable blocks, each only once.
+    pub(super) fn take_damaged_copies(&self) -> BTreeSet<u128> {
+        std::mem::take(&mut *self.group.damaged_copies.lock())
     }
 
     /// Wakes a worker whenever [`Self::changes`] or [`Self::commands`] rises.

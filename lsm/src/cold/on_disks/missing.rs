@@ -89,6 +89,7 @@ impl LossWatch {
     /// Does one pass, and returns the number of files.
     fn compare(store: &StoreInner, disks: &DiskSet) -> usize {
         let cold = &store.cold;
+        let damaged_copies = disks.take_damaged_copies();
         let files = cold.files.all();
         let mut lost = 0;
         let mut found = 0;
@@ -105,6 +106,10 @@ impl LossWatch {
                 } else {
                     found += 1;
                 }
+            }
+            if damaged_copies.contains(&file.object) {
+                let name = names::segment_name(file.number);
+                store.gc_state.note_damage(&name, &format!("{name}: its retiring disk had unreadable sectors"));
             }
             if let (Err(why), false) = (&file.stub, is_lost) {
                 store.gc_state.note_damage(&names::segment_name(file.number), why);
