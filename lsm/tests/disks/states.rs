@@ -267,8 +267,17 @@ fn copy_of_a_directory_links_the_objects_of_its_original() {
     let set = machine.open_with(DiskSetOptions { home: 0xb2, ..options() });
     set.put(&hold("copy"), b"hold").unwrap();
     let own = |object: u128| format!("{}/{object:032x}", home_name(0xb2));
-    for object in (0..20).chain([0]) {
-        set.copy(&name(object), &own(object)).unwrap();
+    let all = Vec::from_iter(0..21);
+    let operations = machine.disks[1].operations();
+    let linked = set.link_from(HOME, &all);
+    let links = machine.objects_on(1).len() as u64;
+    assert!(machine.disks[1].operations() - operations < 2 * links, "the links share a sync");
+    assert_eq!(set.link_from(HOME, &all), linked, "a second start finds them");
+    for object in 0..20 {
+        assert_eq!(linked.contains(&object), !machine.objects_on(0).contains(&object));
+        if !linked.contains(&object) {
+            set.copy(&name(object), &own(object)).unwrap();
+        }
         assert_eq!(set.get(&own(object), 0..1 << 20, Patience::Client).unwrap(), contents(object, BYTES));
     }
     set.delete(&hold("copy")).unwrap();

@@ -104,7 +104,7 @@ pub(super) fn list(group: &DiskGroup, folder: &str) -> io::Result<FolderListing>
     Ok(all)
 }
 
-fn list_on(disk: &Arc<ValueDisk>, folder: &str) -> io::Result<FolderListing> {
+pub(super) fn list_on(disk: &Arc<ValueDisk>, folder: &str) -> io::Result<FolderListing> {
     let is_home = !folder.is_empty() && !folder.contains('/');
     let work = if is_home { DiskWork::Listing } else { DiskWork::Read(Patience::Background) };
     let path = disk.path.join(folder);

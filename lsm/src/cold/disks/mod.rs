@@ -19,6 +19,7 @@ mod facts;
 mod group;
 mod holds;
 mod keeper;
+mod links;
 mod listing;
 mod objects;
 mod options;
@@ -175,6 +176,12 @@ impl DiskSet {
     /// No disk takes the object. The error says why, for each directory.
     pub fn upload_of(&self, name: &str, bytes: u64) -> Result<Box<dyn ObjectUpload>, ObjectError> {
         Ok(Box::new(objects::begin_upload(&self.group, name, bytes)?))
+    }
+
+    /// Links these objects of another home into the own one. Returns those for which that was possible. Durable on return.
+    #[must_use]
+    pub fn link_from(&self, home: u64, objects: &[u128]) -> BTreeSet<u128> {
+        links::link_from(&self.group, home, objects)
     }
 
     /// Uses a new, absent, failed or retired disk from now on. Also ends a retirement, and lists the disk again.

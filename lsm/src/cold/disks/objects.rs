@@ -54,10 +54,6 @@ impl Objects for DiskSet {
     }
 
     fn copy(&self, from: &str, to: &str) -> Result<(), ObjectError> {
-        let linked = writable_object(&self.group, to).and_then(|object| link(&self.group, from, object));
-        if linked.map_err(|error| failed("copy", from, &error))? {
-            return Ok(());
-        }
         let bytes = self.size(from)?;
         let mut upload = self.upload_of(to, bytes)?;
         for start in (0..bytes).step_by(OBJECT_PART_BYTES) {
@@ -132,18 +128,6 @@ fn own_objects(group: &DiskGroup) -> FolderListing {
     // Of several copies, the longest one comes last, and stays.
     objects.sort_unstable();
     objects.into_iter().map(|(object, bytes)| (format!("{object:032x}"), Some(bytes))).collect()
-}
-
-/// Links a file into the own home, on the disk that has it. Returns false if that is possible on no disk.
-fn link(group: &DiskGroup, from: &str, object: u128) -> io::Result<bool> {
-    for disk in group.disks.iter().filter(|disk| disk.facts().target().is_some()) {
-        let upload = DiskUpload::new(group, disk);
-        // After an error, the caller copies the bytes instead, or finds the cause again.
-        if upload.link(from).is_ok_and(|is_linked| is_linked) {
-            return upload.publish(PublishedName::Object(object)).map(|()| true);
-        }
-    }
-    Ok(false)
 }
 
 /// Deletes all copies. Searches again after each one, because a retirement may have made another.

@@ -10,11 +10,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use kv_manifest::names::temporary_name;
-use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, create_dir, is_link_impossible, planted_bug};
+use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, create_dir, planted_bug};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::disk::{DiskAccess, ValueDisk, if_exists};
+use super::disk::{DiskAccess, ValueDisk};
 use super::group::DiskGroup;
 use super::threads::DiskWork;
 
@@ -109,22 +109,6 @@ impl DiskUpload {
             writer.file.insert(file).preallocate(bytes.next_multiple_of(BLOCK as u64))?;
             temporary.access.refresh_space();
             Ok(())
-        })
-    }
-
-    /// Makes the temporary file a link to this name on the disk. Returns false if there is no such file, or no link is possible.
-    pub(super) fn link(&self, name: &str) -> io::Result<bool> {
-        let from = self.disk().path.join(name);
-        self.run(move |temporary, writer| {
-            let vfs = temporary.access.vfs();
-            let Some(file) = if_exists(vfs.open_read(&from, IoMode::Buffered))? else { return Ok(false) };
-            writer.bytes = file.len()?;
-            writer.is_synced = true;
-            if_exists(vfs.remove(&temporary.path()))?;
-            match vfs.hard_link(&from, &temporary.path()) {
-                Err(error) if is_link_impossible(&error) => Ok(false),
-                linked => Ok(if_exists(linked)?.is_some()),
-            }
         })
     }
 
@@ -234,7 +218,7 @@ impl TemporaryFile {
         self.access.with(|disk| disk.uploads.contains(&self.name)) == Some(true)
     }
 
-    /// Deletes the temporary name if it is left, as it is after a rename onto a link to the same file.
+    /// Deletes the temporary name if it is left.
     fn end(&self) {
         let vfs = self.access.vfs();
         let may_write = self.access.change(|facts| facts.failure.is_none()) == Some(true);

@@ -24,7 +24,8 @@ pub(in crate::cold) fn copy_objects_on_disks(
     let mut failure = hold.write(objects, old_home).err();
     let mut postponed = BTreeSet::new();
     let mut missing = 0;
-    for object in &hold.objects {
+    let linked = disks.link_from(old_home, &hold.objects);
+    for object in hold.objects.iter().filter(|object| !linked.contains(*object)) {
         let from = object_name(old_home, *object);
         let to = object_name(cold.home, *object);
         // An earlier start may have copied it.
