@@ -109,7 +109,9 @@ impl LossWatch {
             }
             if damaged_copies.contains(&file.object) {
                 let name = names::segment_name(file.number);
-                store.gc_state.note_damage(&name, &format!("{name}: its retiring disk had unreadable sectors"));
+                store
+                    .gc_state
+                    .note_damage(&name, &format!("{name}: its retiring disk had unreadable sectors"));
             }
             if let (Err(why), false) = (&file.stub, is_lost) {
                 store.gc_state.note_damage(&names::segment_name(file.number), why);
