@@ -144,6 +144,11 @@ pub(super) fn hand_over(group: &DiskGroup, retiring: &Arc<ValueDisk>, is_last: b
     let mut only_here = here.clone();
     for other in others().filter(|disk| matches!(disk.state(), (DiskState::InUse, _))) {
         let there = list_on(other, &folder)?;
+        if is_last && !there.is_empty() {
+            // A killed process may have left the name of a copy unsynced.
+            let path = other.path.join(&folder);
+            other.write(move |access| access.vfs().sync_dir(&path)).map_err(|error| other.named(error))?;
+        }
         only_here.retain(|name, _| !there.contains_key(name));
     }
     let Some(name) = only_here.keys().next() else {
