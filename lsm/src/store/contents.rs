@@ -5,6 +5,7 @@ use kv_vlog::{Codec, Expiry, StoredValue};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::entry::ViewAt;
+use super::missing_ahead::MissingAhead;
 use super::read_points::visible_after;
 use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
 use crate::error::StoreError;
@@ -104,6 +105,13 @@ impl StateExport {
         ahead.take(number, at, || self.scan(ScanRange { from: item.key.clone(), to: None }).ok())
     }
 
+    /// After a failed read of an item or of its part `part`, lists the next values in missing objects.
+    fn list_ahead(&self, error: &StoreError, item: &ScanItem, part: usize, ahead: &ColdReadAhead) {
+        if let Some(missing) = MissingAhead::after(self, error) {
+            missing.list_keys(item.key.clone(), part, ahead.reader());
+        }
+    }
+
     /// Returns a version with its metadata, for a reader that goes through the keys in order.
     fn next_record(&self, item: &ScanItem, ahead: &mut ColdReadAhead) -> Result<ExportRecord, StoreError> {
         let value = if let InternalValue::Pointer(at, _) = &item.slot
@@ -112,7 +120,8 @@ impl StateExport {
             ExportValue::Stored(value)
         } else {
             let (key, seq) = item.record_name();
-            self.value(ValueName::of(&key, seq), &item.slot)?
+            self.value(ValueName::of(&key, seq), &item.slot)
+                .inspect_err(|error| self.list_ahead(error, item, 0, ahead))?
         };
         Ok(ExportRecord {
             key: item.key.clone(),
@@ -154,7 +163,9 @@ impl StateExport {
             for (number, part) in (first..).zip(parts) {
                 let mut read = || {
                     let downloaded = self.downloaded(ahead, &item, number as usize + 1, &part.pointer);
-                    let stored = downloaded.map_or_else(|| self.read_part(&item.key, &part), Ok)?;
+                    let stored = downloaded
+                        .map_or_else(|| self.read_part(&item.key, &part), Ok)
+                        .inspect_err(|error| self.list_ahead(error, &item, number as usize, ahead))?;
                     let value = ExportValue::Part(number, stored);
                     Ok(ExportRecord { key: item.key.clone(), seq: item.revision, value })
                 };

@@ -32,6 +32,7 @@ pub(crate) mod lost_records;
 pub(crate) mod manifest;
 mod manifest_history;
 pub(crate) mod metadata;
+pub(crate) mod missing_ahead;
 mod open;
 mod ownership;
 pub(crate) mod progress;

@@ -13,6 +13,7 @@ use crate::gc::repairs::{ValueName, is_lost};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::shared_key;
 use crate::read::values::ScanRange;
+use crate::store::missing_ahead::MissingAhead;
 
 /// Maximum number of values in a page.
 const PAGE_VALUES_MAX: usize = 1 << 14;
@@ -71,6 +72,12 @@ struct NamedValue {
     owner: Option<Bytes>,
 }
 
+impl NamedValue {
+    fn name(&self) -> ValueName<'_> {
+        ValueName { key: &self.key, revision: self.seq, owner: self.owner.as_ref().unwrap_or(&self.key) }
+    }
+}
+
 impl ValueFill {
     /// Begins to read the chosen values. Releases all other segments, which may delete files.
     #[must_use]
@@ -118,12 +125,15 @@ impl ValueFill {
             }
         }
         self.name_skipped_values()?;
-        let Some(NamedValue { key, seq, at, written_at, owner }) = self.named.front() else {
+        let Some(named @ NamedValue { key, seq, at, written_at, owner }) = self.named.front() else {
             return Ok(None);
         };
-        let (export, name) =
-            (&self.transfer.export, ValueName { key, revision: *seq, owner: owner.as_ref().unwrap_or(key) });
-        let value = export.repairs.read_stored(&export.log, name, at)?;
+        let export = &self.transfer.export;
+        let value = export.repairs.read_stored(&export.log, named.name(), at).inspect_err(|error| {
+            if let Some(mut missing) = MissingAhead::after(export, error) {
+                self.named.iter().take(PAGE_VALUES_MAX).all(|next| missing.list(next.name(), &next.at));
+            }
+        })?;
         let owner = owner.clone().filter(|_| UploadId::of_key(key).is_none());
         let record = FillRecord { key: key.clone(), seq: *seq, value, written_at: *written_at, owner };
         self.named.pop_front();

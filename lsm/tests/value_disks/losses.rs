@@ -147,12 +147,15 @@ fn transfer(from: &Store, to: &Process, replica: &Store) {
     choice.add(&outgoing, &page, &incoming.survey(&page.versions).unwrap()).unwrap();
     incoming.end_survey(choice.totals()).unwrap();
     let mut fill = ValueFill::new(outgoing.clone(), choice);
+    let mut rounds = 0;
     loop {
         match waiting(Patience::Background, || fill.next_page()) {
             Ok(page) if page.is_empty() => break,
             Ok(page) => incoming.store_values(page).unwrap(),
             Err(error) => {
                 assert!(!from.lost_values().is_empty(), "{error}");
+                rounds += 1;
+                assert_eq!(rounds, 1, "one round fetches all missing values");
                 fetch_copies(from, replica);
             }
         }
