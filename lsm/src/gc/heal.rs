@@ -20,7 +20,7 @@ use crate::read::values::{ScanItem, ScanRange};
 use crate::store::view::Table;
 use crate::store::{ExportRecord, Store};
 
-/// Maximum bytes of live values in a file with a damaged stub that is written anew. Their copies are in memory meanwhile.
+/// Maximum bytes of live values in a cold file that is written anew, although none can be read. Their copies are in memory meanwhile.
 const COLD_COPIES_BYTES_MAX: u64 = 192 << 20;
 
 /// Returns a number that rises with each value that a read lists: see [`DamagedValue::serial`].
@@ -56,6 +56,14 @@ pub(super) fn compact_pointers_to(store: &Store, segments: &BTreeSet<u64>) -> Re
     range.map_or(Ok(()), |range| store.compact_range(&ScanRange::through(&range.smallest, &range.largest)))
 }
 
+/// Does [`Store::repair_files`], but leaves all files whose objects are missing to the refill.
+///
+/// # Errors
+/// A failed write.
+pub fn repair_all_but_missing(store: &Store) -> Result<usize, StoreError> {
+    store.repair_these(store.files_to_repair())
+}
+
 impl Store {
     /// Returns the values that reads could not read, and of which there is no copy yet. Those in cold files come last:
     /// other replicas probably need the object store for them.
@@ -88,14 +96,21 @@ impl Store {
     /// Writes the damaged files of values anew, with the copies in place of damaged values. Returns the number of files.
     /// Files that value GC cannot take yet stay as they are, and so do files with lost values of which there is no copy:
     /// call this again later. The same holds for cold files while the object store fails: an outage heals nothing.
-    /// Files whose objects are missing need a [`FileRefiller`](super::FileRefiller).
     ///
     /// # Errors
     /// A failed write.
     pub fn repair_files(&self) -> Result<usize, StoreError> {
+        let cold = &self.shared.cold.files;
+        let mut files = self.files_with_damage();
+        // An absent value disk may return.
+        files.retain(|file| cold.disks.is_none() || !cold.get(*file).is_some_and(|file| is_refilled(&file)));
+        self.repair_these(files)
+    }
+
+    fn repair_these(&self, mut files: BTreeSet<u64>) -> Result<usize, StoreError> {
         let mut repaired = 0;
-        let (cold, mut files) = (&self.shared.cold.files, self.files_to_repair());
-        let is_unreadable = |cold: Arc<ColdFile>| cold.stub.is_err();
+        let cold = &self.shared.cold.files;
+        let is_unreadable = |cold: Arc<ColdFile>| !cold.is_readable();
         files.retain(|file| {
             !cold.get(*file).is_some_and(is_unreadable) || self.live_bytes_in(*file) <= COLD_COPIES_BYTES_MAX
         });
@@ -129,9 +144,16 @@ impl Store {
         self.shared.manifest.with_state(|state| parts.live_bytes_in(state, file))
     }
 
-    /// Returns the files in which a read, a verification or value GC has found damage, without those of the refill.
-    /// Forgets the damage of files that were deleted meanwhile, and of objects that have returned.
+    /// Returns the files with known damage, without those of the refill.
     pub(super) fn files_to_repair(&self) -> BTreeSet<u64> {
+        let mut files = self.files_with_damage();
+        files.retain(|file| !self.shared.cold.files.get(*file).is_some_and(|file| is_refilled(&file)));
+        files
+    }
+
+    /// Returns the files in which a read, a verification or value GC has found damage, or a missing object.
+    /// Forgets the damage of files that were deleted meanwhile, and of objects that have returned.
+    fn files_with_damage(&self) -> BTreeSet<u64> {
         let gc = &self.shared.gc_state;
         let cold = &self.shared.cold.files;
         let mut returned = gc.repairs.segments();
@@ -151,7 +173,6 @@ impl Store {
         gc.repairs.forget(dropped.into_iter());
         gc.forget_damage(&deleted);
         gc.repairs.retain_searches(|file| files.contains(&file));
-        files.retain(|file| !cold.get(*file).is_some_and(|file| is_refilled(&file)));
         files
     }
 

@@ -42,7 +42,7 @@ pub use disk_usage::{options_for_urgency, options_when_idle};
 #[doc(hidden)]
 pub use freeable::freeable_bytes;
 #[doc(hidden)]
-pub use heal::listed_values;
+pub use heal::{listed_values, repair_all_but_missing};
 #[doc(hidden)]
 pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files};
 #[doc(hidden)]

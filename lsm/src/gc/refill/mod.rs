@@ -95,6 +95,8 @@ pub enum FetchOutcome {
 pub struct FileRefiller {
     store: Arc<Store>,
     pass_values_max: u64,
+    /// Files that were lost at the start of this attempt.
+    attempted: BTreeSet<u64>,
     /// Files of this attempt whose names are still unknown.
     queued: BTreeSet<u64>,
     /// True until the tables are compacted for this attempt.
@@ -118,6 +120,7 @@ impl FileRefiller {
         Self {
             store,
             pass_values_max: PASS_VALUES_MAX,
+            attempted: BTreeSet::new(),
             queued: BTreeSet::new(),
             needs_compaction: false,
             named: BTreeMap::new(),
@@ -145,9 +148,16 @@ impl FileRefiller {
     pub fn begin(&mut self) {
         self.job = None;
         self.named.clear();
-        self.queued = lost_files(&self.store);
+        self.attempted = lost_files(&self.store);
+        self.queued.clone_from(&self.attempted);
         self.obstacles.retain(|file, _| self.queued.contains(file));
         self.needs_compaction = true;
+    }
+
+    /// Returns the number of files of this attempt that are still lost. One failure may postpone many.
+    #[must_use]
+    pub fn files_left(&self) -> u64 {
+        lost_files(&self.store).intersection(&self.attempted).count() as u64
     }
 
     /// Writes a value of the last [`RefillStep::Fetch`].
@@ -311,7 +321,7 @@ impl FileRefiller {
 
     fn postpone(&mut self, file: u64, value: DamagedValue) -> Result<RefillStep, StoreError> {
         let advice = if is_current(&self.store, &value)? {
-            "start any node that is down; `kvadmin scrub status` names the keys that all nodes have lost"
+            "start any node that is down, and mount any absent disk; `kvadmin scrub status` names the keys that no node can read"
         } else {
             "it is overwritten, but a scan or a past revision still needs it"
         };

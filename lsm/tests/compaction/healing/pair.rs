@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::cold::waiting;
-use kv_lsm::gc::{Eligibility, file_usage};
+use kv_lsm::gc::{Eligibility, file_usage, repair_all_but_missing};
 use kv_lsm::{
     EntryEffect, Options, ScanRange, Seq, Store, StoreError, TableDamage, TableRepair, WriteOutcome,
 };
@@ -184,7 +184,7 @@ impl Pair {
                     self.store.add_copy(&lost, copy).unwrap();
                 }
             }
-            self.store.repair_files().unwrap();
+            repair_all_but_missing(&self.store).unwrap();
         }
     }
 

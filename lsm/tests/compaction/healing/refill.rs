@@ -305,6 +305,38 @@ fn objects_that_return_end_the_refill() {
     loss.pair.assert_healed();
 }
 
+/// Catches: a program without a refill whose lost objects are no longer healed.
+#[test]
+fn repair_files_writes_a_lost_object_anew_from_copies() {
+    let loss = Loss::of(14);
+    let store = &loss.pair.store;
+    for number in 0..14 {
+        read(store, &key(number)).unwrap_err();
+    }
+    let files = loss.missing();
+    loss.pair.heal_values();
+    assert_eq!(loss.missing(), files, "a node leaves them to its refill");
+    assert_eq!((store.repair_files().unwrap() as u64, loss.missing()), (files, 0));
+    loss.pair.assert_healed();
+}
+
+/// Catches: a round of repairs for each value of a snapshot or a comparison.
+#[test]
+fn an_export_lists_many_missing_values_at_once() {
+    for is_comparison in [false, true] {
+        let loss = Loss::of(40);
+        let export = loss.pair.store.export();
+        let read_all = || match is_comparison {
+            true => export.hash_range(ScanRange::default(), u64::MAX).map(drop),
+            false => export.page(None, usize::MAX).map(drop),
+        };
+        waiting(Patience::Client, read_all).unwrap_err();
+        assert_eq!(loss.pair.store.lost_values().len(), 40);
+        loss.pair.heal_values();
+        waiting(Patience::Client, read_all).unwrap();
+    }
+}
+
 #[test]
 fn a_nearly_full_data_directory_pauses_the_refill() {
     let mut loss = Loss::of(14);

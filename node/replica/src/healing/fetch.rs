@@ -15,7 +15,7 @@ use kv_lsm::{DamagedValue, ExportRecord, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::ANSWER_DEADLINE;
+use super::{ANSWER_DEADLINE, FAILED_TIME_MAX};
 use crate::members::facts::MemberFacts;
 use crate::members::state::Members;
 use crate::raft::Core;
@@ -45,16 +45,21 @@ pub(crate) async fn send_values(
     WantedValues(names): WantedValues,
 ) -> Result<SentValues, String> {
     // The upper 48 bits of a revision are the index of its entry.
-    let last_entry = names.iter().map(|(_, revision)| revision >> 16).max().unwrap_or_default();
-    core.wait_applied(last_entry).await.map_err(|error| error.to_string())?;
+    let entries = Vec::from_iter(names.iter().map(|(_, revision)| revision >> 16));
+    let waited = core.wait_applied(entries.iter().copied().max().unwrap_or_default()).await;
     let store = core.store().clone();
+    let applied = store.applied().map_or(0, |at| at.index);
+    // A node that lags sends what it has. It may lag because the leader lacks these values.
+    if entries.iter().all(|entry| *entry > applied) {
+        waited.map_err(|error| error.to_string())?;
+    }
     let found = run_blocking(move || store.export().versions(&names, WantedValues::BYTES_MAX)).await;
-    let answer = |found: Result<Option<ExportRecord>, StoreError>| match found {
+    let answer = |(found, entry): (Result<Option<ExportRecord>, StoreError>, u64)| match found {
         Ok(Some(record)) => SentValue::Record(record.into()),
-        Ok(None) => SentValue::Lacking,
-        Err(_) => SentValue::Unreadable,
+        Ok(None) if entry <= applied => SentValue::Lacking,
+        Ok(None) | Err(_) => SentValue::Unreadable,
     };
-    Ok(SentValues(found.map_err(|panic| panic.to_string())?.into_iter().map(answer).collect()))
+    Ok(SentValues(found.map_err(|panic| panic.to_string())?.into_iter().zip(entries).map(answer).collect()))
 }
 
 /// Removes the first values: at most `count_max`, and `bytes_max` bytes, but at least one.
@@ -204,11 +209,19 @@ impl ValueFetcher {
         loop {
             let open = page.open_from(next);
             let Some(connection) = connection.as_ref().filter(|_| !open.is_empty()) else { break };
+            let began = Instant::now();
             match self.call(id, connection, &open).await {
                 Ok(sent) if !sent.is_empty() => {
+                    // An older member that lags, or whose storage hangs, would take this long for every few values.
+                    let is_stuck = began.elapsed() >= FAILED_TIME_MAX
+                        && sent.iter().all(|value| matches!(value, SentValue::Unreadable));
                     let answered = Vec::from_iter(open.into_iter().zip(sent));
                     next = answered.last().map_or(next, |((position, _), _)| position + 1);
                     page.take(answered).await;
+                    if is_stuck {
+                        self.suspects.lock().insert(id, Instant::now());
+                        break;
+                    }
                 }
                 failed => {
                     let error = failed.err().map(|error| error.to_string());

@@ -17,8 +17,8 @@ use super::{ANSWER_DEADLINE, Repairer};
 use crate::raft::peer::peer_call;
 use crate::tenants::{MEND_VERSION, REPLACE_KEY};
 
-/// Returns true if a store has the version `id` of an object, and can read these bytes of it. Damage of a table is an
-/// error: the value may still be there.
+/// Returns true if a store has the version `id` of an object, and can read these bytes of it. Damage of a table and an
+/// absent disk are errors: the value may still be there.
 pub(crate) async fn has_intact_bytes(
     store: Arc<Store>,
     key: Bytes,
@@ -34,7 +34,14 @@ pub(crate) async fn has_intact_bytes(
 }
 
 fn is_intact(store: &Store, item: &ScanItem, bytes: &Range<u64>) -> Result<bool, StoreError> {
+    let is_any_absent = || store.options().cold.disks.as_ref().is_some_and(|disks| disks.is_any_absent());
     match store.verify_value(item, bytes) {
+        Err(error) if cold::names_missing_object(&error.to_string()) && is_any_absent() => {
+            Err(StoreError::Invalid(
+                "an absent value disk may have the version: mount it, or run `kvadmin disk retire PATH`"
+                    .into(),
+            ))
+        }
         Err(error) if error.is_damage() => Ok(false),
         Err(StoreError::Io(error)) if is_bad_sector(&error) => Ok(false),
         verified => verified.map(|()| true),

@@ -27,7 +27,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::blocking::run_blocking;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::gc::{listed_values, search_damaged_files};
+use kv_lsm::gc::{listed_values, repair_all_but_missing, search_damaged_files};
 use kv_lsm::keeping::EntryResult;
 use kv_lsm::{
     ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList, without_check_advice,
@@ -57,6 +57,9 @@ const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(300);
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// The same for rounds in the background.
 const BACKGROUND_ATTEMPT_INTERVAL: Duration = Duration::from_secs(60);
+/// Time in failed attempts after which a round leaves the other values to the next one. A member fails only after
+/// seconds if it hangs, or its copy is in storage that does not answer.
+const FAILED_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time between two rounds of questions to all members.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two repairs in the background.
@@ -388,7 +391,7 @@ impl Repairer {
             if let Some(last) = self.in_store(Store::damaged_log_end).await? {
                 self.core.purge_early(last, None).await;
             }
-            self.in_store(Store::repair_files).await
+            self.in_store(repair_all_but_missing).await
         };
         match repairing.await {
             Ok(files) => _ = self.counts.segments.fetch_add(files as u64, Relaxed),

@@ -254,7 +254,6 @@ impl<'a> RefillAttempt<'a> {
         let files = self.files.clone();
         _ = run_blocking(move || files.lock().begin()).await;
         let mut outcome = FetchOutcome::Answered;
-        let mut postponed = 0;
         let mut reason = None;
         loop {
             let files = self.files.clone();
@@ -262,7 +261,6 @@ impl<'a> RefillAttempt<'a> {
                 Ok(RefillStep::Fetch(values)) => outcome = self.fetch(values, rate).await,
                 Ok(RefillStep::Written { bytes }) => self.note_written(bytes).await,
                 Ok(RefillStep::Postponed(why)) => {
-                    postponed += 1;
                     let refusal = self.refusal.take().map(|refusal| format!(" ({refusal})"));
                     reason.get_or_insert(why + &refusal.unwrap_or_default());
                 }
@@ -271,11 +269,12 @@ impl<'a> RefillAttempt<'a> {
                 Ok(_) => break,
                 Err(panic) => {
                     reason = Some(panic.to_string());
-                    postponed = refill.status().missing_files;
                     break;
                 }
             }
         }
+        let files = self.files.clone();
+        let postponed = run_blocking(move || files.lock().files_left()).await.unwrap_or(u64::MAX);
         let passes = self.files.lock().passes();
         tracing::info!(target: LOG, bytes = self.written_bytes, passes, "an attempt of the refill has ended");
         if let Some(why) = &reason {

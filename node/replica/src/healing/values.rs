@@ -10,9 +10,9 @@ use kv_api::blocking::run_blocking;
 use kv_lsm::{DamagedValue, Store};
 use tokio::time::Instant;
 
-use super::NEXT_MEMBER_AFTER;
 use super::fetch::{ValueFetcher, ValueSink, take_batch};
 use super::requests::{Healing, RoundRequest};
+use super::{FAILED_TIME_MAX, NEXT_MEMBER_AFTER};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
 const LOG: &str = "kvnode::raft::healing";
@@ -37,7 +37,7 @@ impl<'a> ValueRounds<'a> {
     }
 
     /// Fetches all new values, and then one batch of those that have failed at least `interval` ago: their failures may
-    /// be slow. Answers the reads among `waiting` as soon as they can go on.
+    /// be slow. Ends after [`FAILED_TIME_MAX`] in such failures. Answers the reads among `waiting` as soon as they can go on.
     pub(super) async fn fetch(&mut self, waiting: &mut Vec<RoundRequest>, interval: Duration) {
         let store = self.store.clone();
         let Ok(lost) = run_blocking(move || store.lost_values()).await else { return };
@@ -47,8 +47,15 @@ impl<'a> ValueRounds<'a> {
             lost.into_iter().partition(|value| self.failed.contains_key(&value.serial()));
         // Damage comes first, in the order of the store. Then the reads are served in their order.
         new.sort_by_key(|value| value.is_missing().then(|| value.serial()));
+        let mut failed_time = Duration::ZERO;
         while !new.is_empty() {
-            self.fetch_batch(&mut new).await;
+            let began = Instant::now();
+            if !self.fetch_batch(&mut new).await {
+                failed_time += began.elapsed();
+            }
+            if failed_time >= FAILED_TIME_MAX {
+                return;
+            }
             // A read may also wait for the repair of a table.
             if self.store.damaged_tables().is_empty() {
                 let next = new.iter().map(DamagedValue::serial).min().unwrap_or(u64::MAX);
@@ -63,10 +70,10 @@ impl<'a> ValueRounds<'a> {
         self.fetch_batch(&mut again).await;
     }
 
-    /// Fetches the first ones of these values.
-    async fn fetch_batch(&mut self, values: &mut Vec<DamagedValue>) {
+    /// Fetches the first ones of these values. Returns false if none has arrived, and a member has not answered.
+    async fn fetch_batch(&mut self, values: &mut Vec<DamagedValue>) -> bool {
         // Other members probably have the values of a missing object in slower storage, too.
-        let Some(is_missing) = values.first().map(DamagedValue::is_missing) else { return };
+        let Some(is_missing) = values.first().map(DamagedValue::is_missing) else { return true };
         let alike = values.iter().take_while(|value| value.is_missing() == is_missing).count();
         let batch = take_batch(values, alike);
         let count = batch.len();
@@ -75,6 +82,7 @@ impl<'a> ValueRounds<'a> {
         let fetched = self.fetcher.fetch(batch, Some(NEXT_MEMBER_AFTER), &sink).await;
         let values = count - fetched.lacking.len();
         self.fetched.fetch_add(values as u64, Relaxed);
+        let is_settled = values > 0 || !fetched.is_unsure;
         let mut new_failures = 0;
         for value in &fetched.lacking {
             new_failures += usize::from(self.failed.insert(value.serial(), Instant::now()).is_none());
@@ -84,7 +92,7 @@ impl<'a> ValueRounds<'a> {
                 self.logged = Some(Instant::now());
                 tracing::warn!(target: LOG, "objects are missing, so reads fetch their values from other nodes");
             }
-            return;
+            return is_settled;
         }
         if values > 0 {
             tracing::warn!(target: LOG, values, "a damaged value is replaced by a copy from another node: check the disk");
@@ -93,5 +101,6 @@ impl<'a> ValueRounds<'a> {
             let why = fetched.refusal.as_deref().unwrap_or("no other member has it");
             tracing::warn!(target: LOG, why, values = new_failures, "no copy of a damaged value was added; trying again");
         }
+        is_settled
     }
 }

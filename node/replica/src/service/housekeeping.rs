@@ -118,7 +118,7 @@ fn release_disk_space(Shared { store, disk, scans, downloads, backups, .. }: &Sh
 }
 
 /// Reports the damage that the store knows, and logs its end.
-fn report_damage(raft: &RaftNode, store: &Store) {
+pub(super) fn report_damage(raft: &RaftNode, store: &Store) {
     const KIND: &str = "damaged";
     let id = raft.id();
     let tables = store.damaged_tables();

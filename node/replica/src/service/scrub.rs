@@ -14,6 +14,8 @@ use kv_vfs::{Clock, is_bad_sector};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::disks;
+use super::housekeeping::report_damage;
 use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::healing::Repairer;
@@ -132,6 +134,13 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
     let refill = shared.raft.repairer().refill();
     refill.attempt().await;
     repair(shared).await;
+    // Otherwise `cluster health` would show the old state for some seconds.
+    let node = shared.clone();
+    let renew = move || {
+        report_damage(&node.raft, &node.store);
+        disks::report_problems(&node);
+    };
+    _ = run_blocking(renew).await;
     let RefillStatus { missing_files, reason, .. } = refill.status();
     if missing_files > 0 {
         let reason = reason.unwrap_or_else(|| "the refill is under way".into());

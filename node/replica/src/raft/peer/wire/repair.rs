@@ -31,7 +31,7 @@ pub struct SentValues(#[serde(deserialize_with = "values")] pub Vec<SentValue>);
 pub enum SentValue {
     /// The node no longer has the version, or has lost its value, too.
     Lacking,
-    /// A disk or the object storage of the node does not answer. A later call may get the value.
+    /// The node lags, or its disk or object storage does not answer. A later call may get the value.
     Unreadable,
     /// The value, without metadata.
     Record(WireRecord),
