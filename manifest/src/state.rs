@@ -118,6 +118,12 @@ impl ManifestState {
         self.index.live_bytes()
     }
 
+    /// Returns the segments to which no table points, ascending by id. Takes no time for the others.
+    #[doc(hidden)]
+    pub fn unreferenced_segments(&self) -> impl Iterator<Item = &SegmentMeta> {
+        self.index.unreferenced.iter().filter_map(|segment| self.segments.get(segment))
+    }
+
     /// Returns the segments whose values are in this file, including its owner, ascending by id.
     pub fn segments_in(&self, file: u64) -> impl Iterator<Item = &SegmentMeta> {
         self.index.segments_in_file(file).filter_map(|segment| self.segments.get(&segment))
@@ -139,7 +145,7 @@ impl ManifestState {
             None => self.tables.remove(&id),
         };
         if let Some(before) = &before {
-            self.index.remove_table(before, self.tables.get(&id));
+            self.index.remove_table(before, self.tables.get(&id), &self.segments);
         }
         before
     }
@@ -148,6 +154,11 @@ impl ManifestState {
     pub(crate) fn set_segment(&mut self, id: u64, segment: Option<SegmentMeta>) -> Option<SegmentMeta> {
         if let Some(segment) = &segment {
             self.index.add_segment(segment.file, id);
+        }
+        if segment.is_some() && self.tables_pointing_to(id) == 0 {
+            self.index.unreferenced.insert(id);
+        } else {
+            self.index.unreferenced.remove(&id);
         }
         let before = match segment {
             Some(segment) => self.segments.insert(id, segment),
@@ -173,6 +184,8 @@ pub(crate) struct StateIndex {
     segments_in_file: BTreeMap<u64, BTreeSet<u64>>,
     /// References from tables to each segment; no entry if there are none.
     references: BTreeMap<u64, References>,
+    /// Segments of the state that have no entry in `references`.
+    unreferenced: BTreeSet<u64>,
     /// Sum of all [`References::bytes`].
     live_bytes: u64,
 }
@@ -196,6 +209,9 @@ impl StateIndex {
         self.add_file(table.id);
         for SegmentRef { segment, count, bytes } in &table.refs {
             let all = self.references.entry(*segment).or_default();
+            if all.tables == 0 {
+                self.unreferenced.remove(segment);
+            }
             all.tables += 1;
             all.values = all.values.wrapping_add(*count);
             all.bytes = all.bytes.wrapping_add(*bytes);
@@ -204,8 +220,13 @@ impl StateIndex {
     }
 
     /// Removes the entries that `add_table(old)` added. `replaced_by` is the table that has the id of `old`
-    /// after the change, if there is one. It was added before this call.
-    pub(crate) fn remove_table(&mut self, old: &TableMeta, replaced_by: Option<&TableMeta>) {
+    /// after the change, if there is one. It was added before this call. `segments`: those of the state.
+    pub(crate) fn remove_table(
+        &mut self,
+        old: &TableMeta,
+        replaced_by: Option<&TableMeta>,
+        segments: &BTreeMap<u64, SegmentMeta>,
+    ) {
         // `order` is a set, not a count. If both tables have the same entry, it now belongs to the new one.
         let is_shared = replaced_by.is_some_and(|new| new.level == old.level && new.smallest == old.smallest);
         if old.is_in_sorted_level() && !is_shared {
@@ -220,6 +241,9 @@ impl StateIndex {
             self.live_bytes = self.live_bytes.wrapping_sub(*bytes);
             if all.tables == 0 {
                 self.references.remove(segment);
+                if segments.contains_key(segment) {
+                    self.unreferenced.insert(*segment);
+                }
             }
         }
     }

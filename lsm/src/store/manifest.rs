@@ -249,17 +249,22 @@ impl SharedManifest {
         self.live_bytes().saturating_sub(self.cold_live_bytes())
     }
 
-    /// Part of [`SharedManifest::live_bytes`] that is in cold files. In a large store with value disks, it may be some
-    /// seconds old: a server asks several times a second, and each move changes it.
+    /// Part of [`SharedManifest::live_bytes`] that is in cold files, by [`SharedManifest::recent_totals`].
     pub(crate) fn cold_live_bytes(&self) -> u64 {
+        let has_cold_files = self.with_state(|state| state.cold.files().next().is_some());
+        if has_cold_files { self.recent_totals().cold_live_bytes } else { 0 }
+    }
+
+    /// Returns [`SharedManifest::totals`]. In a large store with value disks, they may be some seconds old: a server asks
+    /// several times a second, and each move changes them.
+    pub(crate) fn recent_totals(&self) -> SegmentTotals {
         if self.options.cold.disks.is_some() {
             let totals = self.totals.lock();
             if totals.serves_as_estimate(self.clock.monotonic()) {
-                return totals.cold_live_bytes;
+                return totals.clone();
             }
         }
-        let has_cold_files = self.with_state(|state| state.cold.files().next().is_some());
-        if has_cold_files { self.totals().cold_live_bytes } else { 0 }
+        self.totals()
     }
 
     /// Returns sums over all segments. Takes time for each segment only after a change.

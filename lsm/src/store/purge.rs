@@ -142,7 +142,7 @@ fn dead_segments(state: &ManifestState, taken: &BTreeSet<u64>) -> Vec<DeadSegmen
         is_owner: !segment.remapped,
         bytes: segment.sealed.as_ref().filter(|_| !segment.remapped).map_or(0, |info| info.end),
     };
-    state.segments.values().filter(is_dead).map(describe).collect()
+    state.unreferenced_segments().filter(is_dead).map(describe).collect()
 }
 
 fn is_dead(state: &ManifestState, taken: &BTreeSet<u64>, segment: &SegmentMeta) -> bool {

@@ -78,11 +78,12 @@ struct LastListing {
 impl DirectorySize {
     /// Returns the disk usage in bytes, preallocated space included.
     pub(super) fn bytes(&self, store: &StoreInner) -> Result<u64, StoreError> {
-        if store.manifest.totals().segments <= LISTED_SEGMENTS_MAX {
+        let totals = store.manifest.recent_totals();
+        if totals.segments <= LISTED_SEGMENTS_MAX {
             return listed_bytes(store);
         }
         let other_bytes = self.0.lock().map_or(0, |last| last.other_bytes);
-        Ok(known_bytes(store).saturating_add_signed(other_bytes))
+        Ok(known_bytes(store, &totals).saturating_add_signed(other_bytes))
     }
 
     /// Lists a large directory if the last listing is old.
@@ -95,7 +96,9 @@ impl DirectorySize {
         }
         let listed =
             listed_bytes(store).inspect_err(|error| tracing::warn!(%error, "cannot list the data directory"));
-        let other_bytes = listed.map_or(0, |listed| listed.wrapping_sub(known_bytes(store)).cast_signed());
+        let totals = store.manifest.totals();
+        let other_bytes =
+            listed.map_or(0, |listed| listed.wrapping_sub(known_bytes(store, &totals)).cast_signed());
         *self.0.lock() = Some(LastListing { at, other_bytes });
     }
 }
@@ -105,8 +108,7 @@ fn listed_bytes(store: &StoreInner) -> Result<u64, StoreError> {
 }
 
 /// Returns the length of the files that the store knows without a listing.
-fn known_bytes(store: &StoreInner) -> u64 {
-    let totals = store.manifest.totals();
+fn known_bytes(store: &StoreInner, totals: &SegmentTotals) -> u64 {
     let tables: u64 = store.manifest.with_state(|state| state.tables.values().map(|table| table.bytes).sum());
     let recycled: u64 = store.log.recycler().files().iter().map(|file| file.bytes).sum();
     let obsolete = store.gc_state.obsolete_files.bytes() + store.deletion_pacer.bytes();
