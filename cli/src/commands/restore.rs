@@ -92,7 +92,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     );
     let cold = disks_of_copy.as_ref().map_or(cold, NewHome::options);
     if let Some(set) = &cold.disks {
-        check_space(&work, catalogue.bytes().saturating_sub(set.space().available)).map_err(|_| {
+        check_space(&work, catalogue.bytes().saturating_sub(set.added_space(0).available)).map_err(|_| {
             let bytes = catalogue.bytes();
             Failure::error(format!(
                 "the backup has {bytes} bytes, which do not fit on these disks: add a --value-dir"

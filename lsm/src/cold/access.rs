@@ -167,6 +167,15 @@ impl ObjectAccess {
         self.send(is_read, send)
     }
 
+    /// Sends one request that only reads.
+    pub(super) fn read<T>(
+        &self,
+        send: impl FnOnce(&dyn Objects) -> Result<T, ObjectError>,
+    ) -> Result<T, ObjectError> {
+        let is_read = true;
+        self.send(is_read, send)
+    }
+
     fn send<T>(
         &self,
         is_read: bool,
@@ -213,8 +222,7 @@ impl Objects for ObjectAccess {
     }
 
     fn get(&self, name: &str, range: Range<u64>, patience: Patience) -> Result<Vec<u8>, ObjectError> {
-        let is_read = true;
-        self.send(is_read, |objects| objects.get(name, range, patience))
+        self.read(|objects| objects.get(name, range, patience))
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), ObjectError> {

@@ -338,7 +338,7 @@ impl ColdFiles {
         self.discard(&path);
     }
 
-    /// Reads a cold file, as [`File::read_record_at`] does. `stub_file` is its open stub.
+    /// Reads a cold file, as [`File::read_record_at`] does. `stub_file` is its open stub. Only value disks heed `mode`.
     pub(super) fn read(
         &self,
         file: &ColdFile,
@@ -346,6 +346,7 @@ impl ColdFiles {
         buf: &mut [u8],
         offset: u64,
         record: Option<&RecordRead<'_>>,
+        mode: IoMode,
     ) -> io::Result<usize> {
         let stub = file.intact_stub()?;
         let length = stub.bytes.saturating_sub(offset).min(buf.len() as u64);
@@ -354,7 +355,7 @@ impl ColdFiles {
             return stub_file.read_exact_at(buf, in_stub).map(|()| buf.len());
         }
         if let Some(read) = DiskRead::of(self, file, stub) {
-            return read.fill(buf, offset).map(|()| buf.len());
+            return read.fill(buf, offset, mode).map(|()| buf.len());
         }
         let lone_record = record.filter(|record| !file.is_read_in_order(&record.range));
         if let Some(RecordRead { range: whole, is_intact: Some(is_intact) }) = record

@@ -109,7 +109,7 @@ impl ColdFiles {
             let moves = self.moves();
             let opened = match self.get(number) {
                 None => self.open_local(number, mode),
-                Some(file) => self.open_cold(&file),
+                Some(file) => self.open_cold(&file, mode),
             };
             // If the file has moved meanwhile, even there and back, the opened copy may be deleted or truncated.
             if self.moves() == moves {
@@ -118,13 +118,13 @@ impl ColdFiles {
         }
     }
 
-    fn open_cold(self: &Arc<Self>, file: &Arc<ColdFile>) -> io::Result<Arc<dyn File>> {
+    fn open_cold(self: &Arc<Self>, file: &Arc<ColdFile>, mode: IoMode) -> io::Result<Arc<dyn File>> {
         let source = match &file.salvaged_object {
             Some(name) => Source::Object(name.clone()),
             None => Source::Stub(self.vfs.open_read(&self.stub_path(file.number), IoMode::Buffered)?),
         };
         let path = self.segment_path(file.number);
-        Ok(Arc::new(OpenColdFile { files: self.clone(), file: file.clone(), source, path }))
+        Ok(Arc::new(OpenColdFile { files: self.clone(), file: file.clone(), source, path, mode }))
     }
 }
 
@@ -181,6 +181,7 @@ struct OpenColdFile {
     file: Arc<ColdFile>,
     source: Source,
     path: PathBuf,
+    mode: IoMode,
 }
 
 #[derive(Debug)]
@@ -229,7 +230,7 @@ impl OpenColdFile {
             let read = match &self.source {
                 Source::Stub(stub) => match self.read_plain_file(buf, offset).transpose() {
                     Some(read) => read,
-                    None => self.files.read(&self.file, &**stub, buf, offset, record),
+                    None => self.files.read(&self.file, &**stub, buf, offset, record, self.mode),
                 },
                 Source::Object(name) => self.files.read_salvaged(&self.file, name, buf, offset),
             };

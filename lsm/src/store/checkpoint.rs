@@ -62,10 +62,10 @@ impl Store {
         self.shared.log.make_durable()?;
         // Damage in the last group of a log looks like a torn write. So a further group proves that this one was durable.
         self.shared.log.make_durable()?;
-        // Until the hold exists, no file may become cold or local.
+        // Until the hold exists or is announced, no file may become cold or local.
         let cold = &self.shared.cold;
-        let _switch = cold.keep_files_in_place();
-        let _announced = AnnouncedHold::of(&self.shared)?;
+        let switch = cold.keep_files_in_place();
+        let announced = AnnouncedHold::of(&self.shared)?;
         let (view, copy) = self.copy_manifest(CopyKind::Checkpoint)?;
         let _pin = view.pin.registered_for(PinOwner::Checkpoint);
         for id in copy.state.tables.keys() {
@@ -87,6 +87,8 @@ impl Store {
         if vfs.exists(&tree.dir.join(names::DISKS))? {
             write(vfs, &dir.join(names::DISKS), &vfs.read_all(&tree.dir.join(names::DISKS), u64::MAX)?)?;
         }
+        // Backups and moves must not wait for a value disk that hangs.
+        let _switch = switch.filter(|_| announced.is_none());
         cold.hold_for_checkpoint(&copy.state, dir)?;
         // The checkpoint of an embedded store keeps its past revisions.
         if self.membership().is_some() {

@@ -40,6 +40,56 @@ fn deletions_go_on_without_a_disk_and_reach_it_when_it_returns() {
     assert!(machine.objects().is_empty());
 }
 
+/// Catches: obsolete objects of a disk that was given up, which stay as unknown ones.
+#[test]
+fn disk_that_was_given_up_loses_its_obsolete_objects_when_it_is_added() {
+    let machine = Machine::large(2);
+    let process = machine.start();
+    process.put_cold(0..120);
+    process.close();
+    machine.unmount(0);
+    let process = machine.start();
+    process.set.retire(&disk_path(0)).unwrap();
+    process.delete(0..60);
+    process.pass(60);
+    assert_eq!(process.node.store.cold_status().released_objects, 0);
+    assert!(machine.objects().len() > process.cold_files().len());
+    machine.mount(0);
+    process.set.add(&disk_path(0)).unwrap();
+    process.pass(30);
+    assert_eq!(machine.objects().len(), process.cold_files().len());
+    assert_eq!(process.unreadable(60..120), [0; 0]);
+}
+
+/// Catches: a backup or a recall that waits for the hold of a checkpoint; an object that is deleted before this hold exists.
+#[test]
+fn hanging_hold_delays_only_deletions() {
+    let machine = Machine::large(2);
+    let process = machine.start_with_threads();
+    let store = &process.node.store;
+    process.put(0..40);
+    store.flush().unwrap();
+    kv_testkit::wait().block_until(|| process.cold_files().len(), |files| *files >= 8);
+    let (file, object) = store.state().cold.files().next().unwrap();
+    std::thread::scope(|scope| {
+        let hanging = machine.disks[0].1.block_sync(".tmp");
+        let checkpoint = scope.spawn(|| store.checkpoint(Path::new("/checkpoint")));
+        // The last file before the hold.
+        kv_testkit::wait().block_until(
+            || machine.data.exists(Path::new("/checkpoint/DISKS")).unwrap(),
+            |is_there| *is_there,
+        );
+        drop(store.export_files().unwrap());
+        store.recall(&[file]).unwrap();
+        store.tidy_cold().unwrap();
+        hanging.release();
+        checkpoint.join().unwrap().unwrap();
+    });
+    store.tidy_cold().unwrap();
+    assert!(machine.objects().iter().any(|path| path.ends_with(format!("{object:032x}"))));
+    process.close();
+}
+
 /// Catches: objects of a checkpoint that are deleted, because the only copy of its hold is on an absent disk.
 #[test]
 fn hold_on_an_absent_disk_keeps_its_objects_on_the_others() {
@@ -81,7 +131,11 @@ fn outdated_data_directory_deletes_nothing_before_the_delay() {
 
     let process = outdated.start();
     process.delete(0..40);
-    process.pass(DELAY_SECONDS - 10);
+    // The disks come and go.
+    (0..2).for_each(|disk| outdated.unmount(disk));
+    process.pass(10);
+    (0..2).for_each(|disk| outdated.mount(disk));
+    process.pass(DELAY_SECONDS - 20);
     assert!(process.cold_files().is_empty());
     process.close();
     let process = machine.start();

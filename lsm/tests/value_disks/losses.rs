@@ -4,13 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::cold::{MissingFiles, missing, names_missing_object, waiting};
+use kv_lsm::cold::{MissingFiles, holds, missing, names_missing_object, waiting};
 use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
 use kv_lsm::transfer::{IncomingTransfer, OutgoingTransfer, RoundLimits, ValueChoice, ValueFill};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{OpKind, Patience, Vfs};
 
+use super::bad_sector::BadSectorVfs;
 use super::machine::*;
 use crate::snapshot::node::{World, key, memory};
 
@@ -136,6 +137,35 @@ fn bad_sector_of_a_retiring_disk_is_healed_without_a_scrub() {
     assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
 }
 
+/// Catches: a bad sector that loses its whole object or disk; a scrub that checks the page cache.
+#[test]
+fn bad_sector_is_found_past_the_page_cache_and_costs_one_value() {
+    for is_cached in [false, true] {
+        let machine = Machine::large(2);
+        let process = machine.start();
+        process.put_cold(0..40);
+        process.close();
+        let object = machine.objects_on(1).remove(0);
+        let disk = BadSectorVfs {
+            inner: machine.disks[1].0.clone(),
+            file: object.clone(),
+            offset: 20 * KIB,
+            is_cached,
+        };
+        machine.mounts.mount(disk_path(1), Arc::new(disk));
+        let process = machine.start();
+        let store = &process.node.store;
+        assert_eq!(scrub(store), 1);
+        process.pass(10);
+        assert_eq!((missing(store).files, process.unreadable(0..40).len()), (0, usize::from(!is_cached)));
+        fetch_copies(store, &replica(40));
+        assert_eq!(store.repair_files().unwrap(), 1);
+        process.pass(5);
+        assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
+        assert!(!machine.objects().contains(&object));
+    }
+}
+
 /// Runs a transfer. The sender gets its missing values from `replica`.
 fn transfer(from: &Store, to: &Process, replica: &Store) {
     let export = from.export();
@@ -201,6 +231,8 @@ fn copy_starts_without_a_disk_and_adopts_its_objects_later() {
     let copy = start_copy();
     copy.pass(2);
     assert_eq!(missing(&copy.node.store).files, on_absent_disk);
+    let held = holds(&*copy.set, HOME).unwrap().into_iter().find(|hold| hold.name.starts_with("copy-"));
+    assert_eq!(held.unwrap().objects.len() as u64, on_absent_disk);
     let refused = copy.node.store.checkpoint(Path::new("/lacking")).unwrap_err();
     assert!(refused.to_string().contains("kvadmin disk list"), "{refused}");
     copy.close();

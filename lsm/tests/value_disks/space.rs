@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kv_lsm::cold::{put_margin, why_moves_free_nothing};
-use kv_vfs::OpKind;
+use kv_lsm::cold::{DiskState, put_margin, why_moves_free_nothing};
+use kv_vfs::{OpKind, Vfs};
 
 use super::machine::*;
 use crate::snapshot::node::{key, memory, value};
@@ -48,6 +48,18 @@ fn files_move_to_all_disks_without_being_read_there() {
     assert_eq!(process.node.store.cold_status().cache_bytes_max, 0);
     assert_eq!(process.node.store.state().cold.claim().current, 0);
     assert_eq!(put_margin(&memory().1.open().unwrap().store).unwrap(), None);
+}
+
+/// Catches: free space that counts twice, so that puts take the space of GC.
+#[test]
+fn disk_on_the_file_system_of_the_data_directory_adds_no_space() {
+    let machine = Machine::large(1);
+    machine.unmount(0);
+    machine.data.create_dir_all(&disk_path(0)).unwrap();
+    let process = machine.start();
+    assert_eq!(process.set.disks()[0].state, DiskState::InUse);
+    let margin = put_margin(&process.node.store).unwrap().unwrap();
+    assert!((1..256 * MIB).contains(&margin), "{margin}");
 }
 
 /// Catches: disks that stay full after deletes, also in a store that is never idle; small disks that are full first.

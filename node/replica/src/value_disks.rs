@@ -45,7 +45,7 @@ pub(crate) fn used_bytes(store: &Store) -> u64 {
 
 /// Returns the size of the value disks that take files.
 pub(crate) fn total_bytes(store: &Store) -> u64 {
-    set_of(store).map_or(0, |set| set.space().total)
+    set_of(store).map_or(0, |set| set.added_space(0).total)
 }
 
 /// Returns the address of the object storage. Value disks have none, because they belong to one machine.

@@ -49,6 +49,8 @@ pub(super) struct AttachedDisk {
     pub device: Option<u64>,
     pub space: Option<Space>,
     pub is_retiring: bool,
+    /// True if the disk was given up before it was added. It may have objects that the store has forgotten.
+    pub is_reused: bool,
     /// True if a read has failed since the last probe.
     pub is_suspect: bool,
     /// Time at which the last listing ended. `None`: the disk may have any object.

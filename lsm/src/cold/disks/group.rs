@@ -44,6 +44,8 @@ pub(super) struct DiskGroup {
     records: Mutex<DiskRecords>,
     /// See [`DiskRecords::lacks_first_home`]. It is read without a wait for the data directory.
     lacks_first_home: AtomicBool,
+    /// File system of the data directory, if it is known.
+    pub data_device: Option<u64>,
     /// Devices that are no value disks, with their names in warnings.
     other_devices: Vec<(u64, &'static str)>,
     drawn: AtomicU64,
@@ -71,6 +73,7 @@ impl DiskGroup {
         let others = [(&*options.data_dir, "the data directory"), (Path::new("/"), "/")];
         let device_of = |(path, name)| Some((environment.vfs.device(path).ok()??, name));
         Ok(Self {
+            data_device: environment.vfs.device(&options.data_dir).ok().flatten(),
             other_devices: others.into_iter().filter_map(device_of).collect(),
             options,
             home_name,

@@ -110,7 +110,9 @@ impl DiskKeeper {
             disk.change(|facts| facts.is_stalled = false);
         }
         let is_added = true;
+        let was_given_up = disk.facts().role == Some(DiskRole::GivenUp);
         self.look(is_added)?;
+        disk.access().with(|attached| attached.is_reused |= was_given_up);
         // The syncs also test a failed disk. No object depends on an earlier failed one: its upload has failed.
         let unmark = |access: &DiskAccess| {
             set_mark(access, false).and_then(|()| access.vfs().sync_dir(&access.disk.path))

@@ -33,11 +33,12 @@ mod watchdog;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kv_vfs::{Latch, ObjectError, ObjectUpload, Space, Vfs, WorkerHandle};
+use kv_vfs::{IoMode, Latch, ObjectError, ObjectUpload, Patience, Space, Vfs, WorkerHandle};
 use parking_lot::Mutex;
 
 use self::group::DiskGroup;
@@ -127,6 +128,35 @@ impl DiskSet {
     pub fn free_for(&self, object_bytes: u64) -> u64 {
         let spaces = placement::file_systems(&self.group.disks);
         spaces.iter().map(|space| space.available.saturating_sub(object_bytes)).sum()
+    }
+
+    /// Returns what the disks add to the data directory: [`Self::free_for`] and the size, without its own file system.
+    #[must_use]
+    pub fn added_space(&self, object_bytes: u64) -> Space {
+        let spaces = placement::file_systems_except(&self.group.disks, self.group.data_device);
+        Space {
+            available: spaces.iter().map(|space| space.available.saturating_sub(object_bytes)).sum(),
+            total: spaces.iter().map(|space| space.total).sum(),
+        }
+    }
+
+    /// Returns true if the object is on a disk that was given up, and that [`Self::add`] has taken back since. Does no I/O.
+    pub(super) fn is_on_reused_disk(&self, object: u128) -> bool {
+        self.group.disks.iter().any(|disk| {
+            let facts = disk.facts();
+            facts.attached.as_ref().is_some_and(|disk| disk.is_reused && disk.objects().contains_key(&object))
+        })
+    }
+
+    /// Does [`get`](kv_vfs::Objects::get) past the page cache.
+    pub(super) fn get_direct(
+        &self,
+        name: &str,
+        range: Range<u64>,
+        patience: Patience,
+    ) -> Result<Vec<u8>, ObjectError> {
+        let answer = read::from_disks(&self.group, name, range, patience, IoMode::Direct);
+        objects::found(&self.group, "get", name, answer)
     }
 
     /// Returns what the listings say of an object in the own home. Does no I/O.

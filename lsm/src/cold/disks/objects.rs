@@ -92,7 +92,7 @@ fn failed(operation: &str, name: &str, error: &io::Error) -> ObjectError {
 }
 
 /// Returns the answer of a search. If no disk has the name, the error names the absent ones.
-fn found<T>(
+pub(super) fn found<T>(
     group: &DiskGroup,
     operation: &str,
     name: &str,

@@ -36,7 +36,12 @@ fn targets(disks: &[Arc<ValueDisk>]) -> Vec<UploadTarget<'_>> {
 
 /// Returns the space of each file system that takes objects.
 pub(super) fn file_systems(disks: &[Arc<ValueDisk>]) -> Vec<Space> {
-    let mut devices = BTreeSet::new();
+    file_systems_except(disks, None)
+}
+
+/// The same, without the file system of this device.
+pub(super) fn file_systems_except(disks: &[Arc<ValueDisk>], device: Option<u64>) -> Vec<Space> {
+    let mut devices = BTreeSet::from_iter(device);
     let is_first = |target: &UploadTarget<'_>| target.device.is_none_or(|device| devices.insert(device));
     targets(disks).into_iter().filter(is_first).map(|target| target.space).collect()
 }

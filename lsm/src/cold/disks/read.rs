@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::sync::Arc;
 
-use kv_vfs::{BLOCK, File, IoMode, Patience, is_exhausted, refuses_to_wait, without_waiting};
+use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Patience, is_exhausted, refuses_to_wait, without_waiting};
 
 use super::disk::{DiskAccess, ValueDisk, if_exists};
 use super::group::DiskGroup;
@@ -42,6 +42,18 @@ pub(super) fn get(
             return Ok(Some(bytes));
         }
     }
+    from_disks(group, name, range, patience, IoMode::Buffered)
+}
+
+/// Does [`get`] on a thread of the disk.
+pub(super) fn from_disks(
+    group: &DiskGroup,
+    name: &str,
+    range: Range<u64>,
+    patience: Patience,
+    mode: IoMode,
+) -> io::Result<Option<Vec<u8>>> {
+    let object = group.own_object(name);
     if refuses_to_wait() {
         return Err(io::Error::new(
             ErrorKind::WouldBlock,
@@ -51,7 +63,7 @@ pub(super) fn get(
     let files_max = (OPEN_FILES_MAX / group.disks.len().max(1)).max(1);
     let mut before_damage: Option<Vec<u8>> = None;
     let found = search(group, name, &mut |disk| {
-        let request = ObjectRead { name: name.into(), object, range: range.clone(), files_max };
+        let request = ObjectRead { name: name.into(), object, range: range.clone(), mode, files_max };
         let began = disk.clock.monotonic();
         let outcome = disk.run(DiskWork::Read(patience), move |access| request.run(access))?;
         disk.read_times.add_micros(disk.clock.monotonic().saturating_sub(began));
@@ -161,6 +173,7 @@ struct ObjectRead {
     /// Number of the object, if it is in the own home.
     object: Option<u128>,
     range: Range<u64>,
+    mode: IoMode,
     files_max: usize,
 }
 
@@ -192,7 +205,7 @@ impl ObjectRead {
         let start = self.range.start;
         let length = length_within(&self.range, file_bytes);
         *bytes = vec![0; length];
-        if let Ok(read) = file.read_at(bytes, start) {
+        if let Ok(read) = read_unaligned(&*file, bytes, start) {
             bytes.truncate(read);
             return Ok(());
         }
@@ -202,23 +215,37 @@ impl ObjectRead {
             let offset = start + bytes.len() as u64;
             let wanted = (BLOCK - (offset % BLOCK as u64) as usize).min(length - bytes.len());
             let (piece, _) = block.split_at_mut(wanted);
-            file.read_exact_at(piece, offset)?;
+            if read_unaligned(&*file, piece, offset)? < wanted {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
             bytes.extend_from_slice(piece);
         }
         Ok(())
     }
 
     fn open(&self, access: &DiskAccess) -> io::Result<(Arc<dyn File>, u64)> {
-        if let Some(open) = self.object.and_then(|object| access.with(|disk| disk.open_file(object))?) {
+        // Only buffered files stay open.
+        let object = self.object.filter(|_| self.mode == IoMode::Buffered);
+        if let Some(open) = object.and_then(|object| access.with(|disk| disk.open_file(object))?) {
             return Ok(open);
         }
-        let file = access.vfs().open_read(&access.disk.path.join(&self.name), IoMode::Buffered)?;
+        let file = access.vfs().open_read(&access.disk.path.join(&self.name), self.mode)?;
         let file_bytes = file.len()?;
-        drop(
-            self.object.and_then(|object| access.with(|disk| disk.keep_open(object, &file, self.files_max))),
-        );
+        drop(object.and_then(|object| access.with(|disk| disk.keep_open(object, &file, self.files_max))));
         Ok((file, file_bytes))
     }
+}
+
+/// Does [`File::read_at`] with any offset and buffer, also in a direct file.
+fn read_unaligned(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+    if !file.is_direct() {
+        return file.read_at(buf, offset);
+    }
+    let skipped = (offset % BLOCK as u64) as usize;
+    let mut blocks = AlignedBuf::new();
+    blocks.resize((skipped + buf.len()).next_multiple_of(BLOCK));
+    let read = file.read_at(blocks.as_mut_slice(), offset - skipped as u64)?;
+    io::Read::read(&mut blocks.as_slice().get(skipped..read).unwrap_or_default(), buf)
 }
 
 /// Returns false for an error that says nothing about the bytes on the disk.

@@ -7,12 +7,12 @@ use kv_vfs::{ObjectError, Objects};
 
 use crate::cold::DiskSet;
 use crate::cold::access::if_found;
-use crate::cold::homes::holds_folder;
+use crate::cold::homes::{ColdHold, holds_folder};
 use crate::cold::state::ColdState;
 use crate::cold::stub::{Stub, home_name, object_name};
 
 /// Copies the objects of these stubs from `old_home`. Returns those that the next start must try again, because their disk
-/// is absent or has failed. Their stubs keep the old home.
+/// is absent or has failed. Their stubs keep the old home, and a hold there names them.
 pub(in crate::cold) fn copy_objects_on_disks(
     cold: &ColdState,
     disks: &DiskSet,
@@ -42,17 +42,27 @@ pub(in crate::cold) fn copy_objects_on_disks(
         }
         missing += 1;
     }
-    let released = objects.delete(&format!("{}/{}", holds_folder(old_home), hold.name));
-    if let Some(error) = failure.or(released.err()) {
+    let old_folder = home_name(old_home);
+    let settled = if postponed.is_empty() {
+        tracing::warn!(
+            "the folder {old_folder} on the value disks belongs to the original, and keeps the space of objects that this \
+             copy deletes: once neither the original nor a checkpoint of it is needed, delete that folder on each disk"
+        );
+        objects.delete(&format!("{}/{}", holds_folder(old_home), hold.name))
+    } else {
+        tracing::warn!(
+            "{} objects are not copied yet: keep the folder {old_folder} on the value disks, and restart the node \
+             when `kvadmin disk list` shows all disks in use",
+            postponed.len()
+        );
+        // The original must keep them until then.
+        ColdHold { objects: postponed.iter().copied().collect(), ..hold }.write(objects, old_home)
+    };
+    if let Some(error) = failure.or(settled.err()) {
         tracing::warn!(%error, "a value disk has failed while the objects were copied");
     }
     if missing > 0 {
         tracing::warn!("{missing} objects of the original are missing in this copy: see `kvadmin disk list`");
     }
-    tracing::warn!(
-        "the folder {} on the value disks belongs to the original, and keeps the space of objects that this copy \
-         deletes: once neither the original nor a checkpoint of it is needed, delete that folder on each disk",
-        home_name(old_home)
-    );
     postponed
 }

@@ -52,6 +52,7 @@ struct CollectionInputs {
     disk_changes: u64,
     shortage: Shortage,
     is_idle: bool,
+    are_deletions_suspended: bool,
 }
 
 impl Worker for DiskCollector {
@@ -145,6 +146,7 @@ impl DiskCollector {
             disk_changes: self.disks.changes(),
             shortage: Shortage::of(store, space.whole),
             is_idle: store.is_idle(),
+            are_deletions_suspended: cold.disk_work.deletions.is_suspended(),
         };
         let is_due = self.last_plan.is_none_or(|(last, at)| {
             let for_each = if last == inputs { PAUSE_AT_REST } else { PAUSE_AFTER_CHANGE };

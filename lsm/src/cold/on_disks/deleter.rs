@@ -3,17 +3,18 @@
 //! An object is deleted as soon as all this holds:
 //! 1. It is in the own home, and released.
 //! 2. Its stub is gone: the last reader, backup or checkpoint of this process has ended.
-//! 3. No hold names it. A disk that is away may have the only copy of a hold. So the manifest has a claim while there may be
-//!    any hold, and nothing is then deleted unless all disks answer.
-//! 4. No unknown object of the start is left, or the set lacks headroom. A data directory that was rolled back does not know
-//!    the newer objects, and would release others that its newer state needs.
+//! 3. No hold names it, and no checkpoint is about to write one. A disk that is away may have the only copy of a hold.
+//!    So the manifest has a claim while there may be any hold, and nothing is then deleted unless all disks answer.
+//! 4. The disks are listed, and no unknown object of the start is left; or the set lacks headroom. A data directory that was
+//!    rolled back does not know the newer objects, and would release others that its newer state needs.
 //!
 //! An unknown object is released once this process has seen it for `deletion_delay`. An object that may be on an absent disk
-//! stays released, so that it is not unknown when the disk returns.
+//! stays released, so that it is not unknown when the disk returns. A disk that was given up has no such protection, so its
+//! unknown objects are released at once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kv_manifest::{ColdClaim, ColdObjectState, Edit};
@@ -41,25 +42,52 @@ const HOLD_CLAIM: ColdClaim = ColdClaim { current: 1, previous: 0 };
 /// Reasons for which objects stay, as of the last round.
 #[derive(Debug, Default)]
 pub(super) struct DeletionState {
-    /// Unknown objects, each with the monotonic time of the first listing that has shown it.
-    unknown: Mutex<BTreeMap<u128, Duration>>,
-    /// Time of the first listing that had all disks that are there.
-    first_listed_at: OnceLock<Duration>,
-    held: Mutex<BTreeSet<u128>>,
+    unknown: Mutex<UnknownObjects>,
+    held: Mutex<Arc<BTreeSet<u128>>>,
     /// True if no object at all is deleted.
     is_suspended: AtomicBool,
-    /// Rises before and after a checkpoint writes its hold: odd in between.
-    hold_writes: AtomicU64,
+    /// Number of checkpoints that have announced a hold.
+    begun_holds: AtomicU64,
+    /// Number of those that have written it, or have failed.
+    ended_holds: AtomicU64,
 }
 
 impl DeletionState {
-    /// Returns true if a release of the object would free its space.
+    /// Returns true if a release of the object would free its space. Only for plans: each round decides anew.
     pub(super) fn would_delete(&self, object: u128) -> bool {
-        !self.is_suspended.load(Ordering::Acquire) && !self.held.lock().contains(&object)
+        !self.is_suspended() && !self.held.lock().contains(&object)
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::Acquire)
+    }
+
+    /// Returns the number of announced holds; `None` while a checkpoint has still to write one.
+    fn settled_holds(&self) -> Option<u64> {
+        let ended = self.ended_holds.load(Ordering::SeqCst);
+        (self.begun_holds.load(Ordering::SeqCst) == ended).then_some(ended)
     }
 }
 
-/// A hold that a checkpoint is about to write. The manifest keeps its claim while this exists.
+/// Objects in the home that the manifest does not have. All times are monotonic ones.
+#[derive(Debug, Default)]
+struct UnknownObjects {
+    /// Time of the first listing that has shown each one.
+    since: BTreeMap<u128, Duration>,
+    /// True once a listing has had all disks that were there.
+    is_listed: bool,
+    /// Time of the first such listing during which no disk was absent.
+    complete_at: Option<Duration>,
+}
+
+impl UnknownObjects {
+    /// Returns true unless the listings have shown that the data directory knows all objects of its start.
+    fn may_be_outdated(&self) -> bool {
+        !self.is_listed || self.since.values().any(|since| self.complete_at.is_none_or(|at| *since <= at))
+    }
+}
+
+/// A hold that a checkpoint is about to write. While this exists, the manifest keeps its claim, and nothing is deleted.
 pub(crate) struct AnnouncedHold<'a>(&'a DeletionState);
 
 impl<'a> AnnouncedHold<'a> {
@@ -70,7 +98,7 @@ impl<'a> AnnouncedHold<'a> {
             return Ok(None);
         }
         store.running.check()?;
-        cold.disk_work.deletions.hold_writes.fetch_add(1, Ordering::SeqCst);
+        cold.disk_work.deletions.begun_holds.fetch_add(1, Ordering::SeqCst);
         let announced = Self(&cold.disk_work.deletions);
         claim_for_holds(store).inspect_err(|error| store.poison_if_not_durable(error))?;
         Ok(Some(announced))
@@ -79,7 +107,7 @@ impl<'a> AnnouncedHold<'a> {
 
 impl Drop for AnnouncedHold<'_> {
     fn drop(&mut self) {
-        self.0.hold_writes.fetch_add(1, Ordering::SeqCst);
+        self.0.ended_holds.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -119,17 +147,23 @@ impl<'a> DeletionRound<'a> {
         let StoreInner { cold, manifest, tree, clock, .. } = self.store;
         let delay = tree.options.cold.deletion_delay;
         let are_all_listed = self.are_all_listed();
+        let was_complete = are_all_listed && !self.disks.is_any_absent();
         let mut listed = list_objects(&cold.files.access, cold.home)?;
+        let is_complete = was_complete && self.are_all_listed() && !self.disks.is_any_absent();
         // The manifest is read after the listing: it then has each listed object of a running move.
         manifest.with_state(|state| {
             listed.retain(|(object, _)| state.cold.state_of(*object) == ColdObjectState::Gone)
         });
         let now = clock.monotonic();
-        if are_all_listed {
-            self.state.first_listed_at.get_or_init(|| now);
-        }
         let mut unknown = self.state.unknown.lock();
-        if listed.iter().any(|(object, _)| !unknown.contains_key(object)) {
+        let mut due = Vec::new();
+        if !unknown.may_be_outdated() {
+            let stale = listed.extract_if(.., |(object, _)| self.disks.is_on_reused_disk(*object));
+            due.extend(stale.map(|(object, _)| object));
+        }
+        unknown.is_listed |= are_all_listed;
+        unknown.complete_at = unknown.complete_at.or(is_complete.then_some(now));
+        if listed.iter().any(|(object, _)| !unknown.since.contains_key(object)) {
             tracing::warn!(
                 "the value disks have {} objects with {} bytes that this data directory does not know; if it is an \
                  outdated copy, stop the node; otherwise they are deleted after {} s (cold.deletion_delay_ms)",
@@ -138,15 +172,19 @@ impl<'a> DeletionRound<'a> {
                 delay.as_secs()
             );
         }
-        *unknown =
-            listed.iter().map(|(object, _)| (*object, unknown.get(object).copied().unwrap_or(now))).collect();
-        let due: Vec<_> = unknown.extract_if(.., |_, since| now.saturating_sub(*since) >= delay).collect();
-        let next_at = unknown.values().min().map(|since| since.saturating_add(delay));
+        let listed: BTreeSet<u128> = listed.into_iter().map(|(object, _)| object).collect();
+        // A disk that is away for a while must not make the data directory look current.
+        unknown.since.retain(|object, _| !is_complete || listed.contains(object));
+        for object in listed {
+            unknown.since.entry(object).or_insert(now);
+        }
+        let expired = unknown.since.extract_if(.., |_, since| now.saturating_sub(*since) >= delay);
+        let due: BTreeSet<u128> = expired.map(|(object, _)| object).chain(due).collect();
+        let next_at = unknown.since.values().min().map(|since| since.saturating_add(delay));
         drop(unknown);
         manifest.commit_with("cold tidy", |state| {
-            let unknown =
-                due.iter().filter(|(object, _)| state.cold.state_of(*object) == ColdObjectState::Gone);
-            unknown.map(|(object, _)| cold.release(*object)).collect()
+            let unknown = due.iter().filter(|object| state.cold.state_of(**object) == ColdObjectState::Gone);
+            unknown.map(|object| cold.release(*object)).collect()
         })?;
         Ok(next_at)
     }
@@ -156,18 +194,21 @@ impl<'a> DeletionRound<'a> {
         let StoreInner { cold, manifest, .. } = self.store;
         let (mut unread, claim) =
             manifest.with_state(|state| (state.cold.released().collect::<Vec<_>>(), state.cold.claim()));
-        // Before the holds are listed: a checkpoint keeps its stubs until it has written its hold.
+        // Before the holds are listed: a checkpoint that needs one of these objects has announced its hold by now.
         unread.retain(|object| !cold.files.index.lock().has_object(*object));
-        let knows_holds = unread.is_empty() && claim == ColdClaim::default() || self.update_holds()?;
-        let is_of_start =
-            |since: &Duration| self.state.first_listed_at.get().is_none_or(|first| since <= first);
-        let has_unknown = self.state.unknown.lock().values().any(is_of_start);
-        let may_be_outdated = has_unknown
-            && Shortage::of(self.store, SetSpace::of(self.store, self.disks)?.whole) == Shortage::None;
-        self.state.is_suspended.store(!knows_holds || may_be_outdated, Ordering::Release);
+        let needs_holds = !unread.is_empty() || claim != ColdClaim::default();
+        let held = if needs_holds { self.list_holds() } else { Ok(Some(Arc::default())) };
+        let may_be_outdated = self.state.unknown.lock().may_be_outdated();
+        let is_suspended = !matches!(held, Ok(Some(_)))
+            || may_be_outdated
+                && Shortage::of(self.store, SetSpace::of(self.store, self.disks)?.whole) == Shortage::None;
+        self.state.is_suspended.store(is_suspended, Ordering::Release);
+        // Only the own listing counts: that of an overlapping round may be older.
+        let Some(held) = held?.filter(|_| !is_suspended) else { return Ok(false) };
+        *self.state.held.lock() = held.clone();
         let mut deleted = Vec::new();
         let mut failure = None;
-        for object in unread.into_iter().filter(|object| self.state.would_delete(*object)) {
+        for object in unread.into_iter().filter(|object| !held.contains(object)) {
             if deleted.len() == DELETIONS_MAX || self.store.is_stopping() {
                 break;
             }
@@ -191,20 +232,20 @@ impl<'a> DeletionRound<'a> {
         failure.filter(|_| !has_more).map_or(Ok(has_more), |error| Err(error.into()))
     }
 
-    /// Lists the holds, and makes the claim tell whether there are any. Returns false if one may be unseen.
-    fn update_holds(&self) -> Result<bool, StoreError> {
+    /// Returns the objects that holds name; `None` if a hold may be unseen. Makes the claim tell whether there are any.
+    fn list_holds(&self) -> Result<Option<Arc<BTreeSet<u128>>>, StoreError> {
         let StoreInner { cold, manifest, .. } = self.store;
-        let hold_writes = self.state.hold_writes.load(Ordering::SeqCst);
+        let Some(settled) = self.state.settled_holds() else { return Ok(None) };
         let changes = self.disks.changes();
         let was_complete = self.are_all_listed() && !self.disks.is_any_absent();
         // Fails if a disk is stalled.
         let found = holds(&cold.files.access, cold.home)?;
         let is_complete = was_complete && !self.disks.is_any_absent() && self.disks.changes() == changes;
-        *self.state.held.lock() = found.iter().flat_map(|hold| &hold.objects).copied().collect();
         let claim = manifest.with_state(|state| state.cold.claim());
         if !found.is_empty() {
             claim_for_holds(self.store)?;
-            return Ok(is_complete);
+            let held = || Arc::new(found.iter().flat_map(|hold| &hold.objects).copied().collect());
+            return Ok(is_complete.then(held));
         }
         if is_complete && claim != ColdClaim::default() {
             // The claims of `cold.url` have files. After a return to it, they would look like those of a clone.
@@ -214,12 +255,11 @@ impl<'a> DeletionRound<'a> {
                 cold.files.access.delete(&claim_name(cold.home, number))?;
             }
             manifest.commit_with("cold claim", |_| {
-                let is_current = hold_writes.is_multiple_of(2)
-                    && self.state.hold_writes.load(Ordering::SeqCst) == hold_writes;
+                let is_current = self.state.settled_holds() == Some(settled);
                 Vec::from_iter(is_current.then_some(Edit::ColdClaim(ColdClaim::default())))
             })?;
         }
-        Ok(is_complete || claim == ColdClaim::default())
+        Ok((is_complete || claim == ColdClaim::default()).then(Arc::default))
     }
 
     /// Returns true if each disk that is there is listed.
@@ -245,7 +285,7 @@ pub(super) struct DiskDeleter {
 struct DeletionInputs {
     released: usize,
     removed_stubs: u64,
-    hold_writes: u64,
+    ended_holds: u64,
 }
 
 impl Worker for DiskDeleter {
@@ -282,7 +322,7 @@ impl DiskDeleter {
         let inputs = DeletionInputs {
             released: store.manifest.with_state(|state| state.cold.released().len()),
             removed_stubs,
-            hold_writes: round.state.hold_writes.load(Ordering::SeqCst),
+            ended_holds: round.state.ended_holds.load(Ordering::SeqCst),
         };
         let is_due = self.last_round.is_none_or(|(last, at)| {
             let after_change = pause_for(inputs.released, PAUSE_PER_RELEASED);

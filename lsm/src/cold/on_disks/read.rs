@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use kv_vfs::Objects;
+use kv_vfs::IoMode;
 
 use crate::cold::DiskSet;
 use crate::cold::access::{self, if_found};
@@ -28,12 +28,13 @@ impl<'a> DiskRead<'a> {
     }
 
     /// Fills `buf` with the bytes at `offset`, which the file has. Outside [`waiting`](access::waiting), gets them only from
-    /// the page cache.
-    pub(in crate::cold) fn fill(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        if buf.is_empty() || self.disks.read_cached(self.file.object, buf, offset) {
+    /// the page cache. A scrub uses [`IoMode::Direct`]: it checks the disk, and displaces no cached values.
+    pub(in crate::cold) fn fill(&self, buf: &mut [u8], offset: u64, mode: IoMode) -> io::Result<()> {
+        if buf.is_empty() || mode == IoMode::Buffered && self.disks.read_cached(self.file.object, buf, offset)
+        {
             self.count(Some(buf.len()));
         } else {
-            buf.copy_from_slice(&self.read(offset..offset + buf.len() as u64)?);
+            buf.copy_from_slice(&self.read(offset..offset + buf.len() as u64, mode)?);
         }
         Ok(())
     }
@@ -45,17 +46,21 @@ impl<'a> DiskRead<'a> {
         parse: &dyn Fn(&Bytes) -> Option<T>,
     ) -> io::Result<T> {
         let start = range.start;
-        parse(&self.read(range)?.into()).ok_or_else(|| {
+        parse(&self.read(range, IoMode::Buffered)?.into()).ok_or_else(|| {
             self.files.counters.lock().wrong_reads += 1;
             self.files.loss(self.file, self.stub, start, "has another record")
         })
     }
 
     /// Returns all bytes of the range. May wait for the disk.
-    fn read(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let Self { files, file, stub, .. } = *self;
+    fn read(&self, range: Range<u64>, mode: IoMode) -> io::Result<Vec<u8>> {
+        let Self { files, disks, file, stub } = *self;
         let patience = access::patience()?;
-        let answer = files.access.get(&stub.object_name(), range.clone(), patience);
+        let name = stub.object_name();
+        let answer = files.access.read(|objects| match mode {
+            IoMode::Buffered => objects.get(&name, range.clone(), patience),
+            IoMode::Direct => disks.get_direct(&name, range.clone(), patience),
+        });
         self.count(answer.as_ref().ok().map(Vec::len));
         let why = match if_found(answer)? {
             Some(bytes) if bytes.len() as u64 == range.end - range.start => return Ok(bytes),

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! When the disks are full, the kept space is in the data directory, where GC writes its output. A segment has the length
-//! that it would have in an empty data directory, because older files may be so long.
+//! that it would have in an empty data directory, because older files may be so long. A disk on the file system of the data
+//! directory adds nothing.
 
 use std::sync::atomic::Ordering;
 
@@ -41,9 +42,10 @@ impl SetSpace {
         // A small data directory is always nearly full. The value disks could never use the space that it lacks.
         let for_writes = options.gc_limits(live_bytes, data).write_reserve_bytes(&options.gc);
         let kept = nearly_full_bytes.min(for_writes.max(data.total / 2)).saturating_add(2 * segment_bytes);
+        let added = disks.added_space(segment_bytes);
         let whole = Space {
-            available: data.available.saturating_add(disks.free_for(segment_bytes)).saturating_sub(kept),
-            total: data.total.saturating_add(disks.space().total),
+            available: data.available.saturating_add(added.available).saturating_sub(kept),
+            total: data.total.saturating_add(added.total),
         };
         Ok(Self { data, whole, nearly_full_bytes, segment_bytes })
     }
@@ -64,7 +66,7 @@ impl SetSpace {
 
     /// Returns true if a move is possible, and lets more puts in.
     pub(super) fn gains_by_moves(&self, disks: &DiskSet) -> bool {
-        self.whole.available > 0 && disks.free_for(self.segment_bytes) > 0
+        self.whole.available > 0 && disks.added_space(self.segment_bytes).available > 0
     }
 }
 
