@@ -239,6 +239,10 @@ pub trait File: Send + Sync + Debug {
     #[doc(hidden)]
     fn prefetch(&self, _range: Range<u64>) {}
 
+    /// Makes reads through this handle load no more than their own bytes into the page cache. Wrappers need not pass it on.
+    #[doc(hidden)]
+    fn stop_reading_ahead(&self) {}
+
     /// Writes all of `buf` at `offset`, and extends the file if necessary. After an error, any part of `buf`
     /// may have been written.
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;

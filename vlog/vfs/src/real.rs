@@ -535,6 +535,11 @@ impl File for RealFile {
         rustix::io::preadv2(&self.file, &mut into, offset, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
     }
 
+    fn stop_reading_ahead(&self) {
+        // If the advice fails, reads are only slower.
+        let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::Random);
+    }
+
     fn prefetch(&self, range: Range<u64>) {
         // No length would mean the rest of the file. If the advice fails, the read is only slower.
         if let Some(bytes) = NonZeroU64::new(range.end.saturating_sub(range.start)) {

@@ -230,6 +230,8 @@ impl ObjectRead {
             return Ok(open);
         }
         let file = access.vfs().open_read(&access.disk.path.join(&self.name), self.mode)?;
+        // After a miss of the page cache, the kernel would read megabytes of other values.
+        file.stop_reading_ahead();
         let file_bytes = file.len()?;
         drop(object.and_then(|object| access.with(|disk| disk.keep_open(object, &file, self.files_max))));
         Ok((file, file_bytes))
