@@ -196,8 +196,7 @@ impl DiskSet {
     /// Fills `buf` with bytes of an object in the own home, if its file is open and the page cache has them. Never waits.
     #[must_use]
     pub fn read_cached(&self, object: u128, buf: &mut [u8], offset: u64) -> bool {
-        read::open_object(&self.group, object)
-            .is_some_and(|(file, _)| read::from_page_cache(&*file, buf, offset))
+        read::cached(&self.group, object, buf, offset)
     }
 
     /// Begins the upload of an object of this length, on a disk that has space for it.

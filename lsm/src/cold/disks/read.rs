@@ -15,16 +15,24 @@ use super::threads::{DiskWork, NO_ANSWER};
 /// Maximum number of open objects of a set. The disks share it equally.
 const OPEN_FILES_MAX: usize = 256;
 
-/// Returns the open file of an object and its length, unless its disk is stalled.
-pub(super) fn open_object(group: &DiskGroup, object: u128) -> Option<(Arc<dyn File>, u64)> {
+/// Returns the disk of an open object, its file and its length, unless the disk is stalled.
+fn open_object(group: &DiskGroup, object: u128) -> Option<(&ValueDisk, Arc<dyn File>, u64)> {
     group.disks.iter().find_map(|disk| {
         let facts = &mut *disk.facts();
-        facts.attached.as_mut().filter(|_| !facts.is_stalled)?.open_file(object)
+        let (file, bytes) = facts.attached.as_mut().filter(|_| !facts.is_stalled)?.open_file(object)?;
+        Some((&**disk, file, bytes))
     })
 }
 
+/// Fills `buf` from the page cache, for a thread that must not wait. Fails while the disk is busy: a miss makes the kernel
+/// begin the read, and that waits if the queue of the device is full.
+pub(super) fn cached(group: &DiskGroup, object: u128, buf: &mut [u8], offset: u64) -> bool {
+    open_object(group, object)
+        .is_some_and(|(disk, file, _)| !disk.threads.are_busy() && from_page_cache(&*file, buf, offset))
+}
+
 /// Returns true if the page cache has filled `buf`. FUSE and NFS refuse such a read, so it waits for no server either.
-pub(super) fn from_page_cache(file: &dyn File, buf: &mut [u8], offset: u64) -> bool {
+fn from_page_cache(file: &dyn File, buf: &mut [u8], offset: u64) -> bool {
     without_waiting(|| file.read_at(buf, offset)).is_ok_and(|read| read == buf.len())
 }
 
@@ -36,7 +44,7 @@ pub(super) fn get(
     patience: Patience,
 ) -> io::Result<Option<Vec<u8>>> {
     let object = group.own_object(name);
-    if let Some((file, file_bytes)) = object.and_then(|object| open_object(group, object)) {
+    if let Some((_, file, file_bytes)) = object.and_then(|object| open_object(group, object)) {
         let mut bytes = vec![0; length_within(&range, file_bytes)];
         if from_page_cache(&*file, &mut bytes, range.start) {
             return Ok(Some(bytes));

@@ -149,6 +149,12 @@ impl DiskThreads {
         }
     }
 
+    /// Returns true if a further call would wait for a thread.
+    pub(super) fn are_busy(&self) -> bool {
+        let queue = self.queue.lock();
+        queue.running.len() + queue.waiting.len() >= self.threads_max
+    }
+
     fn new_call(&self, work: DiskWork, has_caller: bool) -> Arc<DiskCall> {
         let began = self.clock.monotonic();
         Arc::new(DiskCall { work, began, has_caller, ended: Latch::default(), refusal: OnceLock::new() })
