@@ -469,7 +469,7 @@ mod tests {
         kv_testkit::wait().block_until(collect, |exists| !exists);
         assert_eq!(exit_for_damage(), Exit::Error);
         let named = directory.state().segments.len() as u64;
-        let report = verify_files(&FileSet::of(directory), None, Style::Hidden).unwrap();
+        let (report, _) = verify_files(&FileSet::of(directory), Style::Hidden).unwrap();
         assert!(report.damages.is_empty(), "{report:?}");
         assert!(report.segments < named);
     }
