@@ -98,6 +98,7 @@ fn kind_of_file(op: &Op) -> &'static str {
         Some(FileName::Reserve) => "RESERVE",
         Some(FileName::Stub(_)) => "stub",
         Some(FileName::Warm(_)) => "cache",
+        None if name == Some(names::DISKS) => "DISKS",
         None if name == Some("requests") => "mark of a request",
         None if name == Some(names::HISTORY_JOBS) => "file of jobs",
         None if name.is_some_and(names::is_history) => "history file",

@@ -4,7 +4,7 @@
 //! - [`corruption`]: damaged files: flipped bits, truncation, swapped sectors and files;
 //! - [`node::damage`]: flipped bits together with all features of a node, its healing, restore and repair;
 //! - [`errors`]: a failing file operation at every call site in the engine;
-//! - [`cold`]: cold files, and faults of their object store;
+//! - [`cold`]: cold files, and faults of their object store, or of their value disks ([`shelf`]);
 //! - [`scale`]: what a store with the files of 10 TB costs, and how a hard disk slows it;
 //! - [`scenarios`]: faults that broke other systems, one test each.
 //!
@@ -38,5 +38,6 @@ pub mod node;
 pub mod scale;
 pub mod scenarios;
 pub mod share;
+pub mod shelf;
 pub mod transfer;
 pub mod world;

@@ -10,7 +10,7 @@ use kv_lsm::StoreError;
 use kv_proof::allocator::Counting;
 use kv_proof::full::{Full, Progress};
 use kv_proof::node::damage::{self, DamagedNode};
-use kv_proof::scale::{Report, model, slow_disk};
+use kv_proof::scale::{Report, model, slow_disk, value_disks};
 use kv_proof::{corruption, errors};
 use kv_vfs::{RealVfs, Vfs};
 
@@ -55,6 +55,9 @@ enum Command {
         /// Prints the settings, each step, and the numbers of all events.
         #[arg(long)]
         trace: bool,
+        /// Moves all complete files to value disks.
+        #[arg(long)]
+        disks: bool,
     },
     /// Fails file operations at every call site in the engine.
     Errors {
@@ -74,6 +77,12 @@ enum Command {
         #[arg(long, conflicts_with = "versions")]
         history: bool,
     },
+    /// Measures a store with the cold files of 100 TB on value disks. Needs a release build, and 4 GB of temporary space.
+    ScaleDisks {
+        /// Number of cold files.
+        #[arg(long, default_value_t = value_disks::FILES)]
+        files: u64,
+    },
     /// Measures transfers and GC on a simulated hard disk. Needs 5 GB of temporary space.
     SlowDisk,
 }
@@ -90,9 +99,10 @@ fn main() -> anyhow::Result<ExitCode> {
             tally.failures.iter().for_each(|failure| println!("{failure}"));
             tally.failures.is_empty()
         }
-        Command::Damage { seeds, first_seed, trace } => {
+        Command::Damage { seeds, first_seed, trace, disks } => {
             let seeds: Vec<u64> = (first_seed..).take(seeds as usize).collect();
-            let tally = damage::sweep(DamagedNode { is_traced: trace, stops_early: false }, &seeds);
+            let subject = DamagedNode { is_traced: trace, stops_early: false, has_value_disks: disks };
+            let tally = damage::sweep(subject, &seeds);
             tally.coverage.failures().iter().for_each(|failure| println!("{failure}"));
             if trace {
                 eprint!("{}", tally.coverage.table());
@@ -109,6 +119,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Scale { files, versions: true, .. } => measure(model::run_versions, files)?,
         Command::Scale { files, history: true, .. } => measure(model::run_history, files)?,
         Command::Scale { files, .. } => measure(model::run, files)?,
+        Command::ScaleDisks { files } => measure(value_disks::run, files)?,
         Command::SlowDisk => measure(slow_disk::run, slow_disk::VALUES)?,
     };
     Ok(if done { ExitCode::SUCCESS } else { ExitCode::FAILURE })

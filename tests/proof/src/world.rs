@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_lsm::cold::ColdOptions;
-use kv_lsm::{Environment, Options};
+use kv_lsm::cold::{ColdOptions, DiskSet, DiskSetOptions};
+use kv_lsm::{Environment, Options, Store, StoreError, StoreIdentity};
 use kv_vfs::{
     Clock, Executor as _, ManualClock, MemObjects, MemVfs, Objects, SteppedExecutor, Vfs, Worker,
     WorkerHandle, planted_bug,
@@ -14,6 +14,20 @@ use kv_vfs::{
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::lying_disk::LyingDisk;
+use crate::shelf::DiskShelf;
+
+/// Number of the value disks of a process that has some.
+pub const VALUE_DISKS: usize = 3;
+
+/// Location of cold files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ColdTarget {
+    /// An object store.
+    #[default]
+    Objects,
+    /// [`VALUE_DISKS`] disks. In a crash, each loses power or keeps it on its own.
+    ValueDisks,
+}
 
 /// Data directory.
 #[must_use]
@@ -75,6 +89,7 @@ pub struct TestProcess<K> {
     stage: Mutex<&'static str>,
     objects: OnceLock<MemObjects>,
     wrapper: OnceLock<ObjectsWrapper>,
+    shelf: OnceLock<DiskShelf>,
     is_successor: AtomicBool,
 }
 
@@ -94,12 +109,13 @@ impl<K> TestProcess<K> {
             stage,
             objects,
             wrapper: OnceLock::new(),
+            shelf: OnceLock::new(),
             is_successor,
         })
     }
 
-    /// Returns the process that starts if this one crashes now. With an object store, it gets a copy of that, and the
-    /// clock continues.
+    /// Returns the process that starts if this one crashes now. With an object store or value disks, it gets a copy
+    /// of them, and the clock continues.
     pub fn successor(&self) -> Arc<Self>
     where
         K: Clone,
@@ -112,6 +128,9 @@ impl<K> TestProcess<K> {
         if let Some(objects) = self.objects.get() {
             next.objects.get_or_init(|| objects.fork());
             next.clock.advance(self.clock.monotonic());
+        }
+        if let Some(shelf) = self.shelf.get() {
+            next.shelf.get_or_init(|| shelf.after_crash());
         }
         next
     }
@@ -126,14 +145,89 @@ impl<K> TestProcess<K> {
         self.objects.get_or_init(MemObjects::new).clone()
     }
 
+    /// Makes all complete files of this process and its successors move to this target.
+    pub fn use_cold_target(&self, target: ColdTarget, seed: u64) {
+        self.objects();
+        if target == ColdTarget::ValueDisks {
+            self.shelf.get_or_init(|| DiskShelf::new(VALUE_DISKS, seed));
+        }
+    }
+
+    /// Returns the value disks, if the process has some.
+    pub fn shelf(&self) -> Option<DiskShelf> {
+        self.shelf.get().cloned()
+    }
+
+    /// Flips a bit of an object. Returns false if there is no such byte.
+    pub fn damage_object(&self, name: &str, offset: u64) -> bool {
+        self.shelf().map_or_else(|| self.objects().damage(name, offset), |shelf| shelf.damage(name, offset))
+    }
+
+    /// Deletes an object without the store. Returns false if there is none.
+    pub fn lose_object(&self, name: &str) -> bool {
+        self.shelf().map_or_else(|| self.objects().lose(name), |shelf| shelf.remove(name))
+    }
+
+    /// Opens the value disks for the directory `dir`, if the process has some, and puts them into `options`. An earlier set
+    /// loses them. Returns a file system that has `vfs` and the disks.
+    ///
+    /// # Errors
+    /// Those of [`DiskSet::open`].
+    pub fn open_disks(
+        &self,
+        vfs: &Arc<dyn Vfs>,
+        dir: &Path,
+        options: &mut Options,
+    ) -> Result<Arc<dyn Vfs>, StoreError> {
+        let Some(shelf) = self.shelf.get() else { return Ok(vfs.clone()) };
+        let files = shelf.start_lasting_process(vfs.clone());
+        let set_options = DiskSetOptions {
+            data_dir: dir.into(),
+            paths: shelf.paths(),
+            home: options.cold.home,
+            seed: shelf.next_seed(),
+            threads: 0,
+            ..DiskSetOptions::default()
+        };
+        let ColdOptions { objects, disks, seed, .. } =
+            ColdOptions::on_disks(DiskSet::open(&self.environment(&files), set_options)?);
+        options.cold = ColdOptions { objects, disks, seed, ..options.cold.clone() };
+        Ok(files)
+    }
+
+    /// Opens a store, with the value disks of the process.
+    ///
+    /// # Errors
+    /// Those of the disks and of the store.
+    pub fn open_store(
+        &self,
+        vfs: &Arc<dyn Vfs>,
+        dir: &Path,
+        mut options: Options,
+        identity: Option<StoreIdentity>,
+    ) -> Result<Arc<Store>, StoreError> {
+        self.open_disks(vfs, dir, &mut options)?;
+        Store::open(&self.environment(vfs), dir, options, identity)
+    }
+
     /// Makes each store that this process or a successor opens reach its objects through a new wrapper.
     pub fn wrap_objects(&self, wrapper: ObjectsWrapper) {
         self.wrapper.get_or_init(|| wrapper);
     }
 
-    /// Calls `observer` before each request to the object store. Panics if a worker sends one that must never wait for it.
+    /// Calls `observer` before each request to the object store, and each change of a value disk. Panics if a worker
+    /// uses either, although it must never wait for them.
     pub fn observe_objects(&self, observer: impl Fn(&str, &str) + Send + Sync + 'static) {
         let executor = self.executor.clone();
+        if let Some(shelf) = self.shelf.get() {
+            return shelf.observe(move |is_change| {
+                let may_wait = |worker: &String| ["cold-", "disk-", "reader"].iter().any(|it| worker.starts_with(it));
+                assert_eq!(executor.stepping().filter(|worker| !may_wait(worker)), None, "it waits for a value disk");
+                if is_change {
+                    observer("change", "a value disk");
+                }
+            });
+        }
         self.objects().observe(move |operation, name| {
             // On this one thread, a worker that reads ahead inherits the right of its caller to wait.
             let worker =

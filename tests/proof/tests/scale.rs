@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kv_proof::scale::{ScaleFigure, model, slow_disk};
+use kv_proof::scale::{ScaleFigure, model, slow_disk, value_disks};
 use kv_proof::world::shared;
 use kv_vfs::MemVfs;
 
@@ -29,5 +29,13 @@ fn transfers_gc_and_gets_rarely_seek() {
 fn jobs_cost_what_has_changed() {
     let mut figures = Vec::new();
     model::run(&shared(&MemVfs::new()), Path::new("/"), 1_000, &mut |figure| figures.push(figure)).unwrap();
+    assert_goals(&figures);
+}
+
+/// Catches: an idle store that writes to its value disks, or collects or moves files again; a disk that gets most files.
+#[test]
+fn idle_value_disks_stay_idle() {
+    let mut figures = Vec::new();
+    value_disks::run(&shared(&MemVfs::new()), Path::new("/"), 1_200, &mut |figure| figures.push(figure)).unwrap();
     assert_goals(&figures);
 }

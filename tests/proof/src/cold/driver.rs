@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_lsm::cold::{self, home_name, waiting};
@@ -15,6 +16,7 @@ use kv_manifest::cross_check;
 use kv_vfs::{Patience, Vfs};
 use kv_vlog::{Expiry, Op, OpValue, Payload, Position};
 
+use super::disks::{add_unused_disks, set_of};
 use super::script::ColdStep;
 use crate::crash::Known;
 use crate::dice::{Dice, INCOMPRESSIBLE, key};
@@ -30,6 +32,11 @@ const LENGTHS: [usize; 8] = [9_000, 12_000, 12_000, 16_000, 16_000, 16_000, 20_0
 /// First home of an opened checkpoint.
 const CHECKPOINT_HOMES: u64 = 1 << 32;
 
+/// Bytes of values that one request of a refill names: a file needs several requests.
+const REFILL_REQUEST_BYTES: u64 = 30_000;
+/// Number of steps after which a refill counts as endless.
+const REFILL_STEPS_MAX: usize = 10_000;
+
 /// Values by key.
 pub type Values = BTreeMap<Bytes, Bytes>;
 
@@ -43,8 +50,29 @@ pub struct ColdModel {
     /// Home of the directory.
     pub home: u64,
     /// Complete checkpoints, and the number of all that were begun.
-    checkpoints: Vec<(PathBuf, Values)>,
+    checkpoints: Vec<ColdCheckpoint>,
     checkpoints_begun: u64,
+    /// Objects that the test has destroyed.
+    pub(super) destroyed_objects: BTreeSet<u128>,
+    /// True if a value disk may have a fault, or files may be missing.
+    pub(super) has_disk_faults: bool,
+    /// Number of files that refills have written.
+    pub(super) refilled_files: u64,
+}
+
+#[derive(Clone, Debug)]
+struct ColdCheckpoint {
+    path: PathBuf,
+    values: Values,
+    objects: Vec<u128>,
+}
+
+impl ColdModel {
+    /// Records that objects are destroyed. No replica refills a checkpoint, so those that need one are lost.
+    pub(super) fn lose_objects(&mut self, objects: &[u128]) {
+        self.destroyed_objects.extend(objects);
+        self.checkpoints.retain(|checkpoint| !checkpoint.objects.iter().any(|it| objects.contains(it)));
+    }
 }
 
 impl Known for ColdModel {
@@ -142,6 +170,8 @@ impl ColdNode {
                 self.restart(|_| {})
             }
             ColdStep::Install => self.install(),
+            ColdStep::Disk(rank, event) => self.strike_disk(*rank, *event),
+            ColdStep::MendDisks => self.mend_disks(),
         }
     }
 
@@ -260,9 +290,15 @@ impl ColdNode {
             known.checkpoints_begun += 1;
             PathBuf::from(format!("/above/checkpoint{}", known.checkpoints_begun))
         };
+        let mut objects: Vec<u128> = self.store.state().cold.files().map(|(_, object)| object).collect();
         self.store.checkpoint(&path)?;
+        // Workers run during the call, so the checkpoint may have objects of before and after it.
+        objects.extend(self.store.state().cold.files().map(|(_, object)| object));
         let known = &mut *self.process.known();
-        known.checkpoints.push((path, known.values.clone()));
+        // The store may not have noticed a loss yet.
+        if !objects.iter().any(|object| known.destroyed_objects.contains(object)) {
+            known.checkpoints.push(ColdCheckpoint { path, values: known.values.clone(), objects });
+        }
         Ok(())
     }
 
@@ -326,24 +362,11 @@ impl ColdNode {
                 self.store.add_copy(&lost, copy)?;
             }
         }
-        let mut refiller = FileRefiller::new(self.store.clone());
-        refiller.begin();
-        loop {
-            match refiller.step(FetchOutcome::Answered, u64::MAX) {
-                RefillStep::Fetch(values) => {
-                    for lost in values {
-                        if let Some(copy) = self.copy_of(&lost)? {
-                            refiller.add(&lost, copy)?;
-                        }
-                    }
-                }
-                RefillStep::Written { .. } | RefillStep::Postponed(_) => {}
-                _ => return self.store.repair_files().map(drop),
-            }
-        }
+        self.store.repair_files()?;
+        self.refill()
     }
 
-    /// Returns the record that a replica without overwritten versions would send.
+    /// Returns the record that a replica without past revisions would send.
     fn copy_of(&self, lost: &DamagedValue) -> Result<Option<ExportRecord>, StoreError> {
         let is_newest = self.store.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision);
         Ok(is_newest.then(|| {
@@ -352,40 +375,68 @@ impl ColdNode {
         }))
     }
 
+    /// Runs one attempt of a refill, with the values of the model.
+    pub(super) fn refill(&self) -> Result<(), StoreError> {
+        self.process.set_stage("refill");
+        let mut refiller = FileRefiller::new(self.store.clone()).with_pass_values(4);
+        refiller.begin();
+        for _ in 0..REFILL_STEPS_MAX {
+            match refiller.step(FetchOutcome::Answered, REFILL_REQUEST_BYTES) {
+                RefillStep::Fetch(values) => {
+                    for value in values {
+                        self.copy_of(&value)?.map_or(Ok(()), |copy| refiller.add(&value, copy))?;
+                    }
+                }
+                RefillStep::Written { .. } => self.process.known().refilled_files += 1,
+                RefillStep::Busy => self.process.advance(Duration::from_millis(100)),
+                RefillStep::Postponed(_) => {}
+                _ => return Ok(()),
+            }
+        }
+        panic!("the refill does not end");
+    }
+
     /// Lets all deletions happen, and stops the store. Checks that it and its checkpoints have all their values, and that
     /// the object store and the directory have nothing that is not needed.
     ///
     /// # Panics
     /// If that is not so.
     pub fn check_nothing_is_lost_or_left(mut self) {
-        use ColdStep::{Read, Restart, Settle, Wait};
-        let objects = self.process.objects();
+        use ColdStep::{MendDisks, Read, Restart, Settle, Wait};
+        let shelf = self.process.shelf();
+        if shelf.is_some() {
+            self.run(&[MendDisks]);
+        }
         self.run(&[Restart, Settle, Wait, Wait]);
         let (checkpoints, home) = {
             let known = self.process.known();
             (known.checkpoints.clone(), known.home)
         };
-        for (home, (path, expected)) in (CHECKPOINT_HOMES..).zip(checkpoints) {
-            let copy =
-                open_store(&self.vfs, &self.process, &path, &|options| options.cold.home = home).unwrap();
-            assert!(values(&copy).unwrap() == expected, "{} has wrong values", path.display());
-            copy.stop();
+        // Only one store at a time has the value disks.
+        if shelf.is_some() {
+            self.store.stop();
+        }
+        for (home, checkpoint) in (CHECKPOINT_HOMES..).zip(checkpoints) {
+            self.check_checkpoint(&checkpoint, home);
         }
         // An operator gives up the checkpoints, and the directories of which this one is a copy.
-        for found in cold::homes(&objects).unwrap() {
-            let holds = cold::holds(&objects, found.home).unwrap();
-            holds.iter().for_each(|hold| cold::release_hold(&objects, found.home, &hold.name).unwrap());
-            if found.home != home {
-                cold::delete_home(&objects, found.home).unwrap();
-            }
+        if shelf.is_some() {
+            self.run(&[Restart]);
+            self.give_up_copies_on_disks(home);
+            // Objects that the store does not know are found in one round, and deleted in a later one.
+            self.run(&[Wait]);
+        } else {
+            self.give_up_copies(home);
         }
         self.run(&[Wait, Wait]);
         let state = self.store.state();
         let claim = Some(state.cold.claim().current).filter(|claim| *claim != 0);
         let claim = claim.map(|claim| format!("{}/claims/{claim:016x}", home_name(home)));
         let needed: BTreeSet<String> = self.used_objects().into_iter().chain(claim).collect();
-        let stored = objects.names().into_iter().filter(|name| !name.starts_with("keys/"));
-        assert_eq!(BTreeSet::from_iter(stored), needed, "{:?}", self.store.cold_status());
+        let mut stored = shelf.map_or_else(|| self.process.objects().names(), |shelf| shelf.all_names());
+        stored.retain(|name| !name.starts_with("keys/"));
+        stored.sort();
+        assert_eq!(stored, Vec::from_iter(needed), "{:?}", self.store.cold_status());
         assert_eq!(state.cold.objects().count(), self.cold_files().len(), "the manifest has unused objects");
         self.store.stop();
         let mut orphans = cross_check(&*self.vfs, dir(), &self.store.state()).unwrap().orphans;
@@ -394,6 +445,31 @@ impl ColdNode {
         // After a restart, no cache hides a missing object.
         self.run(&[Restart, Read]);
         self.store.stop();
+    }
+
+    /// Opens a checkpoint with this home, and checks its values.
+    fn check_checkpoint(&self, ColdCheckpoint { path, values: expected, .. }: &ColdCheckpoint, home: u64) {
+        let open = || open_store(&self.vfs, &self.process, path, &|options| options.cold.home = home).unwrap();
+        let mut copy = open();
+        // A disk that was retired at the time of the checkpoint may have its objects by now.
+        if self.process.shelf().is_some() && add_unused_disks(&set_of(&copy)).unwrap() {
+            copy.stop();
+            copy = open();
+        }
+        assert!(values(&copy).unwrap() == *expected, "{} has wrong values", path.display());
+        copy.stop();
+    }
+
+    /// Releases all holds in the object store, and deletes the other homes.
+    fn give_up_copies(&self, home: u64) {
+        let objects = self.process.objects();
+        for found in cold::homes(&objects).unwrap() {
+            let holds = cold::holds(&objects, found.home).unwrap();
+            holds.iter().for_each(|hold| cold::release_hold(&objects, found.home, &hold.name).unwrap());
+            if found.home != home {
+                cold::delete_home(&objects, found.home).unwrap();
+            }
+        }
     }
 }
 
@@ -409,7 +485,7 @@ fn open_store(
     options.gc.garbage_ratio_min = 0.4;
     options.cold.home = process.known().home;
     settings(&mut options);
-    let store = Store::open(&process.environment(vfs), dir, options, Some(IDENTITY))?;
+    let store = process.open_store(vfs, dir, options, Some(IDENTITY))?;
     // This node is the whole cluster: each entry of its log is committed.
     apply_all(&store).inspect_err(|_| store.stop())?;
     Ok(store)

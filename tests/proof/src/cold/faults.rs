@@ -1,19 +1,23 @@
-//! Random steps on a store whose object store has all faults, with power losses and kills in the middle of steps. At the
-//! end, no value may be lost, and no object may be left.
+//! Random steps on a store whose object store or value disks have all faults, with power losses and kills in the middle of
+//! steps. At the end, no value may be lost, and no object may be left.
 
 use std::sync::Arc;
 
 use kv_lsm::StoreError;
+use kv_lsm::cold::DiskState;
 use kv_vfs::{MemVfs, ObjectFaults, ObjectService, is_bad_sector};
 use parking_lot::Mutex;
 
+use super::disks::set_of;
 use super::driver::{ColdModel, ColdNode};
-use super::script::{ColdStep, random_step};
+use super::mark_requests;
+use super::script::{ColdStep, random_disk_step, random_step};
 use crate::coverage::Coverage;
 use crate::crash::survivals;
 use crate::dice::Dice;
 use crate::share::{PanicContext, for_each};
-use crate::world::{ObjectsWrapper, TestProcess, shared};
+use crate::shelf::object_number;
+use crate::world::{ColdTarget, ObjectsWrapper, TestProcess, shared};
 
 /// Number of steps of a seed.
 const STEPS: u64 = 40;
@@ -33,22 +37,42 @@ pub const REQUIRED: &[&str] = &[
     "steps refused by the store",
 ];
 
+/// The same with value disks.
+pub const REQUIRED_ON_DISKS: &[&str] = &[
+    "files moved",
+    "files recalled",
+    "files refilled",
+    "cold files collected",
+    "objects deleted",
+    "objects lost or damaged",
+    "crashes",
+    "steps refused by the store",
+    "steps with a disk that is Absent",
+    "steps with a disk that is Failed",
+    "steps with a disk that is Retiring",
+    "steps with a disk that is Retired",
+];
+
 /// Runs these seeds, and returns the counts of their events.
 ///
 /// # Panics
 /// If a value is lost or wrong, or an object is left. Also prints the seed.
 #[must_use]
-pub fn run(seeds: &[u64]) -> Coverage {
-    run_over(seeds, |objects| Arc::new(objects))
+pub fn run(seeds: &[u64], target: ColdTarget) -> Coverage {
+    run_with(seeds, target, |objects| Arc::new(objects))
 }
 
 /// Like [`run`], with a layer between the engine and its object store.
 #[must_use]
 pub fn run_over(seeds: &[u64], wrapper: ObjectsWrapper) -> Coverage {
+    run_with(seeds, ColdTarget::Objects, wrapper)
+}
+
+fn run_with(seeds: &[u64], target: ColdTarget, wrapper: ObjectsWrapper) -> Coverage {
     let coverage = Coverage::default();
     for_each(seeds, |seed| {
-        let _doing = PanicContext(format!("seed {seed} of the faults of the object store"));
-        FaultRun::new(*seed, wrapper, &coverage).run();
+        let _doing = PanicContext(format!("seed {seed} of the faults of {target:?}"));
+        FaultRun::new(*seed, target, wrapper, &coverage).run();
     });
     coverage
 }
@@ -67,6 +91,9 @@ struct FaultRun<'a> {
 /// Opens the store. A copy needs the object store to start, so the faults of that must be off.
 fn open(disk: &MemVfs, process: &Arc<TestProcess<ColdModel>>, cache_bytes: u64) -> ColdNode {
     process.observe_objects(|_, _| {});
+    if process.shelf().is_some() {
+        mark_requests(disk, process).unwrap();
+    }
     process.objects().deliver_late_uploads();
     let node =
         ColdNode::open_with(&shared(disk), process, move |options| options.cold.cache_bytes = cache_bytes);
@@ -74,7 +101,7 @@ fn open(disk: &MemVfs, process: &Arc<TestProcess<ColdModel>>, cache_bytes: u64) 
 }
 
 impl<'a> FaultRun<'a> {
-    fn new(seed: u64, wrapper: ObjectsWrapper, coverage: &'a Coverage) -> Self {
+    fn new(seed: u64, target: ColdTarget, wrapper: ObjectsWrapper, coverage: &'a Coverage) -> Self {
         let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let mut rate = |max| if dice.once_in(3) { 0 } else { dice.below(max) as u32 };
         let faults = ObjectFaults {
@@ -88,13 +115,19 @@ impl<'a> FaultRun<'a> {
         let (disk, cache_bytes) = (MemVfs::new(), [1, 200 << 10, 0][dice.below(3) as usize]);
         let process = TestProcess::new(ColdModel::default());
         process.wrap_objects(wrapper);
+        process.use_cold_target(target, seed);
         let node = open(&disk, &process, cache_bytes);
         Self { loses_objects: dice.once_in(3), dice, disk, node, faults, cache_bytes, coverage }
     }
 
+    fn has_disks(&self) -> bool {
+        self.node.process.shelf().is_some()
+    }
+
     fn run(mut self) {
-        for _ in 0..STEPS {
-            let step = random_step(&mut self.dice);
+        for _ in 0..if self.has_disks() { STEPS * 3 / 2 } else { STEPS } {
+            let is_for_disks = self.has_disks() && self.dice.once_in(3);
+            let step = if is_for_disks { random_disk_step(&mut self.dice) } else { random_step(&mut self.dice) };
             if self.loses_objects && matches!(step, ColdStep::Checkpoint | ColdStep::Copy) {
                 self.lose_an_object();
                 continue;
@@ -114,11 +147,16 @@ impl<'a> FaultRun<'a> {
         };
         assert!((0..HEALING_ROUNDS_MAX).any(is_healed), "not healed: {:?}", self.node.store.cold_status());
         self.count();
+        self.coverage.add("files refilled", self.node.process.known().refilled_files);
         self.node.check_nothing_is_lost_or_left();
     }
 
     fn change_weather(&mut self, step: &ColdStep) {
         use ObjectService::{Denied, Down, Slow, Up};
+        if self.has_disks() {
+            let disks = set_of(&self.node.store).disks().into_iter();
+            return disks.for_each(|disk| self.coverage.note(format!("steps with a disk that is {:?}", disk.state)));
+        }
         let objects = self.node.process.objects();
         objects.set_faults(self.dice.below(1 << 30), self.faults);
         objects.set_service([Down, Denied, Slow].get(self.dice.below(14) as usize).copied().unwrap_or(Up));
@@ -130,18 +168,23 @@ impl<'a> FaultRun<'a> {
 
     /// Ends all faults.
     fn calm(&self) {
+        if self.has_disks() {
+            return self.node.mend_disks().unwrap();
+        }
         let objects = self.node.process.objects();
         objects.set_faults(0, ObjectFaults::default());
         objects.set_service(ObjectService::Up);
     }
 
     fn lose_an_object(&mut self) {
-        let (names, objects) = (self.node.used_objects(), self.node.process.objects());
+        let names = self.node.used_objects();
+        let process = &self.node.process;
         let Some(name) = names.get(self.dice.below(names.len().max(1) as u64) as usize) else { return };
         let is_done = if self.dice.once_in(2) {
-            objects.lose(name)
+            process.known().lose_objects(object_number(name).as_slice());
+            process.lose_object(name)
         } else {
-            objects.damage(name, self.dice.below(40_000))
+            process.damage_object(name, self.dice.below(40_000))
         };
         self.coverage.add("objects lost or damaged", is_done.into());
     }
@@ -153,15 +196,40 @@ impl<'a> FaultRun<'a> {
         let Err(error) = self.node.step(step) else { return };
         let is_lost = matches!(&error, StoreError::Io(error) if is_bad_sector(error));
         let is_read = matches!(step, ColdStep::RecallAll) && error.to_string().contains("still uses");
-        let needs_no_store =
-            matches!(step, ColdStep::Put { .. } | ColdStep::Thin(_) | ColdStep::Settle | ColdStep::Restart);
-        assert!(!needs_no_store && (error.object_error().is_some() || is_lost || is_read), "{error}");
+        let is_refused = matches!((step, &error), (ColdStep::Disk(..), StoreError::Invalid(_)));
+        let is_of_store = error.object_error().is_some() || is_lost || is_refused;
+        assert!(is_read || is_of_store && self.may_fail(step), "{error}");
         self.coverage.note("steps refused by the store");
         if matches!(step, ColdStep::Copy | ColdStep::Install) {
-            self.calm();
+            // A store with value disks starts whatever they do.
+            if !self.has_disks() {
+                self.calm();
+            }
             self.node.run(&[ColdStep::Restart]);
         }
         self.node.heal().unwrap();
+    }
+
+    /// Returns true if a fault of the object store or of a value disk may fail this step now.
+    fn may_fail(&self, step: &ColdStep) -> bool {
+        use ColdStep::{Copy, Export, MendDisks, Put, Read, Restart, Settle, Thin, ToggleReader};
+        if matches!(step, Put { .. } | Thin(_) | Settle | Restart | MendDisks) {
+            return false;
+        }
+        if !self.has_disks() {
+            return true;
+        }
+        let is_any_unused = set_of(&self.node.store).disks().iter().any(|disk| disk.state != DiskState::InUse);
+        let known = self.node.process.known();
+        let has_faults = known.has_disk_faults || self.loses_objects;
+        match step {
+            Copy => false,
+            // No retirement disturbs a read.
+            Read | Export => has_faults,
+            // Its values may be overwritten, and so were not refilled.
+            ToggleReader => has_faults || !known.destroyed_objects.is_empty(),
+            _ => has_faults || is_any_unused,
+        }
     }
 
     /// Runs a step, and continues with what a crash at one of its file operations has left.
@@ -183,6 +251,12 @@ impl<'a> FaultRun<'a> {
         self.count();
         self.node.store.stop();
         (self.node, self.disk) = (open(&disk, &process, self.cache_bytes), disk);
+        let has_disk_faults = process.known().has_disk_faults;
+        if has_disk_faults {
+            self.calm();
+        } else if self.has_disks() && !self.loses_objects {
+            self.node.compare().expect("a crash alone loses no object");
+        }
         // This also decides whether an interrupted write has taken effect.
         let is_readable = |_| self.node.compare().is_ok() || self.node.heal().map(|()| false).unwrap();
         assert!((0..HEALING_ROUNDS_MAX).any(is_readable), "values are lost after a crash");

@@ -1,6 +1,7 @@
 //! The engine with cold files: moves, recalls, GC, deletions, checkpoints, copies and received snapshots. A crash keeps
-//! the object store as it is at that moment.
+//! the object store as it is at that moment. Value disks lose power, and also retire, vanish and are lost (`disks.rs`).
 
+mod disks;
 mod driver;
 pub mod faults;
 mod script;
@@ -14,16 +15,45 @@ use kv_vfs::{IoMode, MemVfs, Patience, Vfs};
 
 use crate::coverage::Coverage;
 use crate::crash::Subject;
-use crate::world::TestProcess;
+use crate::world::{ColdTarget, TestProcess};
+pub use disks::{DiskEvent, set_of};
 pub use driver::{ColdModel, ColdNode, Values};
 pub use script::ColdStep;
 
 /// Store with cold files, as a program under test.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ColdWorkload {
     /// True if a write to a file outside of the data precedes each request to the object store. So a crash enumeration
     /// also crashes between two requests.
     pub marks_requests: bool,
+    /// Location of the cold files.
+    pub target: ColdTarget,
+}
+
+/// [`Subject::REQUIRED`] of a [`ColdWorkload`] on value disks.
+const REQUIRED_ON_DISKS: &[&str] = &[
+    // A move, GC, a deletion and a retirement, each between two changes of a value disk.
+    "Write mark of a request by cold-mover",
+    "Sync stub by cold-mover",
+    "Sync manifest by cold-mover",
+    "Sync segment by cold-collector",
+    "Write mark of a request by cold-deleter",
+    "Sync manifest by cold-deleter",
+    "in retirement",
+    "in return of disks",
+    "in refill",
+    "in checkpoint",
+    "Rename DISKS by the caller",
+    "Remove stub while recovering",
+    "Rename stub while recovering",
+];
+
+/// Makes a write to a file outside of the data precede each request to the object store, and each change of a value disk.
+fn mark_requests(vfs: &dyn Vfs, process: &TestProcess<ColdModel>) -> Result<(), StoreError> {
+    let path = Path::new("/requests");
+    let marks = vfs.open(path, IoMode::Buffered).or_else(|_| vfs.create(path, IoMode::Buffered))?;
+    process.observe_objects(move |_, _| marks.write_at(b"!", 0).unwrap());
+    Ok(())
 }
 
 impl Subject for ColdWorkload {
@@ -56,17 +86,24 @@ impl Subject for ColdWorkload {
     type Known = ColdModel;
     type Opened = ColdNode;
 
+    fn required(self) -> &'static [&'static str] {
+        if self.target == ColdTarget::ValueDisks { REQUIRED_ON_DISKS } else { Self::REQUIRED }
+    }
+
     fn run(
         self,
         seed: u64,
         vfs: &Arc<dyn Vfs>,
         process: &Arc<TestProcess<ColdModel>>,
     ) -> Result<(), StoreError> {
-        let marks =
-            self.marks_requests.then(|| vfs.create(Path::new("/requests"), IoMode::Buffered)).transpose()?;
-        process.observe_objects(move |_, _| marks.iter().for_each(|file| file.write_at(b"!", 0).unwrap()));
+        process.use_cold_target(self.target, seed);
+        process.observe_objects(|_, _| {});
+        if self.marks_requests {
+            mark_requests(&**vfs, process)?;
+        }
         let mut node = ColdNode::open(vfs, process)?;
-        for step in script::script(seed) {
+        let script = if self.target == ColdTarget::ValueDisks { script::script_with_disks } else { script::script };
+        for step in script(seed) {
             if let Err(error) = node.step(&step) {
                 node.after_failure();
                 return Err(error);
@@ -80,7 +117,11 @@ impl Subject for ColdWorkload {
         ColdNode::open(vfs, process)
     }
 
-    fn compare(self, opened: &ColdNode, _: &Arc<TestProcess<ColdModel>>, _: &Coverage) {
+    fn compare(self, opened: &ColdNode, process: &Arc<TestProcess<ColdModel>>, _: &Coverage) {
+        let has_disk_faults = process.known().has_disk_faults;
+        if has_disk_faults {
+            opened.mend_disks().unwrap();
+        }
         opened.compare().unwrap();
     }
 
@@ -100,9 +141,9 @@ impl Subject for ColdWorkload {
     }
 }
 
-/// Another program under test, all of whose complete files move to an object store at once.
+/// Another program under test, all of whose complete files move to this target at once.
 #[derive(Clone, Copy, Debug)]
-pub struct AllCold<S>(pub S);
+pub struct AllCold<S>(pub S, pub ColdTarget);
 
 impl<S: Subject> Subject for AllCold<S> {
     const NAME: &'static str = "all files cold";
@@ -110,12 +151,17 @@ impl<S: Subject> Subject for AllCold<S> {
     type Known = S::Known;
     type Opened = S::Opened;
 
+    fn required(self) -> &'static [&'static str] {
+        if self.1 == ColdTarget::ValueDisks { &["Sync manifest by cold-mover"] } else { Self::REQUIRED }
+    }
+
     fn run(
         self,
         seed: u64,
         vfs: &Arc<dyn Vfs>,
         process: &Arc<TestProcess<S::Known>>,
     ) -> Result<(), StoreError> {
+        process.use_cold_target(self.1, seed);
         process.observe_objects(|_, _| {});
         waiting(Patience::Client, || self.0.run(seed, vfs, process))
     }

@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 
+use super::disks::DiskEvent;
 use crate::dice::Dice;
+use crate::shelf::DiskCondition;
+use crate::world::VALUE_DISKS;
 
 /// Number of keys.
 const KEYS: u64 = 12;
@@ -41,6 +44,10 @@ pub enum ColdStep {
     Copy,
     /// Receives its own contents as a snapshot, while the disk is nearly full.
     Install,
+    /// Lets an event happen to a value disk. With 0, that is the disk with the most objects.
+    Disk(usize, DiskEvent),
+    /// Ends all faults of the value disks, uses all of them again, and refills.
+    MendDisks,
 }
 
 /// Returns a script with every kind of step, in an order in which each has work to do.
@@ -67,6 +74,43 @@ pub(super) fn script(seed: u64) -> Vec<ColdStep> {
         Wait,
         RecallAll,
     ]
+}
+
+/// Returns the script for value disks: [`script`], with a retirement, and with disks that vanish, fail and are lost.
+pub(super) fn script_with_disks(seed: u64) -> Vec<ColdStep> {
+    use ColdStep::*;
+    let put = |keys, number: u64| Put { keys, seed: seed * 100 + number };
+    let mut steps = script(seed);
+    let of_disks = [
+        Disk(0, DiskEvent::Retire),
+        Read,
+        MendDisks,
+        Disk(0, DiskEvent::Unmount),
+        Restart,
+        put(3..6, 3),
+        Settle,
+        Disk(1, DiskEvent::Become(DiskCondition::FailsSyncs)),
+        put(9..KEYS, 4),
+        Settle,
+        MendDisks,
+        // Only the hold keeps some objects of the checkpoint now.
+        Wait,
+        Disk(0, DiskEvent::Replace),
+        MendDisks,
+        Read,
+        Checkpoint,
+    ];
+    let after_checkpoint = 1 + steps.iter().position(|step| matches!(step, Checkpoint)).unwrap();
+    steps.splice(after_checkpoint..after_checkpoint, of_disks);
+    steps
+}
+
+/// Returns a random step that concerns value disks.
+pub(super) fn random_disk_step(dice: &mut Dice) -> ColdStep {
+    if dice.once_in(4) {
+        return ColdStep::MendDisks;
+    }
+    ColdStep::Disk(dice.below(VALUE_DISKS as u64) as usize, DiskEvent::random(dice))
 }
 
 /// Returns a random step.

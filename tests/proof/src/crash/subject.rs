@@ -27,6 +27,11 @@ pub trait Subject: Copy + Send + Sync + 'static {
     /// Open data of the program.
     type Opened;
 
+    /// Returns [`Self::REQUIRED`], unless a variant of the program reaches other events.
+    fn required(self) -> &'static [&'static str] {
+        Self::REQUIRED
+    }
+
     /// Prepares the process before the workload of this seed runs on `disk`.
     fn prepare(self, _seed: u64, _disk: &MemVfs, _: &TestProcess<Self::Known>, _: &Arc<Coverage>) {}
 

@@ -77,7 +77,7 @@ pub fn sweep(per_site: usize) -> Tally {
     rare::verification(&mut tally);
     // The quickest sweep leaves out the call sites that the other workloads have tried.
     let is_wanted = |site: &Site| per_site > 1 || site.file.contains("/cold/");
-    sweep_workload(ColdWorkload { marks_requests: false }, per_site, is_wanted, &mut tally);
+    sweep_workload(ColdWorkload::default(), per_site, is_wanted, &mut tally);
     tally
 }
 

@@ -164,7 +164,7 @@ impl Subject for Node {
         })?;
         let trial = process.known().trial.clone();
         let options = trial.map_or_else(|| process.options(), |trial| trial.settings.options(process));
-        let store = Store::open(&process.environment(vfs), dir(), options, Some(IDENTITY))?;
+        let store = process.open_store(vfs, dir(), options, Some(IDENTITY))?;
         Ok(Opened { store, _lock: lock })
     }
 

@@ -2,6 +2,7 @@
 //!
 //! - [`model`]: a store with as many files and tables as one of 10 TB, but with short ones; `versions.rs` adds buckets with
 //!   versions;
+//! - [`value_disks`]: a store with as many cold files as one of 100 TB;
 //! - [`slow_disk`]: files of their real size, on a disk with one head.
 
 mod disk;
@@ -9,6 +10,7 @@ mod gets;
 mod history;
 pub mod model;
 pub mod slow_disk;
+pub mod value_disks;
 mod versions;
 
 use std::fmt;

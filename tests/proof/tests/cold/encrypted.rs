@@ -275,7 +275,7 @@ fn no_crash_in_a_move_recall_collection_or_deletion_loses_a_value_or_leaves_an_o
 
 #[test]
 fn no_crash_of_a_node_loses_a_write_if_all_files_are_cold() {
-    prove(Encrypted(AllCold(Node)), 197);
+    prove(Encrypted(AllCold(Node, ColdTarget::Objects)), 197);
 }
 
 #[test]

@@ -9,10 +9,10 @@ use kv_lsm::{Options, Position};
 use kv_proof::cold::ColdStep::{Put, Read, Settle, Thin};
 use kv_proof::cold::{ColdModel, ColdNode};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
-use kv_proof::world::{TestProcess, shared};
+use kv_proof::world::{ColdTarget, TestProcess, shared};
 use kv_vfs::{FaultVfs, MemVfs, ObjectService, OpKind, Vfs};
 
-use super::{FILL, cold_node, empty_node};
+use super::{FILL, cold_node_on, empty_node, empty_node_on};
 
 const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 16 * MIB;
@@ -96,7 +96,16 @@ fn moves_from_a_disk_with_space_are_slow_and_make_short_reads() {
 
 #[test]
 fn a_snapshot_may_be_larger_than_the_disk() {
-    let (disk, mut node) = empty_node(|options| {
+    receive_large_snapshot(ColdTarget::Objects);
+}
+
+#[test]
+fn a_snapshot_may_be_larger_than_the_data_directory_beside_value_disks() {
+    receive_large_snapshot(ColdTarget::ValueDisks);
+}
+
+fn receive_large_snapshot(target: ColdTarget) {
+    let (disk, mut node) = empty_node_on(target, |options| {
         for_small_disk(options);
         options.cold.age_min = Duration::MAX;
     });
@@ -147,7 +156,16 @@ fn files_move_when_they_are_old_enough_and_those_without_reads_first() {
 /// Catches: a short file that is collected and moved again for ever; a download of a file without live values.
 #[test]
 fn cold_garbage_is_collected_once_and_dead_files_are_dropped_without_a_read() {
-    let (_, mut node) = cold_node();
+    collect_cold_garbage(ColdTarget::Objects);
+}
+
+#[test]
+fn garbage_on_value_disks_is_collected_once_and_dead_files_are_dropped_without_a_read() {
+    collect_cold_garbage(ColdTarget::ValueDisks);
+}
+
+fn collect_cold_garbage(target: ColdTarget) {
+    let (_, mut node) = cold_node_on(target);
     node.run(&[Put { keys: 0..12, seed: 2 }, Settle]);
     assert_eq!(node.store.cold_status().counters.reads, 0);
     node.run(&[Thin(0..12), Settle, Settle]);

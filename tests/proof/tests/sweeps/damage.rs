@@ -11,8 +11,18 @@ fn damage_never_becomes_a_wrong_answer() {
     // With seed 54, an entry removes a version that has lost its id with a table.
     // With seed 313, a lock that depends on a damaged table refuses a delete under a suspended rule.
     let seeds: Vec<u64> = (1..=12).chain([54, 71, 313]).collect();
-    let tally = sweep(DamagedNode { is_traced: false, stops_early: true }, &seeds);
+    let tally = sweep(DamagedNode { stops_early: true, ..DamagedNode::default() }, &seeds);
     eprintln!("{tally}");
     assert_eq!(tally.coverage.failures(), [""; 0]);
     tally.coverage.require(DamagedNode::REQUIRED);
+}
+
+/// Catches: a healing, a restore or a repair that goes wrong because the damaged file, or an intact one, is on a value disk.
+#[test]
+fn damage_never_becomes_a_wrong_answer_with_value_disks() {
+    let subject = DamagedNode { stops_early: true, has_value_disks: true, ..DamagedNode::default() };
+    let tally = sweep(subject, &[1, 2, 3, 4]);
+    eprintln!("{tally}");
+    assert_eq!(tally.coverage.failures(), [""; 0]);
+    tally.coverage.require(&["flips in a cold value, healed", "a restore that repairs", "a repair", "a backup"]);
 }

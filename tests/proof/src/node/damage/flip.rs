@@ -9,12 +9,13 @@ use kv_lsm::key::{InternalValue, ValuePointer};
 use kv_lsm::table::TableReader;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_manifest::{SegmentKind, TableMeta, names};
-use kv_vfs::{MemObjects, MemVfs, Patience, Vfs, is_bad_sector};
+use kv_vfs::{MemVfs, Patience, Vfs, is_bad_sector};
 use kv_vlog::{Record, SegmentScanner};
 
 use super::reads::next_index;
 use crate::dice::Dice;
-use crate::world::dir;
+use crate::node::model::Model;
+use crate::world::{TestProcess, dir};
 
 /// Number of bits that are tried in a table, until one damages the wanted key.
 const ATTEMPTS: usize = 40;
@@ -127,8 +128,8 @@ impl KnownDamage {
 pub struct BitFlipper<'a> {
     pub store: &'a Store,
     pub disk: &'a MemVfs,
-    /// Object store, if there are cold files.
-    pub objects: Option<MemObjects>,
+    /// Has the cold files, if there are any.
+    pub process: &'a TestProcess<Model>,
     pub dice: Dice,
 }
 
@@ -231,7 +232,7 @@ impl BitFlipper<'_> {
         let object =
             self.store.cold_report().unwrap().into_iter().find(|cold| cold.file == meta.file)?.object?;
         let offset = u64::from(offset) + self.dice.below(length.into());
-        assert!(self.objects.as_ref()?.damage(&object, offset));
+        assert!(self.process.damage_object(&object, offset));
         Some(BitFlip { kind: FlipKind::ColdValue, file, offset, mask: 0 })
     }
 

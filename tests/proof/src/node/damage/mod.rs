@@ -41,7 +41,7 @@ use crate::coverage::Coverage;
 use crate::crash::{Share, Subject, enumerate};
 use crate::dice::Dice;
 use crate::share::for_each;
-use crate::world::{TestProcess, shared};
+use crate::world::{ColdTarget, TestProcess, shared};
 pub use flip::FlipTarget;
 pub(super) use flip::{KnownDamage, is_lost};
 pub(crate) use healer::StoreHealer;
@@ -60,6 +60,8 @@ pub struct DamagedNode {
     pub is_traced: bool,
     /// True to begin no further script after a failure.
     pub stops_early: bool,
+    /// True if complete files move to value disks. Otherwise the seed decides whether they move to an object store.
+    pub has_value_disks: bool,
 }
 
 /// Runs the scripts of these seeds.
@@ -119,6 +121,9 @@ impl Subject for DamagedNode {
     type Opened = Option<Opened>;
 
     fn prepare(self, seed: u64, disk: &MemVfs, process: &TestProcess<Model>, coverage: &Arc<Coverage>) {
+        if self.has_value_disks {
+            process.use_cold_target(ColdTarget::ValueDisks, seed);
+        }
         process.known().trial = Some(Arc::new(Trial::new(seed, disk, coverage, self.is_traced)));
     }
 

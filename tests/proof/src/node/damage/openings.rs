@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKeys, repair};
+use kv_lsm::offline::StoppedDisks;
+use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKeys, repair_from};
 use kv_lsm::restore::{RestoreOptions, restore_copy};
-use kv_lsm::{Options, Store, StoreError};
-use kv_vfs::{MemVfs, Survival, Vfs};
+use kv_lsm::{Options, StoreError};
+use kv_vfs::{MemVfs, Objects, Survival, Vfs};
 
 use super::flip::FlipKind;
 use super::reads::{KeyReader, next_index};
@@ -69,29 +70,34 @@ struct ImageCopy {
 
 impl ImageCopy {
     fn restore(&self) -> Result<(), StoreError> {
-        let store = self.options_of_repair();
+        let (files, store) = self.setting_of_repair()?;
         let options = RestoreOptions {
             node_id: IDENTITY.node_id,
             last_entry: self.last_entry,
             store: store.clone(),
             ..RestoreOptions::default()
         };
-        if let Some(report) = restore_copy(&self.process.environment(&self.vfs), dir(), options)?.repair {
+        if let Some(report) = restore_copy(&self.process.environment(&files), dir(), options)?.repair {
             self.trial.coverage.note("a restore that repairs");
             return self.compare("restore", dir(), store, Some(&report), None);
         }
         self.compare("restore", dir(), self.trial.settings.options(&self.process), None, None)
     }
 
-    fn options_of_repair(&self) -> Options {
+    /// Returns the file system of a repair, and the options of the store that it creates.
+    fn setting_of_repair(&self) -> Result<(Arc<dyn Vfs>, Options), StoreError> {
         let mut options = self.trial.repair_settings.options(&self.process);
         options.cold.home += 1;
-        options
+        Ok((self.process.open_disks(&self.vfs, dir(), &mut options)?, options))
     }
 
     fn repair(&self) -> Result<(), StoreError> {
         let into = Path::new("/above/repaired");
-        let store = self.options_of_repair();
+        let (files, store) = self.setting_of_repair()?;
+        let objects = match self.process.shelf() {
+            Some(shelf) => Some(StoppedDisks::open(&files, dir(), shelf.paths())? as Arc<dyn Objects>),
+            None => store.cold.objects.clone(),
+        };
         let known = self.process.known().clone();
         // Half of the repairs also apply the uncommitted entries, if the model knows which ones the disk has.
         let whole_log =
@@ -101,7 +107,7 @@ impl ImageCopy {
         }
         let options =
             RepairOptions { node_id: None, whole_log: Some(whole_log.is_some()), store: store.clone() };
-        let report = repair(&self.process.environment(&self.vfs), dir(), into, options, &|_| {})?;
+        let report = repair_from(&self.process.environment(&files), dir(), objects, into, options, &|_| {})?;
         let losses = [
             (report.lost_entries.is_empty(), "lost entries"),
             (report.lost_ranges.is_empty(), "lost ranges"),
@@ -123,7 +129,7 @@ impl ImageCopy {
         report: Option<&RepairReport>,
         whole_log: Option<Log>,
     ) -> Result<(), StoreError> {
-        let store = Store::open(&self.process.environment(&self.vfs), dir, options, None)?;
+        let store = self.process.open_store(&self.vfs, dir, options, None)?;
         let known = self.process.known().clone();
         // Damage can hide the last uncommitted entries without a trace. No client has an answer for them.
         let is_log_intact = known.damage.flips.iter().all(|flip| flip.kind != FlipKind::Log);

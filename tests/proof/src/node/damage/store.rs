@@ -157,8 +157,7 @@ impl<'a> DamagedStore<'a> {
         let process = self.driver.process;
         self.driver.step(Step::Record)?;
         process.advance(LAST_GROUP_PROTECTED_AFTER);
-        let objects = self.store.options().cold.objects.is_some().then(|| process.objects());
-        let mut flipper = BitFlipper { store: self.store, disk: &self.trial.disk, objects, dice: Dice(seed) };
+        let mut flipper = BitFlipper { store: self.store, disk: &self.trial.disk, process, dice: Dice(seed) };
         if let Some(flip) = flipper.flip(target) {
             self.trial.trace(|| format!("  {flip:?}"));
             self.trial.coverage.note(format!("flips in {}", flip.kind.name()));
