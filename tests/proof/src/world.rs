@@ -221,8 +221,13 @@ impl<K> TestProcess<K> {
         let executor = self.executor.clone();
         if let Some(shelf) = self.shelf.get() {
             return shelf.observe(move |is_change| {
-                let may_wait = |worker: &String| ["cold-", "disk-", "reader"].iter().any(|it| worker.starts_with(it));
-                assert_eq!(executor.stepping().filter(|worker| !may_wait(worker)), None, "it waits for a value disk");
+                let may_wait =
+                    |worker: &String| ["cold-", "disk-", "reader"].iter().any(|it| worker.starts_with(it));
+                assert_eq!(
+                    executor.stepping().filter(|worker| !may_wait(worker)),
+                    None,
+                    "it waits for a value disk"
+                );
                 if is_change {
                     observer("change", "a value disk");
                 }

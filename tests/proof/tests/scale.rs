@@ -36,6 +36,7 @@ fn jobs_cost_what_has_changed() {
 #[test]
 fn idle_value_disks_stay_idle() {
     let mut figures = Vec::new();
-    value_disks::run(&shared(&MemVfs::new()), Path::new("/"), 1_200, &mut |figure| figures.push(figure)).unwrap();
+    value_disks::run(&shared(&MemVfs::new()), Path::new("/"), 1_200, &mut |figure| figures.push(figure))
+        .unwrap();
     assert_goals(&figures);
 }

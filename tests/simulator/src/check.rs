@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::admin::Role;
-use kv_lsm::offline;
-use kv_vfs::Vfs;
+use kv_lsm::cold::DiskSet;
+use kv_lsm::offline::{self, StoppedDisks};
+use kv_vfs::{Objects, Vfs};
 use kvnode::raft::Observed;
 use kvnode::service::Shared;
 use parking_lot::Mutex;
@@ -302,7 +303,7 @@ pub fn differ(contents: &BTreeMap<Host, Option<String>>) -> bool {
 #[expect(clippy::panic, reason = "the simulation fails if a disk is damaged")]
 pub fn contents(disks: BTreeMap<Host, Arc<dyn Vfs>>) -> BTreeMap<Host, Option<String>> {
     let hash = |(id, vfs)| {
-        let report = offline::check_with_objects(&vfs, Path::new(DATA_DIR), objects(), &|_| {})
+        let report = offline::check_with_objects(&vfs, Path::new(DATA_DIR), cold_files_of(&vfs), &|_| {})
             .unwrap_or_else(|error| panic!("node {id} cannot be checked: {error}"));
         assert!(report.problems.is_empty(), "node {id} is damaged: {:?}", report.problems);
         note!("node {id} holds {report:?}");
@@ -311,6 +312,16 @@ pub fn contents(disks: BTreeMap<Host, Arc<dyn Vfs>>) -> BTreeMap<Host, Option<St
         (id, report.content_hash.map(|contents| format!("{contents}, sessions {:?}", report.sessions_hash)))
     };
     disks.into_iter().map(hash).collect()
+}
+
+/// Returns the value disks of a stopped node, or else the object store of the scenario.
+#[expect(clippy::expect_used, reason = "the simulation fails if a disk is damaged")]
+fn cold_files_of(vfs: &Arc<dyn Vfs>) -> Option<Arc<dyn Objects>> {
+    let paths = DiskSet::recorded_paths(&**vfs, Path::new(DATA_DIR)).expect("an intact list of disks");
+    if paths.is_empty() {
+        return objects();
+    }
+    Some(StoppedDisks::open(vfs, Path::new(DATA_DIR), paths).expect("disks that can be read"))
 }
 
 /// Returns the number of Raft snapshots that were installed on a disk.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use kv_api::admin::Role;
 use kv_lsm::Environment;
 use kv_lsm::transfer::RoundLimits;
+use kv_proof::shelf::DiskShelf;
 use kv_vfs::Vfs;
 use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
@@ -92,12 +93,21 @@ pub struct Cluster {
 
 struct Machine {
     disk: Disk,
+    /// Value disks, if the scenario has some.
+    shelf: Option<DiskShelf>,
     clock: MachineClock,
     step_time: StepTime,
     node: Node,
     /// Task that ends the node. The node holds the lock of its directory until this task has ended, so the
     /// next start waits for it.
     end_task: Option<JoinHandle<()>>,
+}
+
+impl Machine {
+    /// Returns all files of the machine, for a new process.
+    fn files(&self) -> Arc<dyn Vfs> {
+        self.shelf.as_ref().map_or_else(|| self.disk.vfs(), |shelf| shelf.start_process(self.disk.vfs()))
+    }
 }
 
 /// Running node, shared with the task that stops a dismissed node.
@@ -116,6 +126,7 @@ impl Cluster {
         let clocks = Rng::new(seed, "wall clocks");
         let machine = || Machine {
             disk: Disk::new(),
+            shelf: None,
             clock: MachineClock::new(&clocks),
             step_time: StepTime::quick(),
             node: Node::default(),
@@ -149,6 +160,22 @@ impl Cluster {
             outdated: BTreeSet::new(),
             disk_bytes: None,
         }
+    }
+
+    /// Gives each machine so many value disks. Call it before the first start.
+    pub fn give_value_disks(&mut self, count: usize) {
+        for (id, machine) in &mut self.machines {
+            let shelf = DiskShelf::new(count, self.rng.range(0..u64::MAX));
+            let paths = Vec::from_iter(shelf.paths().iter().map(|path| path.display().to_string()));
+            self.settings.set(&[*id], "value_dirs", paths.join(","));
+            machine.shelf = Some(shelf);
+        }
+    }
+
+    /// Returns the value disks of a node, to inject faults.
+    #[expect(clippy::expect_used, reason = "the scenario has asked for them")]
+    pub fn shelf(&self, id: Host) -> DiskShelf {
+        self.machines.get(&id).and_then(|machine| machine.shelf.clone()).expect("value disks")
     }
 
     /// Makes one node start the cluster alone. Others join later.
@@ -311,7 +338,7 @@ impl Cluster {
         let objects = objects().filter(|_| self.has_objects);
         let exits = self.expects_damage.then(|| self.exits.clone());
         let machine = self.machine(id);
-        let vfs = machine.disk.vfs();
+        let vfs = machine.files();
         let executor = Arc::new(TaskExecutor::new(rng.clone(), machine.step_time.clone()));
         let dialer = net.start_machine(id);
         let world = NodeEnvironment {
@@ -384,6 +411,9 @@ impl Cluster {
         let survival = self.survival();
         note!("node {id} has no power, silent {silent}, {survival:?}");
         self.machine(id).clock.reboot();
+        if let Some(shelf) = &self.machine(id).shelf {
+            shelf.lose_power();
+        }
         let disk = self.machine(id).disk.after_power_loss(&survival);
         self.end(id, disk, silent);
     }
@@ -396,9 +426,12 @@ impl Cluster {
         self.end(id, disk, silent);
     }
 
-    /// Empties the disk of a node. A running node ends.
+    /// Empties all disks of a node. A running node ends.
     pub fn empty_disk(&mut self, id: Host) {
         self.restore(id, &Backup::new());
+        if let Some(shelf) = &self.machine(id).shelf {
+            shelf.bays().for_each(|bay| shelf.replace(bay));
+        }
     }
 
     /// Replaces all files on a node's disk by those of a backup, which may be empty. A running node ends.
@@ -458,6 +491,9 @@ impl Cluster {
         }
         let machine = self.machine(id);
         machine.disk = disk;
+        if let Some(shelf) = &machine.shelf {
+            shelf.end_process();
+        }
         let node = machine.node.lock().take();
         if let Some(node) = node {
             // Its remaining tasks can reach neither the network nor the disk.
@@ -550,7 +586,7 @@ impl Cluster {
         self.machines
             .into_iter()
             .filter(|(id, _)| nodes.contains(id))
-            .map(|(id, machine)| (id, machine.disk.vfs()))
+            .map(|(id, machine)| (id, machine.files()))
             .collect()
     }
 

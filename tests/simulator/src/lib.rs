@@ -6,7 +6,7 @@
 //!
 //! Modules in reading order:
 //! - The process: `simulation`, and `machine` (the true time).
-//! - The machines: `clocks`, `net`, `disk`, `exec` (engine workers), `pool`, `settings`, `cluster`.
+//! - The machines: `clocks`, `net`, `disk`, `value_disks`, `exec` (engine workers), `pool`, `settings`, `cluster`.
 //! - The checks: `check` and `checksums` (invariants), `workload` (clients), `history` (their answers).
 //! - The events: `faults`, `operator` (repairs after faults), `scenario` (what a test uses).
 
@@ -28,6 +28,7 @@ mod scenario;
 mod settings;
 mod simulation;
 mod trace;
+mod value_disks;
 mod values;
 mod workload;
 
@@ -36,3 +37,4 @@ pub use faults::Fault;
 pub use pool::{HeldWork, SlowPool};
 pub use runs::run_program;
 pub use scenario::{SimulatedCluster, World, simulate};
+pub use value_disks::DiskOperator;

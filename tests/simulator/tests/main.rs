@@ -39,4 +39,5 @@ mod stops;
 mod transactions;
 mod uploads;
 mod users;
+mod value_disks;
 mod watch;

@@ -62,6 +62,22 @@ fn run_all(seeds: Range<u64>, flags: &[&str]) -> Vec<(u64, Result<String, String
     })
 }
 
+/// Runs the seeds, which must all pass. Returns the sums of the numbers `EVENT=N` in their first lines.
+fn count_events(seeds: Range<u64>, flag: &str) -> BTreeMap<String, u64> {
+    let results = run_all(seeds, &[flag]);
+    let failures: Vec<&str> =
+        results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let mut totals = BTreeMap::new();
+    for counts in results.iter().filter_map(|(_, result)| result.as_ref().ok()?.lines().next()) {
+        for (event, count) in counts.split(' ').filter_map(|count| count.split_once('=')) {
+            *totals.entry(event.to_owned()).or_default() += count.parse::<u64>().unwrap();
+        }
+    }
+    println!("{} seeds without a violation: {totals:?}", results.len());
+    totals
+}
+
 /// Results of all seeds. The first test that reads them runs the seeds.
 static RESULTS: LazyLock<Vec<(u64, Result<String, String>)>> = LazyLock::new(|| run_all(seeds_or(1..3), &[]));
 
@@ -133,24 +149,15 @@ fn weeks_meet_their_goals() {
 /// because a join reads a damaged block; damage that stays because of cold files, or because nodes differ in their settings.
 #[test]
 fn damage_under_entries_that_read_keys_is_healed() {
-    let results = run_all(seeds_or(SEEDS), &["--damage"]);
-    let failures: Vec<&str> =
-        results.iter().filter_map(|(_, result)| result.as_ref().err()).map(String::as_str).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-    let mut totals: BTreeMap<&str, u64> = BTreeMap::new();
-    for counts in results.iter().filter_map(|(_, result)| result.as_ref().ok()?.lines().next()) {
-        for (event, count) in counts.split(' ').filter_map(|count| count.split_once('=')) {
-            *totals.entry(event).or_default() += count.parse::<u64>().unwrap();
-        }
-    }
-    println!("{} seeds without a violation: {totals:?}", results.len());
+    let seeds = seeds_or(SEEDS);
+    let totals = count_events(seeds.clone(), "--damage");
     let flips = ["table_flips", "value_flips", "log_flips", "leader_flips", "follower_flips"];
     let healings = ["table_healings", "value_healings", "segment_healings", "kills_after_healing"];
     let calls = ["additions", "refusals", "touches", "joins", "reads", "entries_that_met_damage"];
     let others = ["cold_moves", "open_scans", "past_sightings"];
     // Only a long run is sure to reach these.
     let rare = ["object_flips", "entry_healings", "starts_with_lost_log", "exits_without_outcome"];
-    let rare: &[&str] = if results.len() >= 200 { &rare } else { &[] };
+    let rare: &[&str] = if seeds.count() >= 200 { &rare } else { &[] };
     for event in [&flips[..], &healings, &calls, &others, rare].concat() {
         assert!(totals.get(event).is_some_and(|count| *count > 0), "no seed has {event}: {totals:?}");
     }
@@ -181,6 +188,24 @@ fn cold_values_survive_a_failing_object_store() {
     let outputs: Vec<String> = seeds.map(run).collect();
     for never in ["cold_files=0", "deleted=0", "healed=0", "snapshots=0"] {
         assert!(outputs.iter().any(|output| !output.contains(never)), "{never} in all seeds");
+    }
+}
+
+/// Catches: a call that fails although a node has its value; an election or an exit because of a value disk; a write below
+/// an empty mount point; a refill that never ends; an object that stays for ever.
+#[test]
+fn no_fault_of_value_disks_fails_a_call_or_loses_a_value() {
+    let seeds = seeds_or(1..4);
+    let totals = count_events(seeds.clone(), "--disks");
+    let events =
+        ["cold_files", "deleted_objects", "demanded_reads", "machine_faults", "rounds_after_a_refill"];
+    // Only a long run is sure to reach these.
+    let faults =
+        ["Unmount", "Hang", "Die", "FailWrites", "Fill", "Swap", "Retire", "GiveUp", "Empty", "Replace"];
+    let rare = [&faults[..], &["collected_files", "excused_reads", "transfers"]].concat();
+    let rare: &[&str] = if seeds.count() >= 20 { &rare } else { &[] };
+    for event in [&events[..], rare].concat() {
+        assert!(totals.get(event).is_some_and(|count| *count > 0), "no seed has {event}: {totals:?}");
     }
 }
 

@@ -449,7 +449,8 @@ impl ColdNode {
 
     /// Opens a checkpoint with this home, and checks its values.
     fn check_checkpoint(&self, ColdCheckpoint { path, values: expected, .. }: &ColdCheckpoint, home: u64) {
-        let open = || open_store(&self.vfs, &self.process, path, &|options| options.cold.home = home).unwrap();
+        let open =
+            || open_store(&self.vfs, &self.process, path, &|options| options.cold.home = home).unwrap();
         let mut copy = open();
         // A disk that was retired at the time of the checkpoint may have its objects by now.
         if self.process.shelf().is_some() && add_unused_disks(&set_of(&copy)).unwrap() {

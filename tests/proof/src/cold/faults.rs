@@ -127,7 +127,8 @@ impl<'a> FaultRun<'a> {
     fn run(mut self) {
         for _ in 0..if self.has_disks() { STEPS * 3 / 2 } else { STEPS } {
             let is_for_disks = self.has_disks() && self.dice.once_in(3);
-            let step = if is_for_disks { random_disk_step(&mut self.dice) } else { random_step(&mut self.dice) };
+            let step =
+                if is_for_disks { random_disk_step(&mut self.dice) } else { random_step(&mut self.dice) };
             if self.loses_objects && matches!(step, ColdStep::Checkpoint | ColdStep::Copy) {
                 self.lose_an_object();
                 continue;
@@ -155,7 +156,8 @@ impl<'a> FaultRun<'a> {
         use ObjectService::{Denied, Down, Slow, Up};
         if self.has_disks() {
             let disks = set_of(&self.node.store).disks().into_iter();
-            return disks.for_each(|disk| self.coverage.note(format!("steps with a disk that is {:?}", disk.state)));
+            return disks
+                .for_each(|disk| self.coverage.note(format!("steps with a disk that is {:?}", disk.state)));
         }
         let objects = self.node.process.objects();
         objects.set_faults(self.dice.below(1 << 30), self.faults);
@@ -219,7 +221,8 @@ impl<'a> FaultRun<'a> {
         if !self.has_disks() {
             return true;
         }
-        let is_any_unused = set_of(&self.node.store).disks().iter().any(|disk| disk.state != DiskState::InUse);
+        let is_any_unused =
+            set_of(&self.node.store).disks().iter().any(|disk| disk.state != DiskState::InUse);
         let known = self.node.process.known();
         let has_faults = known.has_disk_faults || self.loses_objects;
         match step {

@@ -102,7 +102,8 @@ impl Subject for ColdWorkload {
             mark_requests(&**vfs, process)?;
         }
         let mut node = ColdNode::open(vfs, process)?;
-        let script = if self.target == ColdTarget::ValueDisks { script::script_with_disks } else { script::script };
+        let script =
+            if self.target == ColdTarget::ValueDisks { script::script_with_disks } else { script::script };
         for step in script(seed) {
             if let Err(error) = node.step(&step) {
                 node.after_failure();

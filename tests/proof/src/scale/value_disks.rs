@@ -51,7 +51,8 @@ struct DisksModel<'a> {
 /// Those of the store.
 pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Result<(), StoreError> {
     let value = Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE);
-    let mut model = DisksModel { disk: MeteredDisk::new(vfs.clone()), dir: dir.into(), files, value, starts: 0, report };
+    let mut model =
+        DisksModel { disk: MeteredDisk::new(vfs.clone()), dir: dir.into(), files, value, starts: 0, report };
     model.paths().iter().try_for_each(|path| vfs.create_dir_all(path))?;
     model.load()?;
     model.measure_rest_and_moves()?;
@@ -139,7 +140,11 @@ impl DisksModel<'_> {
         loaded?;
         voter.settle()?;
         self.note("cold files", voter.store.cold_status().files as f64, Goal::AtLeast(self.files as f64));
-        self.note("load: ms for the write and the move of each file", 1e3 * seconds / self.files as f64, Goal::None);
+        self.note(
+            "load: ms for the write and the move of each file",
+            1e3 * seconds / self.files as f64,
+            Goal::None,
+        );
         let fullest = set_of(&voter.store).disks().iter().map(|disk| disk.objects).max().unwrap_or(0);
         let share = fullest as f64 * DISKS as f64 / self.files as f64;
         self.note("files on the fullest disk, for those of an even share", share, Goal::AtMost(1.5));
@@ -154,7 +159,11 @@ impl DisksModel<'_> {
         let voter = voter?;
         self.note("start: seconds", seconds, Goal::MachineAtMost(30.0));
         voter.process.advance(Duration::from_secs(60));
-        self.note("memory: MiB", allocated_bytes().saturating_sub(before) as f64 / f64::from(1 << 20), Goal::None);
+        self.note(
+            "memory: MiB",
+            allocated_bytes().saturating_sub(before) as f64 / f64::from(1 << 20),
+            Goal::None,
+        );
         let (percent, traffic) = self.disk.measure(|| self.idle_percent(&voter));
         self.note("idle: percent of a core", percent?, Goal::MachineAtMost(2.0));
         self.note("idle: bytes read or written", traffic.passed_bytes as f64, Goal::AtMost(0.0));
@@ -162,12 +171,20 @@ impl DisksModel<'_> {
 
         let queued = self.files / 200 + 1;
         let seconds = self.write_and_move(&voter, self.files..self.files + queued)?;
-        self.note("move: ms for each of many files", 1e3 * seconds / queued as f64, Goal::MachineAtMost(20.0));
+        self.note(
+            "move: ms for each of many files",
+            1e3 * seconds / queued as f64,
+            Goal::MachineAtMost(20.0),
+        );
         let mut seconds = 0.0;
         for number in (self.files + queued..).take(SINGLE_FILES as usize) {
             seconds += self.write_and_move(&voter, number..number + 1)?;
         }
-        self.note("move: ms for a single file", 1e3 * seconds / SINGLE_FILES as f64, Goal::MachineAtMost(20.0));
+        self.note(
+            "move: ms for a single file",
+            1e3 * seconds / SINGLE_FILES as f64,
+            Goal::MachineAtMost(20.0),
+        );
         voter.store.close()
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kv_vfs::{DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, Space, Vfs, forward};
 use parking_lot::Mutex;
@@ -34,13 +35,20 @@ enum CallKind {
 }
 
 /// Function that is called before each call that may succeed. Gets true if the call changes the disk.
-pub(super) type CallObserver = Arc<dyn Fn(bool) + Send + Sync>;
+type CallObserver = Arc<dyn Fn(bool) + Send + Sync>;
+
+/// Receivers of the calls that pass the gates of one shelf.
+#[derive(Default)]
+pub(super) struct CallRecords {
+    pub observer: Mutex<Option<CallObserver>>,
+    pub created_files: AtomicUsize,
+}
 
 /// Decides which calls pass.
 #[derive(Default)]
 pub(super) struct DiskGate {
     pub condition: Mutex<DiskCondition>,
-    pub observer: Arc<Mutex<Option<CallObserver>>>,
+    pub records: Arc<CallRecords>,
     /// Creation time of all files, which tells disks apart.
     pub born_ns: Option<u64>,
 }
@@ -55,7 +63,7 @@ impl DiskGate {
             | (DiskCondition::FailsSyncs, CallKind::Sync) => return Err(Errno::IO.into()),
             _ => {}
         }
-        let observer = self.observer.lock().clone();
+        let observer = self.records.observer.lock().clone();
         if let Some(observer) = observer {
             observer(kind != CallKind::Read);
         }
@@ -95,6 +103,7 @@ impl BehindGate<dyn Vfs> {
 impl Vfs for BehindGate<dyn Vfs> {
     fn create(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
         self.gate.pass(CallKind::Write)?;
+        self.gate.records.created_files.fetch_add(1, Ordering::Relaxed);
         Ok(self.wrap(self.inner.create(path, mode)?))
     }
 

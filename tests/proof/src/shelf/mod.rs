@@ -7,6 +7,7 @@ mod gate;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use kv_lsm::cold::home_name;
 use kv_manifest::names;
@@ -14,7 +15,7 @@ use kv_vfs::{MemVfs, MountVfs, Survival, Vfs};
 use parking_lot::Mutex;
 
 pub use self::gate::DiskCondition;
-use self::gate::{BehindGate, CallObserver, DiskGate};
+use self::gate::{BehindGate, CallRecords, DiskGate};
 use crate::crash::survivals;
 use crate::dice::Dice;
 
@@ -35,7 +36,7 @@ struct ShelfState {
     mounts: Option<MountVfs>,
     /// Gate of its data directory, if that ends with the process.
     data_gate: Option<Arc<DiskGate>>,
-    observer: Arc<Mutex<Option<CallObserver>>>,
+    records: Arc<CallRecords>,
     dice: Dice,
 }
 
@@ -62,8 +63,8 @@ impl DiskShelf {
         for bay in 0..bays.len() {
             below.create_dir_all(Path::new(&format!("/d{bay}"))).unwrap();
         }
-        let observer = Arc::default();
-        Self(Arc::new(Mutex::new(ShelfState { bays, below, mounts: None, data_gate: None, observer, dice })))
+        let records = Arc::default();
+        Self(Arc::new(Mutex::new(ShelfState { bays, below, mounts: None, data_gate: None, records, dice })))
     }
 
     /// Returns the mount point of a bay.
@@ -141,7 +142,8 @@ impl DiskShelf {
         let copy = {
             let state = &mut *self.0.lock();
             state.assert_mount_points_are_empty();
-            let bays = state.bays.iter().map(|bay| DiskBay { disk: bay.disk.kill_clone(), gate: None, ..*bay });
+            let bays =
+                state.bays.iter().map(|bay| DiskBay { disk: bay.disk.kill_clone(), gate: None, ..*bay });
             Self::with(bays.collect(), Dice(state.dice.below(1 << 31)))
         };
         copy.lose_power();
@@ -150,7 +152,7 @@ impl DiskShelf {
 
     /// Calls `observer` before each call of a disk, with true if that changes the disk.
     pub fn observe(&self, observer: impl Fn(bool) + Send + Sync + 'static) {
-        *self.0.lock().observer.lock() = Some(Arc::new(observer));
+        *self.0.lock().records.observer.lock() = Some(Arc::new(observer));
     }
 
     /// Takes a disk away, which may lose its unsynced changes. Its open files fail.
@@ -208,6 +210,12 @@ impl DiskShelf {
 
     fn disk(&self, bay: usize) -> MemVfs {
         self.0.lock().bays[bay].disk.clone()
+    }
+
+    /// Returns the number of files that processes have created on these disks.
+    #[must_use]
+    pub fn created_files(&self) -> usize {
+        self.0.lock().records.created_files.load(Ordering::Relaxed)
     }
 
     /// Returns true if a disk has neither a file nor a directory.
@@ -284,9 +292,11 @@ impl ShelfState {
     /// Lets the running process use a disk, if that is mounted.
     fn connect(&mut self, number: usize) {
         let bay = &mut self.bays[number];
-        let Some(mounts) = self.mounts.as_ref().filter(|_| bay.is_mounted && bay.gate.is_none()) else { return };
+        let Some(mounts) = self.mounts.as_ref().filter(|_| bay.is_mounted && bay.gate.is_none()) else {
+            return;
+        };
         let condition = Mutex::new(bay.condition);
-        let gate = Arc::new(DiskGate { condition, observer: self.observer.clone(), born_ns: Some(bay.serial) });
+        let gate = Arc::new(DiskGate { condition, records: self.records.clone(), born_ns: Some(bay.serial) });
         let inner: Arc<dyn Vfs> = Arc::new(bay.disk.clone());
         mounts.mount(DiskShelf::path(number), Arc::new(BehindGate { inner, gate: gate.clone() }));
         bay.gate = Some(gate);

@@ -10,7 +10,7 @@ use kv_proof::coverage::Coverage;
 use kv_proof::crash::Subject;
 use kv_proof::dice::{Dice, INCOMPRESSIBLE};
 use kv_proof::node::Node;
-use kv_proof::world::TestProcess;
+use kv_proof::world::{ColdTarget, TestProcess};
 use kv_vfs::{MemObjects, MemVfs, OBJECT_PART_BYTES, ObjectError, ObjectErrorKind, Objects, Patience, Vfs};
 
 use super::{number_from_env, prove};
@@ -270,7 +270,7 @@ impl<S: Subject> Subject for Encrypted<S> {
 #[test]
 #[ignore = "opens thousands of disks: `.ci/long` runs it"]
 fn no_crash_in_a_move_recall_collection_or_deletion_loses_a_value_or_leaves_an_object() {
-    prove(Encrypted(ColdWorkload { marks_requests: true }), 11);
+    prove(Encrypted(ColdWorkload { marks_requests: true, target: ColdTarget::Objects }), 11);
 }
 
 #[test]

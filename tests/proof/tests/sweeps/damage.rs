@@ -24,5 +24,10 @@ fn damage_never_becomes_a_wrong_answer_with_value_disks() {
     let tally = sweep(subject, &[1, 2, 3, 4]);
     eprintln!("{tally}");
     assert_eq!(tally.coverage.failures(), [""; 0]);
-    tally.coverage.require(&["flips in a cold value, healed", "a restore that repairs", "a repair", "a backup"]);
+    tally.coverage.require(&[
+        "flips in a cold value, healed",
+        "a restore that repairs",
+        "a repair",
+        "a backup",
+    ]);
 }

@@ -17,6 +17,7 @@ use crate::net::{Host, Net};
 use crate::rng::Rng;
 use crate::settings::{COLD_KEYS, OBJECTS, OF_SCENARIO, addresses};
 use crate::trace::note;
+use crate::value_disks::used_objects;
 use crate::values::{self, ValueId};
 use crate::workload::{ALL_EXPIRED_AFTER, CLIENT_HOSTS, SharedHistory, User};
 use crate::{check, faults, operator};
@@ -159,12 +160,6 @@ fn disturb(objects: &MemObjects, rng: &Rng) -> bool {
 
 fn stores(cluster: &Cluster) -> Vec<Arc<Store>> {
     cluster.running().lock().values().map(|node| node.store.clone()).collect()
-}
-
-/// Returns the names of the objects that a store uses.
-#[expect(clippy::expect_used, reason = "the simulation fails if a healed node does")]
-fn used_objects(store: &Store) -> Vec<String> {
-    store.cold_report().expect("a report").into_iter().filter_map(|verdict| verdict.object).collect()
 }
 
 /// Loses or damages an object of one node. Clients notice nothing, and the node replaces the file with the values of

@@ -4,6 +4,7 @@ mod bit_rot;
 mod bootstrap;
 mod cold;
 mod damage;
+mod disks;
 mod lease;
 mod once;
 mod outcomes;
@@ -30,7 +31,7 @@ use crate::{check, clocks, settings, trace};
 type Run = fn(u64) -> LocalBoxFuture<'static, ()>;
 
 /// Flags that choose another scenario than [`random_faults`].
-const RUNS: [(&str, Run); 21] = [
+const RUNS: [(&str, Run); 22] = [
     ("--kill-leader", |seed| compare_after_kill(seed).boxed_local()),
     ("--cut-off-leader", |seed| lease::cut_off_a_leader(seed).boxed_local()),
     ("--hold-lock", |seed| clocks::hold_a_lock(seed).boxed_local()),
@@ -57,6 +58,7 @@ const RUNS: [(&str, Run); 21] = [
     ("--flip-bits", |seed| bit_rot::flip_bits(seed).map(|files| println!("damaged={files}")).boxed_local()),
     ("--damage", |seed| damage::flip_bits_under_entries(seed).map(|tally| println!("{tally}")).boxed_local()),
     ("--cold", |seed| cold::use_object_store(seed).boxed_local()),
+    ("--disks", |seed| disks::strike_value_disks(seed).boxed_local()),
     ("--ranges", |seed| ranges::move_under_faults(seed).boxed_local()),
     ("--weeks", |seed| weeks::run(seed).boxed_local()),
     ("--two-sites", |seed| sites::write_through_a_tunnel(seed).boxed_local()),

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use kv_client::{Client, NodeStatus};
-use kv_lsm::Store;
+use kv_client::{Bytes, Client, NodeStatus};
 use kv_lsm::gc::{Eligibility, file_usage};
+use kv_lsm::{ScanRange, Store};
+use kv_proof::shelf::DiskShelf;
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
 use kv_tests::{metric, wait};
@@ -26,6 +27,7 @@ use crate::faults::{self, Fault};
 use crate::net::Host;
 use crate::rng::Rng;
 use crate::settings::{NodeSettings, OBJECTS};
+use crate::value_disks::{DiskOperator, objects_with};
 use crate::{check, operator};
 
 /// Nodes whose clocks are right. While they run, the invariants of Raft and of the data directories are checked.
@@ -79,6 +81,20 @@ impl SimulatedCluster {
     #[must_use]
     pub fn with_objects(self) -> Self {
         OBJECTS.get_or_init(MemObjects::new);
+        self
+    }
+
+    /// Gives each node so many value disks.
+    #[must_use]
+    pub fn value_disks(mut self, count: usize) -> Self {
+        self.machines.give_value_disks(count);
+        self
+    }
+
+    /// Sets the size of each disk with a data directory.
+    #[must_use]
+    pub fn data_disk_bytes(mut self, bytes: u64) -> Self {
+        self.machines.disk_bytes = Some(bytes);
         self
     }
 
@@ -231,6 +247,30 @@ impl SimulatedCluster {
     /// Returns the disk of a node, to fill, copy or damage it.
     pub fn disk(&mut self, id: Host) -> &Disk {
         self.machines.disk(id)
+    }
+
+    /// Returns the value disks of a node, to unmount, fail or replace them.
+    #[must_use]
+    pub fn shelf(&self, id: Host) -> DiskShelf {
+        self.machines.shelf(id)
+    }
+
+    /// Returns the commands for the value disks of a node.
+    #[must_use]
+    pub fn disks_of(&self, id: Host) -> DiskOperator {
+        DiskOperator(self.client().admin().on(self.address(id)))
+    }
+
+    /// Returns the keys whose values a running node has on one value disk, at least in part.
+    #[must_use]
+    pub fn keys_on_disk(&self, id: Host, bay: usize) -> BTreeSet<Bytes> {
+        let store = self.store(id);
+        let state = store.state();
+        let objects = self.shelf(id).objects(bay);
+        let items =
+            store.scan(ScanRange::default()).expect("a scan").map(|item| item.expect("intact tables"));
+        let on_disk = items.filter(|item| objects_with(&state, item).iter().any(|it| objects.contains(it)));
+        on_disk.map(|item| item.key).collect()
     }
 
     /// Checks the directory of a node that does not run, as `kvadmin check` does.
