@@ -139,7 +139,7 @@ async fn read_versions(client: &Client, key: &str, versions: &[(u64, Bytes)]) ->
 
 /// Returns true if a node has all these versions, and no fault has hit one of their objects.
 fn has_key(id: Host, store: &Store, key: &str, versions: &[(u64, Bytes)], struck: &StruckObjects) -> bool {
-    let newest = store.find(key.as_bytes()).expect("intact tables");
+    let newest = store.find(&key.to_owned().into()).expect("intact tables");
     let Some(newest) =
         newest.filter(|item| versions.last().is_some_and(|(revision, _)| *revision == item.revision))
     else {
