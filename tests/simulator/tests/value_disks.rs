@@ -68,8 +68,8 @@ fn fullest_disk(cluster: &SimulatedCluster, id: u64) -> usize {
     cluster.shelf(id).by_objects()[0]
 }
 
-fn terms(cluster: &SimulatedCluster) -> [u64; 3] {
-    IDS.map(|id| cluster.status_of(id).term)
+fn terms(cluster: &SimulatedCluster) -> Vec<u64> {
+    IDS.map(|id| cluster.status_of(id).term).collect()
 }
 
 fn missing_files(cluster: &SimulatedCluster, id: u64) -> u64 {
@@ -226,11 +226,12 @@ fn each_node_loses_a_disk_and_each_value_that_one_has_is_read_and_refilled() {
     simulate(async |world| {
         let cluster = filled(nodes_with_disks(&world)).await;
         // All nodes lose the first key.
-        let bays = IDS.map(|id| (0..DISKS).find(|bay| keys_on(&cluster, id, *bay).contains(&0)).unwrap());
-        let lost: Vec<_> = IDS.into_iter().zip(bays).map(|(id, bay)| keys_on(&cluster, id, bay)).collect();
+        let with_first_key = |id| (0..DISKS).find(|bay| keys_on(&cluster, id, *bay).contains(&0)).unwrap();
+        let disks: Vec<(u64, usize)> = IDS.map(|id| (id, with_first_key(id))).collect();
+        let lost: Vec<_> = disks.iter().map(|(id, bay)| keys_on(&cluster, *id, *bay)).collect();
         let copies = |number: &u64| lost.iter().filter(|lost| !lost.contains(number)).count();
         assert!((0..KEYS).any(|number| copies(&number) == 1), "no value has a single copy: {lost:?}");
-        join_all(IDS.into_iter().zip(bays).map(|(id, bay)| replace(&cluster, id, bay))).await;
+        join_all(disks.into_iter().map(|(id, bay)| replace(&cluster, id, bay))).await;
         let client = cluster.client();
         read(&client, (0..KEYS).filter(|number| copies(number) > 0)).await;
         for number in (0..KEYS).filter(|number| copies(number) == 0) {
