@@ -77,7 +77,7 @@ enum Command {
         #[arg(long, conflicts_with = "versions")]
         history: bool,
     },
-    /// Measures a store with the cold files of 100 TB on value disks. Needs a release build, and 4 GB of temporary space.
+    /// Measures a store with the cold files of 100 TB on value disks. Needs a release build, and 7 GB of temporary space.
     ScaleDisks {
         /// Number of cold files.
         #[arg(long, default_value_t = value_disks::FILES)]

@@ -225,9 +225,10 @@ fn lost_disk_costs_its_live_bytes_and_its_node_confirms_writes() {
 fn each_node_loses_a_disk_and_each_value_that_one_has_is_read_and_refilled() {
     simulate(async |world| {
         let cluster = filled(nodes_with_disks(&world)).await;
-        // All nodes lose the first key.
-        let with_first_key = |id| (0..DISKS).find(|bay| keys_on(&cluster, id, *bay).contains(&0)).unwrap();
-        let disks: Vec<(u64, usize)> = IDS.map(|id| (id, with_first_key(id))).collect();
+        // All nodes lose one key.
+        let with_that_key =
+            |id| (0..DISKS).find(|bay| keys_on(&cluster, id, *bay).contains(&(KEYS / 2))).unwrap();
+        let disks: Vec<(u64, usize)> = IDS.map(|id| (id, with_that_key(id))).collect();
         let lost: Vec<_> = disks.iter().map(|(id, bay)| keys_on(&cluster, *id, *bay)).collect();
         let copies = |number: &u64| lost.iter().filter(|lost| !lost.contains(number)).count();
         assert!((0..KEYS).any(|number| copies(&number) == 1), "no value has a single copy: {lost:?}");

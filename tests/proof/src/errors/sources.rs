@@ -34,8 +34,10 @@ const CALLS: [&str; 19] = [
 
 /// Files that are not searched: tests, and code that only offline tools use. These tools write nothing, or
 /// only to a new directory. `lsm/tests/repair` tests failures during a repair, and `lsm/tests/snapshot/fork.rs`
-/// those during the first start of a copy.
-const NOT_SEARCHED: [&str; 12] = [
+/// those during the first start of a copy. A failure of a value disk stops no store: `lsm/tests/disks/faults.rs` tests
+/// these.
+const NOT_SEARCHED: [&str; 13] = [
+    "lsm/src/cold/disks/",
     "lsm/src/fork.rs",
     "/tests/",
     "tests.rs",
@@ -51,7 +53,7 @@ const NOT_SEARCHED: [&str; 12] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 43] = [
+const EXPLAINED: [(&str, &str); 45] = [
     // A direct read of a value above 256 KiB. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs`.
     ("vlog/src/read/segment_file.rs", "file.read_at(out, range.start - skipped as u64)"),
     // `stopped_at`, which only repair calls.
@@ -72,6 +74,10 @@ const EXPLAINED: [(&str, &str); 43] = [
     ("lsm/src/store/stats.rs", "vfs.list(dir)?.iter()"),
     // Copies a file after a hard link has failed.
     ("lsm/src/store/checkpoint.rs", "vfs.open_read(&from, IoMode::Buffered)?.len()?"),
+    // Copies the list of value disks, tested in `tests/proof/tests/cold`. An error fails the checkpoint, as for its other files.
+    ("lsm/src/store/checkpoint.rs", "vfs.read_all(&tree.dir.join(names::DISKS)"),
+    // Reads a stub's copy of a footer while the object is missing.
+    ("lsm/src/cold/vfs.rs", "lost(IS_MISSING))?.read_exact_at("),
     // Deletes the new file of a cancelled GC job. An error is only logged, and leaves an orphan.
     ("lsm/src/gc/job.rs", "self.shared.tree.vfs.remove(&path)"),
     // Copy that recovery makes without direct I/O, tested in `vlog/src/tests/durable_tail.rs`.

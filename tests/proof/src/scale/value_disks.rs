@@ -26,8 +26,8 @@ use crate::world::TestProcess;
 /// Number of cold files of 100 TB.
 pub const FILES: u64 = 200_000;
 const DISKS: usize = 12;
-/// With its headers, a value nearly fills one block. So GC gains nothing from its file.
-const VALUE_BYTES: usize = 3_900;
+/// With its headers, a value nearly fills two blocks. With one, a merge of files would free all that they take.
+const VALUE_BYTES: usize = 7_900;
 /// Number of files that are written before they move, while the store is loaded.
 const LOADED_AT_ONCE: u64 = 5_000;
 /// Interval at which a node asks for the state of its disks.
@@ -87,8 +87,14 @@ impl DisksModel<'_> {
         let scaled = scaled_options();
         let options = Options {
             cold: ColdOptions { disk_percent: 0, value_bytes_min: 0, ..on_disks },
-            // The headers of these short files would count as garbage.
-            gc: GcOptions { automatic: !is_loading, garbage_ratio_min: 0.99, ..scaled.gc.clone() },
+            // GC plans as usual, but must not take the headers of these short files for garbage.
+            gc: GcOptions {
+                automatic: !is_loading,
+                garbage_ratio_min: 0.99,
+                idle_bytes: 1 << 50,
+                space_floor_bytes: 1 << 50,
+                ..scaled.gc.clone()
+            },
             log_flush_bytes_max: 1 << 30,
             recycled_bytes_max: 0,
             ..scaled
@@ -111,8 +117,7 @@ impl DisksModel<'_> {
 
     /// Writes these files, and returns the processor time of their purge and their moves, in seconds.
     fn write_and_move(&self, voter: &SoleVoter, numbers: Range<u64>) -> Result<f64, StoreError> {
-        let set = set_of(&voter.store);
-        let objects = || set.disks().iter().map(|disk| disk.objects).sum::<u64>();
+        let objects = || voter.store.cold_status().counters.moved_files;
         let goal = objects() + numbers.end - numbers.start;
         self.write(voter, numbers)?;
         let (purged, seconds) = timed(|| {
@@ -167,6 +172,11 @@ impl DisksModel<'_> {
         let (percent, traffic) = self.disk.measure(|| self.idle_percent(&voter));
         self.note("idle: percent of a core", percent?, Goal::MachineAtMost(2.0));
         self.note("idle: bytes read or written", traffic.passed_bytes as f64, Goal::AtMost(0.0));
+        self.note(
+            "collected files",
+            voter.store.cold_status().counters.collected_files as f64,
+            Goal::AtMost(0.0),
+        );
         self.note("missing files", cold::missing(&voter.store).files as f64, Goal::AtMost(0.0));
 
         let queued = self.files / 200 + 1;

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use kv_lsm::cold::home_name;
 use kv_manifest::names;
-use kv_vfs::{MemVfs, MountVfs, Survival, Vfs};
+use kv_vfs::{MemVfs, MountVfs, OpKind, Survival, Vfs};
 use parking_lot::Mutex;
 
 pub use self::gate::DiskCondition;
@@ -331,7 +331,9 @@ impl ShelfState {
     }
 
     fn assert_mount_points_are_empty(&self) {
-        let changes = &self.below.log()[self.bays.len()..];
+        let mut changes = self.below.log().split_off(self.bays.len());
+        // A new home syncs the name of its mount point, too. That changes nothing.
+        changes.retain(|op| op.kind != OpKind::SyncDir);
         assert!(changes.is_empty(), "a process has written below an empty mount point: {changes:?}");
     }
 }
