@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use kv_api::disks::{NodeDisks, states};
-use kv_client::{Client, Error};
+use kv_client::Client;
 use kv_lsm::cold;
 use kv_lsm::gc::GcOptions;
 use kv_proof::shelf::DiskCondition;
@@ -236,8 +236,9 @@ fn each_node_loses_a_disk_and_each_value_that_one_has_is_read_and_refilled() {
         let client = cluster.client();
         read(&client, (0..KEYS).filter(|number| copies(number) > 0)).await;
         for number in (0..KEYS).filter(|number| copies(number) == 0) {
-            let failed = client.with_deadline(Duration::from_secs(3)).get(key(number)).await;
-            assert!(matches!(failed, Err(Error::Corrupt(_))), "{:?}", failed.map(drop));
+            let failed = client.with_deadline(Duration::from_secs(1)).get(key(number)).await;
+            let why = failed.map(drop).unwrap_err().to_string();
+            assert!(why.contains("no other node has sent a copy"), "{why}");
             // The file of a lost value is written anew only once its key is.
             client.put(key(number), value(number)).await.unwrap();
         }

@@ -199,7 +199,9 @@ impl<'a> FaultRun<'a> {
         let is_lost = matches!(&error, StoreError::Io(error) if is_bad_sector(error));
         let is_read = matches!(step, ColdStep::RecallAll) && error.to_string().contains("still uses");
         let is_refused = matches!((step, &error), (ColdStep::Disk(..), StoreError::Invalid(_)));
-        let is_of_store = error.object_error().is_some() || is_lost || is_refused;
+        // On a value disk, a flipped bit shows as in a local file.
+        let is_flipped = error.is_damage() && self.has_disks() && self.loses_objects;
+        let is_of_store = error.object_error().is_some() || is_lost || is_refused || is_flipped;
         assert!(is_read || is_of_store && self.may_fail(step), "{error}");
         self.coverage.note("steps refused by the store");
         if matches!(step, ColdStep::Copy | ColdStep::Install) {

@@ -76,7 +76,7 @@ const EXPLAINED: [(&str, &str); 45] = [
     ("lsm/src/store/checkpoint.rs", "vfs.open_read(&from, IoMode::Buffered)?.len()?"),
     // Copies the list of value disks, tested in `tests/proof/tests/cold`. An error fails the checkpoint, as for its other files.
     ("lsm/src/store/checkpoint.rs", "vfs.read_all(&tree.dir.join(names::DISKS)"),
-    // Reads a stub's copy of a footer while the object is missing.
+    // Reads from a value disk of a directory that is not open, which only offline tools do.
     ("lsm/src/cold/vfs.rs", "lost(IS_MISSING))?.read_exact_at("),
     // Deletes the new file of a cancelled GC job. An error is only logged, and leaves an orphan.
     ("lsm/src/gc/job.rs", "self.shared.tree.vfs.remove(&path)"),

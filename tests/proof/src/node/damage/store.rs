@@ -195,6 +195,9 @@ impl<'a> DamagedStore<'a> {
                     return Ok(());
                 }
             }
+            self.trial.trace(|| {
+                format!("  after round {round} of a healing, these are lost: {:?}", self.store.lost_values())
+            });
             if round >= ROUNDS / 2 {
                 self.wait_long();
             }
