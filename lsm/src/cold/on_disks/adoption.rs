@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use kv_vfs::{ObjectError, Objects};
 
-use crate::cold::DiskSet;
 use crate::cold::access::if_found;
 use crate::cold::homes::{ColdHold, holds_folder};
 use crate::cold::state::ColdState;
 use crate::cold::stub::{Stub, home_name, object_name};
+use crate::cold::{DiskSet, DiskState};
 
-/// Copies the objects of these stubs from `old_home`. Returns those that the next start must try again, because their disk
-/// is absent or has failed. Their stubs keep the old home, and a hold there names them.
+/// Copies the objects of these stubs from `old_home`. Returns those that the next start must try again, because a disk
+/// that is not in use may have them. Their stubs keep the old home, and a hold there names them.
 pub(in crate::cold) fn copy_objects_on_disks(
     cold: &ColdState,
     disks: &DiskSet,
@@ -24,6 +24,8 @@ pub(in crate::cold) fn copy_objects_on_disks(
     let mut failure = hold.write(objects, old_home).err();
     let mut postponed = BTreeSet::new();
     let mut missing = 0;
+    // Even a retired disk may have them: it may have been added again, and have got them, after a checkpoint was made.
+    let are_all_in_use = || disks.disks().iter().all(|disk| disk.state == DiskState::InUse);
     let linked = disks.link_from(old_home, &hold.objects);
     for object in hold.objects.iter().filter(|object| !linked.contains(*object)) {
         let from = object_name(old_home, *object);
@@ -34,7 +36,7 @@ pub(in crate::cold) fn copy_objects_on_disks(
         };
         match is_copied() {
             Ok(true) => continue,
-            Ok(false) if !disks.is_any_absent() => {}
+            Ok(false) if are_all_in_use() => {}
             not_yet => {
                 failure = not_yet.err().or(failure);
                 postponed.insert(*object);
