@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState};
+use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, home_name};
 use kv_lsm::{Store, StoreError};
 
 use super::driver::ColdNode;
@@ -58,12 +58,10 @@ pub fn set_of(store: &Store) -> Arc<DiskSet> {
     store.options().cold.disks.clone().expect("the store has value disks")
 }
 
-/// Runs `disk add` for each disk that is not in use. Returns true if there was one.
-pub(super) fn add_unused_disks(set: &DiskSet) -> Result<bool, StoreError> {
-    let mut disks = set.disks();
-    disks.retain(|disk| disk.state != DiskState::InUse);
-    disks.iter().try_for_each(|disk| set.add(&disk.path))?;
-    Ok(!disks.is_empty())
+/// Runs `disk add` for each disk that is not in use, and returns the results.
+pub(super) fn add_unused_disks(set: &DiskSet) -> Vec<Result<(), StoreError>> {
+    let unused = set.disks().into_iter().filter(|disk| disk.state != DiskState::InUse);
+    unused.map(|disk| set.add(&disk.path)).collect()
 }
 
 impl ColdNode {
@@ -108,12 +106,15 @@ impl ColdNode {
         self.process.set_stage("return of disks");
         self.shelf().mend();
         self.process.skip(DiskSetOptions::default().probe_interval);
-        add_unused_disks(&set)?;
+        add_unused_disks(&set).into_iter().collect::<Result<(), _>>()?;
         self.process.run_until_idle();
-        let destroyed = self.process.known().destroyed_objects.clone();
+        let known = self.process.known().clone();
         for name in self.store.cold_status().lost_objects {
-            let is_destroyed = destroyed.contains(&object_number(&name).unwrap());
-            assert!(is_destroyed, "{name} is missing: {:?}, {:?}", set.disks(), self.shelf());
+            let is_destroyed = known.destroyed_objects.contains(&object_number(&name).unwrap());
+            // A copy adopts the objects of a disk that has returned only at its next start.
+            let awaits_start =
+                !name.starts_with(&home_name(known.home)) && self.shelf().all_names().contains(&name);
+            assert!(is_destroyed || awaits_start, "{name} is missing: {:?}", self.shelf());
         }
         self.refill()?;
         self.process.known().has_disk_faults = kv_lsm::cold::missing(&self.store).files > 0;

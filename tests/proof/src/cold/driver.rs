@@ -452,8 +452,8 @@ impl ColdNode {
         let open =
             || open_store(&self.vfs, &self.process, path, &|options| options.cold.home = home).unwrap();
         let mut copy = open();
-        // A disk that was retired at the time of the checkpoint may have its objects by now.
-        if self.process.shelf().is_some() && add_unused_disks(&set_of(&copy)).unwrap() {
+        // A disk that was retired at the time of the checkpoint may have its objects by now. A newer one is refused.
+        if self.process.shelf().is_some() && add_unused_disks(&set_of(&copy)).iter().any(Result::is_ok) {
             copy.stop();
             copy = open();
         }
