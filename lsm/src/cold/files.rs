@@ -355,7 +355,8 @@ impl ColdFiles {
             return stub_file.read_exact_at(buf, in_stub).map(|()| buf.len());
         }
         if let Some(read) = DiskRead::of(self, file, stub) {
-            return read.fill(buf, offset, mode).map(|()| buf.len());
+            let read_object = |part: &mut [u8]| read.fill(part, offset, mode);
+            return stub.read_with_tail(stub_file, buf, offset, &read_object).map(|()| buf.len());
         }
         let lone_record = record.filter(|record| !file.is_read_in_order(&record.range));
         if let Some(RecordRead { range: whole, is_intact: Some(is_intact) }) = record

@@ -168,6 +168,23 @@ impl Stub {
         range.start.checked_sub(self.tail).map(|in_tail| 2 * BLOCK_BYTES + in_tail)
     }
 
+    /// Fills `buf` with the bytes at `offset`, which is before the tail. `read_object` reads those that the stub lacks.
+    ///
+    /// The tail may have values, which short reads get from the stub. If a long read got them from a damaged object, GC would
+    /// fail for ever on a value that no read lists for healing.
+    pub(super) fn read_with_tail(
+        &self,
+        stub_file: &dyn File,
+        buf: &mut [u8],
+        offset: u64,
+        read_object: &dyn Fn(&mut [u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (before, in_tail) =
+            buf.split_at_mut(self.tail.saturating_sub(offset).min(buf.len() as u64) as usize);
+        read_object(before)?;
+        if in_tail.is_empty() { Ok(()) } else { stub_file.read_exact_at(in_tail, 2 * BLOCK_BYTES) }
+    }
+
     /// Returns the number of chunks in the file. The last one may be short.
     pub(super) fn chunks(&self) -> u64 {
         self.bytes.div_ceil(CHUNK_BYTES)

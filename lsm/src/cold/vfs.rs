@@ -199,7 +199,12 @@ impl OpenColdFile {
 
     /// Reads from the value disk of a directory that is not open; returns `None` for any other read. Gets exactly these bytes, as
     /// from a local file. The checksums of chunks would make a flipped bit cost the neighbours of its value, too.
-    fn read_plain_file(&self, buf: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
+    fn read_plain_file(
+        &self,
+        stub_file: &dyn File,
+        buf: &mut [u8],
+        offset: u64,
+    ) -> io::Result<Option<usize>> {
         let files = &self.files;
         let Some(stub) = self.file.stub.as_ref().ok().filter(|_| files.always_waits) else { return Ok(None) };
         let length = stub.bytes.saturating_sub(offset).min(buf.len() as u64);
@@ -218,7 +223,8 @@ impl OpenColdFile {
             ))
         };
         let (wanted, _) = buf.split_at_mut(length as usize);
-        match opened.ok_or_else(|| lost(IS_MISSING))?.read_exact_at(wanted, offset) {
+        let object = opened.ok_or_else(|| lost(IS_MISSING))?;
+        match stub.read_with_tail(stub_file, wanted, offset, &|part| object.read_exact_at(part, offset)) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(lost("is too short")),
             read => read.map(|()| Some(wanted.len())),
         }
@@ -228,7 +234,7 @@ impl OpenColdFile {
         let is_recalled = || self.file.is_recalled.load(Ordering::Acquire);
         if !is_recalled() {
             let read = match &self.source {
-                Source::Stub(stub) => match self.read_plain_file(buf, offset).transpose() {
+                Source::Stub(stub) => match self.read_plain_file(&**stub, buf, offset).transpose() {
                     Some(read) => read,
                     None => self.files.read(&self.file, &**stub, buf, offset, record, self.mode),
                 },
