@@ -106,7 +106,9 @@ impl ColdNode {
         self.process.set_stage("return of disks");
         self.shelf().mend();
         self.process.skip(DiskSetOptions::default().probe_interval);
-        add_unused_disks(&set).into_iter().collect::<Result<(), _>>()?;
+        if add_unused_disks(&set).iter().any(Result::is_err) {
+            self.empty_disks_of_originals(&set)?;
+        }
         self.process.run_until_idle();
         let known = self.process.known().clone();
         for name in self.store.cold_status().lost_objects {
@@ -118,6 +120,25 @@ impl ColdNode {
         }
         self.refill()?;
         self.process.known().has_disk_faults = kv_lsm::cold::missing(&self.store).files > 0;
+        Ok(())
+    }
+
+    /// Does what the refusal of a disk says that has only the home of an original. `DISKS` names one home for each path, so a
+    /// copy does not know a disk that was away at its first start, and has returned at another path.
+    fn empty_disks_of_originals(&self, set: &DiskSet) -> Result<(), StoreError> {
+        let shelf = self.shelf();
+        for (bay, disk) in set.disks().into_iter().enumerate() {
+            if disk.state == DiskState::InUse {
+                continue;
+            }
+            let why = set.add(&disk.path).unwrap_err().to_string();
+            let home = self.process.known().home;
+            let has_own = shelf.names(bay).iter().any(|name| name.starts_with(&home_name(home)));
+            assert!(home > 0 && !has_own && why.contains("values of another data directory"), "{why}");
+            self.process.known().lose_objects(&shelf.objects(bay));
+            shelf.replace(bay);
+            set.add(&disk.path)?;
+        }
         Ok(())
     }
 

@@ -53,7 +53,7 @@ const NOT_SEARCHED: [&str; 13] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 45] = [
+const EXPLAINED: [(&str, &str); 46] = [
     // A direct read of a value above 256 KiB. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs`.
     ("vlog/src/read/segment_file.rs", "file.read_at(out, range.start - skipped as u64)"),
     // `stopped_at`, which only repair calls.
@@ -77,7 +77,9 @@ const EXPLAINED: [(&str, &str); 45] = [
     // Copies the list of value disks, tested in `tests/proof/tests/cold`. An error fails the checkpoint, as for its other files.
     ("lsm/src/store/checkpoint.rs", "vfs.read_all(&tree.dir.join(names::DISKS)"),
     // Reads from a value disk of a directory that is not open, which only offline tools do.
-    ("lsm/src/cold/vfs.rs", "lost(IS_MISSING))?.read_exact_at("),
+    ("lsm/src/cold/vfs.rs", "object.read_exact_at(part, offset)"),
+    // The end of a long read from a value disk, tested in `tests/proof/src/node/damage`.
+    ("lsm/src/cold/stub.rs", "stub_file.read_exact_at(in_tail"),
     // Deletes the new file of a cancelled GC job. An error is only logged, and leaves an orphan.
     ("lsm/src/gc/job.rs", "self.shared.tree.vfs.remove(&path)"),
     // Copy that recovery makes without direct I/O, tested in `vlog/src/tests/durable_tail.rs`.

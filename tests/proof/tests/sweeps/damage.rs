@@ -21,6 +21,7 @@ fn damage_never_becomes_a_wrong_answer() {
 #[test]
 fn damage_never_becomes_a_wrong_answer_with_value_disks() {
     let subject = DamagedNode { stops_early: true, has_value_disks: true, ..DamagedNode::default() };
+    // With seed 4, a bit flips in the last block of an object, of which the stub has an intact copy.
     let tally = sweep(subject, &[1, 2, 3, 4]);
     eprintln!("{tally}");
     assert_eq!(tally.coverage.failures(), [""; 0]);
