@@ -191,7 +191,7 @@ fn cold_values_survive_a_failing_object_store() {
     }
 }
 
-/// Catches: a call that fails although a node has its value; an election or an exit because of a value disk; a write below
+/// Catches: a call that fails although a node has its value; an election or an exit because of a value disk. Also a write below
 /// an empty mount point; a refill that never ends; an object that stays for ever.
 #[test]
 fn no_fault_of_value_disks_fails_a_call_or_loses_a_value() {

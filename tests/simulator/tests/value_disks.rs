@@ -219,8 +219,8 @@ fn lost_disk_costs_its_live_bytes_and_its_node_confirms_writes() {
     });
 }
 
-/// Catches: refills that wait for each other; a value that one node has, but that counts as lost; an old or wrong value in
-/// place of one that all nodes have lost.
+/// Catches: refills that wait for each other; a value that one node has, but that counts as lost. Also an old or wrong
+/// value in place of one that all nodes have lost.
 #[test]
 fn each_node_loses_a_disk_and_each_value_that_one_has_is_read_and_refilled() {
     simulate(async |world| {

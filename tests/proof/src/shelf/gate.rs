@@ -28,7 +28,7 @@ pub enum DiskCondition {
 
 /// Kind of a call.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum CallKind {
+enum GateCall {
     Read,
     Write,
     Sync,
@@ -54,18 +54,18 @@ pub(super) struct DiskGate {
 }
 
 impl DiskGate {
-    fn pass(&self, kind: CallKind) -> io::Result<()> {
+    fn pass(&self, kind: GateCall) -> io::Result<()> {
         let condition = *self.condition.lock();
         match (condition, kind) {
             (DiskCondition::Hangs, _) => return Err(ErrorKind::TimedOut.into()),
             (DiskCondition::Dead, _)
-            | (DiskCondition::FailsWrites, CallKind::Write | CallKind::Sync)
-            | (DiskCondition::FailsSyncs, CallKind::Sync) => return Err(Errno::IO.into()),
+            | (DiskCondition::FailsWrites, GateCall::Write | GateCall::Sync)
+            | (DiskCondition::FailsSyncs, GateCall::Sync) => return Err(Errno::IO.into()),
             _ => {}
         }
         let observer = self.records.observer.lock().clone();
         if let Some(observer) = observer {
-            observer(kind != CallKind::Read);
+            observer(kind != GateCall::Read);
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ pub(super) struct BehindGate<T: ?Sized> {
 macro_rules! gated {
     ($($kind:ident $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)+) => {$(
         fn $name(&self, $($arg: $type),*) -> $result {
-            self.gate.pass(CallKind::$kind)?;
+            self.gate.pass(GateCall::$kind)?;
             self.inner.$name($($arg),*)
         }
     )+};
@@ -102,23 +102,23 @@ impl BehindGate<dyn Vfs> {
 
 impl Vfs for BehindGate<dyn Vfs> {
     fn create(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
-        self.gate.pass(CallKind::Write)?;
+        self.gate.pass(GateCall::Write)?;
         self.gate.records.created_files.fetch_add(1, Ordering::Relaxed);
         Ok(self.wrap(self.inner.create(path, mode)?))
     }
 
     fn open(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
-        self.gate.pass(CallKind::Read)?;
+        self.gate.pass(GateCall::Read)?;
         Ok(self.wrap(self.inner.open(path, mode)?))
     }
 
     fn open_read(&self, path: &Path, mode: IoMode) -> io::Result<Arc<dyn File>> {
-        self.gate.pass(CallKind::Read)?;
+        self.gate.pass(GateCall::Read)?;
         Ok(self.wrap(self.inner.open_read(path, mode)?))
     }
 
     fn identity(&self, path: &Path) -> io::Result<FileIdentity> {
-        self.gate.pass(CallKind::Read)?;
+        self.gate.pass(GateCall::Read)?;
         let identity = self.inner.identity(path)?;
         Ok(FileIdentity { born_ns: self.gate.born_ns.or(identity.born_ns), ..identity })
     }

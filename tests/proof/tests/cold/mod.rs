@@ -110,8 +110,8 @@ fn no_fault_of_the_object_store_loses_a_value_or_leaves_an_object() {
     run_faults(ColdTarget::Objects, faults::REQUIRED);
 }
 
-/// Catches: an object that is lost or stays after disks have vanished, failed, retired or changed places; a write below an
-/// empty mount point; a write or a start that fails because of a value disk.
+/// Catches: an object that is lost or stays after disks have vanished, failed, retired or changed places. Also a write
+/// below an empty mount point; a write or a start that fails because of a value disk.
 #[test]
 fn no_fault_of_value_disks_loses_a_value_or_leaves_an_object() {
     run_faults(ColdTarget::ValueDisks, faults::REQUIRED_ON_DISKS);
