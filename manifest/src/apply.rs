@@ -149,9 +149,9 @@ impl<'a> ChangeSetApplier<'a> {
     }
 
     fn set_object(&mut self, object: u128, to: ColdObjectState) -> Result<(), InvalidEdit> {
-        let cold = &mut self.state.cold;
+        let cold = &self.state.cold;
         cold.check(object, to, self.is_first).map_err(|why| InvalidEdit::ColdObject { object, why })?;
-        self.undo.entries.push(Before::Object(object, cold.set(object, to)));
+        self.undo.entries.push(Before::Object(object, self.state.set_object(object, to)));
         if let ColdObjectState::InUse { file } = to {
             self.made_cold.insert(file);
         }
@@ -518,7 +518,7 @@ impl Undo {
             match entry {
                 Before::Table(id, previous) => drop(state.set_table(id, previous.map(|boxed| *boxed))),
                 Before::Segment(id, previous) => drop(state.set_segment(id, previous.map(|boxed| *boxed))),
-                Before::Object(object, previous) => _ = state.cold.set(object, previous),
+                Before::Object(object, previous) => _ = state.set_object(object, previous),
             }
         }
         state.identity = self.identity;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use crate::cold::ColdCatalog;
 use crate::edit::{
-    Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep, TransferMark,
+    ColdObjectState, Identity, LogChecksum, LogPosition, SealedInfo, SegmentRef, TableMeta, TimeStep,
+    TransferMark,
 };
 use crate::key_spaces::KeySpaces;
 
@@ -124,6 +125,19 @@ impl ManifestState {
         self.index.unreferenced.iter().filter_map(|segment| self.segments.get(segment))
     }
 
+    /// Returns the owners of the files that are not cold, ascending by file. Takes no time for the cold ones.
+    #[doc(hidden)]
+    pub fn local_owners(&self) -> impl Iterator<Item = &SegmentMeta> {
+        self.index.local_files.iter().filter_map(|file| self.owner_of(*file))
+    }
+
+    /// Returns the number of segment files that are not cold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local_file_count(&self) -> usize {
+        self.index.local_files.len()
+    }
+
     /// Returns the segments whose values are in this file, including its owner, ascending by id.
     pub fn segments_in(&self, file: u64) -> impl Iterator<Item = &SegmentMeta> {
         self.index.segments_in_file(file).filter_map(|segment| self.segments.get(&segment))
@@ -160,6 +174,7 @@ impl ManifestState {
         } else {
             self.index.unreferenced.remove(&id);
         }
+        let file = segment.as_ref().map(|segment| segment.file);
         let before = match segment {
             Some(segment) => self.segments.insert(id, segment),
             None => self.segments.remove(&id),
@@ -167,8 +182,31 @@ impl ManifestState {
         if let Some(before) = &before {
             let is_still_in_file = self.segments.get(&id).is_some_and(|now| now.file == before.file);
             self.index.remove_segment(before.file, id, is_still_in_file);
+            self.update_local_file(before.file);
+        }
+        if let Some(file) = file {
+            self.update_local_file(file);
         }
         before
+    }
+
+    /// Sets the state of an object, and returns the previous one.
+    pub(crate) fn set_object(&mut self, object: u128, to: ColdObjectState) -> ColdObjectState {
+        let before = self.cold.set(object, to);
+        for state in [before, to] {
+            if let ColdObjectState::InUse { file } = state {
+                self.update_local_file(file);
+            }
+        }
+        before
+    }
+
+    fn update_local_file(&mut self, file: u64) {
+        if self.index.segments_in_file.contains_key(&file) && self.cold.object_of(file).is_none() {
+            self.index.local_files.insert(file);
+        } else {
+            self.index.local_files.remove(&file);
+        }
     }
 }
 
@@ -182,6 +220,8 @@ pub(crate) struct StateIndex {
     files: BTreeMap<u64, u64>,
     /// Segments whose values are in each file.
     segments_in_file: BTreeMap<u64, BTreeSet<u64>>,
+    /// Files that have segments, and no object.
+    local_files: BTreeSet<u64>,
     /// References from tables to each segment; no entry if there are none.
     references: BTreeMap<u64, References>,
     /// Segments of the state that have no entry in `references`.

@@ -25,9 +25,8 @@ impl FileHistories {
         let halvings = u32::from(now >= self.halve_at);
         self.halve_at += halvings * DAY;
         let owners: Vec<(u64, u64)> = manifest.with_state(|state| {
-            let local =
-                state.segments.values().filter(|s| !s.remapped && state.cold.object_of(s.file).is_none());
-            let complete = local.filter(|owner| eligibility(state, owner) == Eligibility::Complete);
+            let complete =
+                state.local_owners().filter(|owner| eligibility(state, owner) == Eligibility::Complete);
             complete.map(|owner| (owner.file, owner.segment)).collect()
         });
         let before = cold.notes.lock().local.clone();

@@ -58,18 +58,9 @@ pub fn file_usage(state: &ManifestState) -> Vec<FileUsage> {
 
 /// Returns [`file_usage`], with each of these parts counted once.
 pub(crate) fn file_usage_with(state: &ManifestState, parts: &CountedParts) -> Vec<FileUsage> {
-    usage_of_some(state, parts, &|_| true)
-}
-
-/// Returns [`file_usage_with`] for the files whose numbers `is_wanted` accepts.
-pub(super) fn usage_of_some(
-    state: &ManifestState,
-    parts: &CountedParts,
-    is_wanted: &dyn Fn(u64) -> bool,
-) -> Vec<FileUsage> {
     debug_assert_eq!(state.live_bytes(), recounted_live_bytes(state), "references were counted wrong");
     // The values of a remapped segment are in a file that another segment owns.
-    let owners = state.segments.values().filter(|segment| !segment.remapped && is_wanted(segment.file));
+    let owners = state.segments.values().filter(|segment| !segment.remapped);
     let mut files: Vec<FileUsage> = owners.map(|owner| usage_of(state, parts, owner)).collect();
     files.sort_by_key(|usage| usage.file);
     files

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_manifest::SegmentMeta;
 use kv_vfs::{Clock, Latch, Patience, Space, Step, Worker, WorkerHandle, is_bad_sector, planted_bug};
 
 use super::backlog::GcBacklog;
@@ -19,7 +20,9 @@ use super::job::GcJob;
 use super::parts::CountedParts;
 use super::schedule::{PlanInputs, PlanSchedule};
 use super::state::{GcState, GcStats, PointerRewriter};
-use super::usage::{Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, usage_of_some};
+use super::usage::{
+    Eligibility, FileUsage, ScannedUsage, UsageMismatch, audit, eligibility, file_usage_with, usage_of,
+};
 use crate::cold::access::waiting;
 use crate::cold::on_disks::SetSpace;
 use crate::compaction::value_bytes;
@@ -225,9 +228,12 @@ impl Collector {
     fn update_file_ages(&self) {
         let is_on_disks = self.shared.cold.files.disks.is_some();
         let complete: Vec<u64> = self.shared.manifest.with_state(|state| {
-            let owners = state.segments.values().filter(|segment| !segment.remapped);
+            let owners: &mut dyn Iterator<Item = &SegmentMeta> = if is_on_disks {
+                &mut state.local_owners()
+            } else {
+                &mut state.segments.values().filter(|segment| !segment.remapped)
+            };
             owners
-                .filter(|owner| !is_on_disks || state.cold.object_of(owner.file).is_none())
                 .filter(|owner| eligibility(state, owner) == Eligibility::Complete)
                 .map(|owner| owner.file)
                 .collect()
@@ -587,7 +593,7 @@ impl StoreInner {
 
     pub(crate) fn gc_report(&self, at_least: Priority) -> Result<GcReport, StoreError> {
         let parts = self.count_parts();
-        let files = self.manifest.with_state(|state| usage_of_some(state, &parts, &|_| true));
+        let files = self.manifest.with_state(|state| file_usage_with(state, &parts));
         let live_bytes = files.iter().map(|usage| usage.live_bytes).sum();
         self.gc_report_on(files, live_bytes, at_least)
     }
@@ -597,7 +603,7 @@ impl StoreInner {
         let parts = self.count_parts();
         let files = self
             .manifest
-            .with_state(|state| usage_of_some(state, &parts, &|file| state.cold.object_of(file).is_none()));
+            .with_state(|state| state.local_owners().map(|owner| usage_of(state, &parts, owner)).collect());
         self.gc_report_on(files, self.manifest.live_bytes(), Priority::Normal)
     }
 

@@ -442,6 +442,12 @@ fn check_invariants(state: &ManifestState) {
         assert!(segments_in_file().count() == 1 || owners[0].kind == SegmentKind::Values);
         assert!(segment.sealed.is_some() || !segment.remapped);
     }
+    let is_local =
+        |owner: &&crate::SegmentMeta| !owner.remapped && state.cold.object_of(owner.file).is_none();
+    let mut local: Vec<_> = state.segments.values().filter(is_local).collect();
+    local.sort_by_key(|owner| owner.file);
+    assert_eq!(state.local_file_count(), local.len());
+    assert!(state.local_owners().eq(local));
     // Catches: a table that is moved to another level, and counted twice.
     let references = || state.tables.values().flat_map(|table| &table.refs);
     for segment in 0..7 {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_manifest::LogPosition;
+use kv_manifest::{LogPosition, ManifestState};
 use kv_vfs::{Latch, Step, Worker};
 
 use super::missing::LossWatch;
@@ -17,9 +17,9 @@ use crate::cold::report::live_decisions;
 use crate::error::StoreError;
 use crate::store::StoreInner;
 
-/// Time between two plans after a change, for each segment. A plan only skips the cold ones.
+/// Time between two plans after a change, for each local file. A plan takes no time for the cold ones.
 const PAUSE_AFTER_CHANGE: Duration = Duration::from_micros(10);
-/// The same without a change.
+/// Time between two plans without a change, for each segment.
 const PAUSE_AT_REST: Duration = Duration::from_millis(1);
 /// Maximum time for which a command waits for the running jobs. Their disk may hang.
 const COMMAND_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -123,10 +123,10 @@ impl MovePlanner {
             needs_moves,
             is_nearly_full: space.is_data_nearly_full(),
         });
+        let local_files = store.manifest.with_state(ManifestState::local_file_count);
         let is_due = self.last_plan.as_ref().is_none_or(|last| {
             let waited = now.saturating_sub(last.at);
-            let has_changed =
-                last.inputs != inputs && waited >= pause_for(inputs.segments, PAUSE_AFTER_CHANGE);
+            let has_changed = last.inputs != inputs && waited >= pause_for(local_files, PAUSE_AFTER_CHANGE);
             let lacks_files = needs_moves && !work.queue.has_next(&space, &self.disks);
             lacks_files && (has_changed || last.is_cut && work.queue.is_empty())
                 || waited >= store.tree.options.gc.interval.max(pause_for(inputs.segments, PAUSE_AT_REST))
