@@ -198,7 +198,11 @@ impl ColdState {
         let foreign: Vec<(u64, Stub)> =
             stubs.filter(|(_, stub)| stub.home != home && files.is_enabled()).collect();
         let mut postponed = BTreeSet::new();
-        for old_home in foreign.iter().map(|(_, stub)| stub.home).collect::<BTreeSet<_>>() {
+        let old_homes: BTreeSet<u64> = foreign.iter().map(|(_, stub)| stub.home).collect();
+        if let Some(disks) = &files.disks {
+            old_homes.iter().for_each(|old_home| disks.recognize_home(*old_home));
+        }
+        for old_home in old_homes {
             if planted_bug::is("copy deletes objects of its original") {
                 self.home = old_home;
                 return Ok(());

@@ -289,6 +289,20 @@ fn copy_of_a_directory_links_the_objects_of_its_original() {
     assert!(machine.temporary_files().is_empty());
 }
 
+/// Catches: a running copy that knows the home of its original only at the path where it was recorded.
+#[test]
+fn copy_uses_a_disk_of_its_original_at_any_path() {
+    let machine = DiskMachine::new();
+    drop(machine.filled(20));
+    machine.unmount(1);
+    let set = machine.open_with(DiskSetOptions { home: 0xb2, ..options() });
+    machine.mount(0, 1);
+    machine.mount(1, 0);
+    (0..3).for_each(|_| machine.probe());
+    assert_eq!(states(&set), [InUse; 3]);
+    assert_eq!(machine.copies(), Vec::from_iter(0..20));
+}
+
 /// Catches: a read of the short copy that an interrupted `mv` has left; a second copy that outlives its object.
 #[test]
 fn longest_copy_is_read_and_all_are_deleted() {

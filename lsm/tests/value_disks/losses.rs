@@ -242,6 +242,32 @@ fn copy_starts_without_a_disk_and_adopts_its_objects_later() {
     assert_eq!((missing(&copy.node.store).files, copy.unreadable(0..60)), (0, vec![]));
 }
 
+/// Catches: a copy that takes a disk of its original for a foreign one, once `DISKS` has only the own home.
+#[test]
+fn copy_adopts_a_disk_that_returns_at_another_path() {
+    let machine = Machine::large(2);
+    let process = machine.start();
+    process.put_cold(0..60);
+    let copy_dir = Path::new("/copy");
+    process.node.store.checkpoint(copy_dir).unwrap();
+    process.close();
+    let start_copy = || machine.start_in(World::stepped(machine.mounts.clone()), copy_dir, HOME + 1, |_| {});
+    let mount =
+        |disk: usize, at: usize| machine.mounts.mount(disk_path(at), Arc::new(machine.disks[disk].1.clone()));
+    for at in 0..2 {
+        mount(0, at);
+        machine.unmount(1 - at);
+        let copy = start_copy();
+        copy.pass(2);
+        assert!(missing(&copy.node.store).files > 0);
+        copy.close();
+    }
+    mount(1, 0);
+    let copy = start_copy();
+    copy.pass(2);
+    assert_eq!((missing(&copy.node.store).files, copy.unreadable(0..60)), (0, vec![]));
+}
+
 /// Catches: one worker for all disks; a recall, a backup or a shutdown that waits for a move.
 #[test]
 fn hanging_disk_stops_only_its_own_move() -> Result<(), StoreError> {

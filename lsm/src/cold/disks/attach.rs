@@ -4,6 +4,7 @@
 //! inspect -> create HOME -> sync it and its parent -> lock -> attached -> DISKS (the keeper) -> first upload
 //! ```
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -76,7 +77,8 @@ fn try_attach(group: &DiskGroup, disk: &Arc<ValueDisk>, is_added: bool) -> io::R
     if role == Some(DiskRole::GivenUp) && !is_added {
         return refuse("it was given up");
     }
-    let contents = disk.run(DiskWork::Probe, inspect)?;
+    let former_homes = group.former_homes.lock().clone();
+    let contents = disk.run(DiskWork::Probe, move |access| inspect(access, &former_homes))?;
     disk.facts().is_encrypted = matches!(contents, PathContents::Encrypted);
     let is_new = is_added
         || (role.is_none() && !group.lacks_first_home())
@@ -137,7 +139,7 @@ fn mount_depth(access: &DiskAccess) -> io::Result<usize> {
     Ok(path.ancestors().skip(1).skip_while(is_same).count())
 }
 
-fn inspect(access: &DiskAccess) -> io::Result<PathContents> {
+fn inspect(access: &DiskAccess, former_homes: &BTreeSet<u64>) -> io::Result<PathContents> {
     let vfs = access.vfs();
     let disk = &access.disk;
     let entries = match vfs.list(&disk.path) {
@@ -150,7 +152,7 @@ fn inspect(access: &DiskAccess) -> io::Result<PathContents> {
     // A home may be a symbolic link, which a listing does not show as a directory.
     let has = |name: &str| entries.iter().any(|entry| entry.name == name);
     let has_home = disk.home_dir.file_name().is_some_and(|name| has(&name.to_string_lossy()));
-    let has_former_home = disk.facts().former_home.is_some_and(|home| has(&home_name(home)));
+    let has_former_home = former_homes.iter().any(|home| has(&home_name(*home)));
     if !has_home && !has_former_home {
         return Ok(without_home(disk, &entries));
     }
@@ -168,8 +170,10 @@ fn without_home(disk: &ValueDisk, entries: &[DirEntry]) -> PathContents {
     let path_of = |entry: &DirEntry| disk.path.join(&entry.name).display().to_string();
     if let Some(home) = entries.iter().find(|entry| parse_number(&entry.name, 16).is_some()) {
         return PathContents::Unusable(format!(
-            "it has the values of another data directory: mount the right disk; or, if no node or checkpoint needs \
-             them, delete {} and run `kvadmin disk add`",
+            "it has the values of another data directory: mount the right disk. To use this one beside them, create \
+             the folder {} as the user of the node, and run `kvadmin disk add`. Only if no node, copy or checkpoint \
+             needs them, you may instead delete {}",
+            disk.home_dir.display(),
             path_of(home)
         ));
     }

@@ -41,6 +41,8 @@ pub(super) struct DiskGroup {
     pub are_holds_due: AtomicBool,
     /// Objects that a retirement has copied with zeroes, until the store has taken note.
     pub damaged_copies: Mutex<BTreeSet<u128>>,
+    /// Homes of the originals of a copied data directory. A disk with one of them is ours at any path.
+    pub former_homes: Mutex<BTreeSet<u64>>,
     records: Mutex<DiskRecords>,
     /// See [`DiskRecords::lacks_first_home`]. It is read without a wait for the data directory.
     lacks_first_home: AtomicBool,
@@ -70,6 +72,7 @@ impl DiskGroup {
             };
             disks.push(ValueDisk::new(environment, path, &home_name, facts, threads, changes.clone()));
         }
+        let former_homes = disks.iter().filter_map(|disk| disk.facts().former_home).collect();
         let others = [(&*options.data_dir, "the data directory"), (Path::new("/"), "/")];
         let device_of = |(path, name)| Some((environment.vfs.device(path).ok()??, name));
         Ok(Self {
@@ -85,6 +88,7 @@ impl DiskGroup {
             holds_lock: Mutex::new(()),
             are_holds_due: AtomicBool::new(false),
             damaged_copies: Mutex::default(),
+            former_homes: Mutex::new(former_homes),
             lacks_first_home: AtomicBool::new(records.lacks_first_home()),
             records: Mutex::new(records),
             drawn: AtomicU64::new(0),

@@ -140,6 +140,19 @@ impl DiskSet {
         }
     }
 
+    /// Makes each disk ours that has this home, which stubs name. `DISKS` forgets it when disks change their paths.
+    pub fn recognize_home(&self, home: u64) {
+        if !self.group.former_homes.lock().insert(home) {
+            return;
+        }
+        for (disk, keeper) in self.group.disks.iter().zip(&self.keepers) {
+            let (state, _) = disk.state();
+            if state == DiskState::Absent {
+                keeper.lock().tend();
+            }
+        }
+    }
+
     /// Returns true if the object is on a disk that was given up, and that [`Self::add`] has taken back since. Does no I/O.
     pub(super) fn is_on_reused_disk(&self, object: u128) -> bool {
         self.group.disks.iter().any(|disk| {

@@ -123,8 +123,7 @@ impl ColdNode {
         Ok(())
     }
 
-    /// Does what the refusal of a disk says that has only the home of an original. `DISKS` names one home for each path, so a
-    /// copy does not know a disk that was away at its first start, and has returned at another path.
+    /// Replaces the refused disks. A copy may refuse a disk of its original only if none of its stubs names a home on it.
     fn empty_disks_of_originals(&self, set: &DiskSet) -> Result<(), StoreError> {
         let shelf = self.shelf();
         for (bay, disk) in set.disks().into_iter().enumerate() {
@@ -135,6 +134,11 @@ impl ColdNode {
             let home = self.process.known().home;
             let has_own = shelf.names(bay).iter().any(|name| name.starts_with(&home_name(home)));
             assert!(home > 0 && !has_own && why.contains("values of another data directory"), "{why}");
+            for lost in self.store.cold_status().lost_objects {
+                let (needed_home, _) = lost.split_once('/').unwrap();
+                let has_home = shelf.names(bay).iter().any(|name| name.starts_with(needed_home));
+                assert!(!has_home, "{lost} is missing, but a disk with its home is refused: {why}");
+            }
             self.process.known().lose_objects(&shelf.objects(bay));
             shelf.replace(bay);
             set.add(&disk.path)?;
