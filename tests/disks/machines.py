@@ -19,7 +19,6 @@ from system import GIB, HOST, LOAD_SECONDS_MAX, MIB, Failure, Row, System, progr
 from traffic import Values
 
 FOUR_DISKS = (GIB,) * 4
-DATA_DISK_BYTES = GIB
 FILE_BYTES = 8 * MIB
 # A group keeps so much log, even if no member needs it.
 SPARE_LOG_BYTES = 32 * MIB
@@ -31,10 +30,12 @@ ALL_FILES_MOVE = SMALL_FILES | {"cold.disk_percent": 0}
 class Machines(System):
     """Each node has a data disk, and value disks of these sizes. `with` mounts them, and starts the servers."""
 
+    data_disk_bytes = GIB
+
     def __init__(self, setup: Setup, nodes: int, sizes: Sequence[int] = FOUR_DISKS) -> None:
         super().__init__(nodes, setup.folders)
         self._logs = setup.logs
-        self._data_disks = [Drive(self.data_disk_path(node), DATA_DISK_BYTES) for node in range(nodes)]
+        self._data_disks = [Drive(self.data_disk_path(node), self.data_disk_bytes) for node in range(nodes)]
         self.disks = [
             [Drive(self.path(f"node{node}-disk{number}"), size) for number, size in enumerate(sizes)]
             for node in range(nodes)

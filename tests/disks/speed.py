@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from statistics import median
 
 from disk import drop_from_page_cache
-from machines import ALL_FILES_MOVE, DATA_DISK_BYTES, KvnodeMachines
+from machines import ALL_FILES_MOVE, KvnodeMachines
 from meter import cpu_seconds
 from results import Result, Setup, at_least, at_most
 from stage import store
@@ -18,6 +18,11 @@ STEP_SECONDS = 5
 CACHED_ROUNDS = 7
 
 
+class MachinesForPuts(KvnodeMachines):
+    # On a smaller disk, the reserves and the unflushed log leave too few files that may move.
+    data_disk_bytes = 3 * GIB
+
+
 def limit_all(node: KvnodeMachines) -> None:
     for drive in node.disks[0]:
         node.limit(drive, DISK_BYTES_PER_SECOND)
@@ -27,11 +32,11 @@ def puts_on_slow_disks(setup: Setup) -> Iterator[Result]:
     """The node has default settings. The measurement begins when the data disk can take no more."""
     steps = max(1, round(5 * setup.scale))
     disk_bytes = GIB + steps * STEP_SECONDS * DISK_BYTES_PER_SECOND
-    with KvnodeMachines(setup, 1, {}, [disk_bytes] * 4) as node:
+    with MachinesForPuts(setup, 1, {}, [disk_bytes] * 4) as node:
         # Without S3, whose MD5 would be the limit on a small machine.
         node.key = None
         limit_all(node)
-        store(node, "first", MIB, DATA_DISK_BYTES // MIB)
+        store(node, "first", MIB, node.data_disk_bytes // MIB)
 
         def moved_bytes() -> int:
             return sum(drive.written_bytes() for drive in node.disks[0])
