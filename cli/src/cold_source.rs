@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kv_lsm::cold::DiskSet;
 use kv_lsm::offline::{Problem, StoppedDisks};
@@ -15,6 +16,9 @@ use crate::offline::{environment, failure};
 use crate::progress::message;
 use crate::value_disks::normalized;
 use crate::views::count;
+
+/// Time after which the user learns that a command waits for the value disks.
+const ANNOUNCED_AFTER: Duration = Duration::from_secs(5);
 
 /// Location of the objects of a data directory. Nothing is written there.
 #[derive(Clone, Default)]
@@ -34,10 +38,41 @@ impl ColdSource {
     /// # Errors
     /// The object storage cannot be opened, or the directory cannot be read.
     pub fn of(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
+        let source = Self::on_demand(dir, cold)?;
+        source.ask_disks()?;
+        Ok(source)
+    }
+
+    /// Does [`Self::of`], but touches no value disk until an object is needed.
+    ///
+    /// # Errors
+    /// The object storage cannot be opened.
+    pub fn on_demand(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
         if let Some(objects) = cold_storage::open(cold)? {
             return Ok(Self::Storage(objects));
         }
-        recorded_disks(dir).map_or(Ok(Self::Unknown), |paths| Self::on_disks(dir, paths))
+        let disks = recorded_disks(dir).map(|paths| StoppedDisks::on_demand(&environment().vfs, dir, paths));
+        Ok(disks.map_or(Self::Unknown, Self::Disks))
+    }
+
+    /// Finds out which value disks are present. Says so if that takes long.
+    ///
+    /// # Errors
+    /// The directory or a disk cannot be read.
+    pub fn ask_disks(&self) -> Result<(), Failure> {
+        let Some(disks) = self.disks() else { return Ok(()) };
+        let announce = async {
+            tokio::time::sleep(ANNOUNCED_AFTER).await;
+            message(
+                "waiting for the value disks; if one hangs, unmount it with `umount -l`, and repeat the command",
+            );
+        };
+        let announcing = tokio::runtime::Handle::try_current().map(|runtime| runtime.spawn(announce));
+        let asked = disks.ask();
+        if let Ok(task) = announcing {
+            task.abort();
+        }
+        asked.map_err(|error| failure(kv_lsm::StoreError::Io(error)))
     }
 
     /// Finds the objects of a directory that is repaired. Also reads the disks of the new directory that have its home, so the
@@ -83,7 +118,9 @@ impl ColdSource {
     }
 
     fn on_disks(dir: &Path, paths: Vec<PathBuf>) -> Result<Self, Failure> {
-        Ok(Self::Disks(StoppedDisks::open(&environment().vfs, dir, paths).map_err(failure)?))
+        let source = Self::Disks(StoppedDisks::on_demand(&environment().vfs, dir, paths));
+        source.ask_disks()?;
+        Ok(source)
     }
 
     /// Returns the objects, if their location is known.

@@ -330,6 +330,9 @@ pub struct Uploads {
     /// Delete their parts. A running upload fails, and its key keeps the old value.
     #[arg(long)]
     pub abort: bool,
+    /// Delete the uploads of which `scrub status` names a damaged key.
+    #[arg(long, conflicts_with_all = ["prefix", "idle", "abort"])]
+    pub abort_damaged: bool,
 }
 
 /// Store a directory tree.

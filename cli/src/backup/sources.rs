@@ -2,25 +2,30 @@
 //!
 //! Invariant: the files of all groups are pinned while no move runs. So each key is in the files of exactly one group.
 
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::LocalBoxFuture;
-use futures::future::join_all;
+use futures::future::{Either, LocalBoxFuture, join_all, select};
 use kv_api::admin::{BackupFile, BackupPart, PinnedBackup};
+use kv_api::disks::{NodeDisks, states};
 use kv_api::ranges::{GroupId, SpanSet, StoreStatus};
-use kv_client::{Admin, Cause, Client};
+use kv_client::{Admin, Cause, Client, Error};
 
 use super::{Catalogue, GroupBackup, StoredFile, lease};
 use crate::args::Global;
 use crate::context::{Context, announce_outages};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::groups::waiting::{MoveWait, holding_planner};
 use crate::groups::{self, answers, last_moves, span_text};
+use crate::progress::message;
 
 /// Default deadline of `begin_backup`, in which the node reads the first and last block of each of its files.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Deadline of the calls that release files, whose failure does not end the command.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
+/// Duration of a read after which the node is asked for its value disks.
+const SLOW_READ: Duration = Duration::from_secs(5);
 /// Maximum number of times that the files are pinned.
 const ATTEMPTS: usize = 10;
 
@@ -31,6 +36,8 @@ pub struct BackupSource {
     pinned: PinnedBackup,
     /// Its group, and the keys of this; `None` in a backup of one cluster.
     share: Option<(GroupId, SpanSet)>,
+    /// True once the user was told of a value disk that does not answer.
+    has_named_disk: AtomicBool,
 }
 
 impl BackupSource {
@@ -116,7 +123,7 @@ impl BackupSource {
                 Err(error) if error.cause() == Some(Cause::Moved) => admin.begin_group_backup().await?,
                 pinned => pinned?,
             };
-            Ok(Self { client, node, pinned, share })
+            Ok(Self { client, node, pinned, share, has_named_disk: AtomicBool::new(false) })
         })
     }
 
@@ -154,10 +161,42 @@ impl BackupSource {
     /// # Errors
     /// As [`Self::files`], or the file cannot be read.
     pub async fn read(&self, file: &str, offset: u64, length: u32) -> Result<BackupPart, Failure> {
-        self.admin()
-            .read_backup(self.pinned.backup, file, offset, length)
-            .await
-            .map_err(|error| self.failure(error))
+        let admin = self.admin();
+        let reading = pin!(admin.read_backup(self.pinned.backup, file, offset, length));
+        let error = match select(reading, Box::pin(self.announce_silent_disk())).await {
+            Either::Left((Ok(part), _)) => return Ok(part),
+            Either::Left((Err(error), _)) => error,
+            Either::Right(((), reading)) => match reading.await {
+                Ok(part) => return Ok(part),
+                Err(error) => error,
+            },
+        };
+        if matches!(error, Error::Deadline { .. })
+            && let Some(problem) = Box::pin(self.disk_problem()).await
+        {
+            let why = format!("{error}; {problem}: see `kvadmin disk list`, or back up another node");
+            return Err(Failure::new(Exit::Unreachable, why));
+        }
+        Err(self.failure(error))
+    }
+
+    /// Names a value disk for which a slow read may wait, once in a backup.
+    async fn announce_silent_disk(&self) {
+        tokio::time::sleep(SLOW_READ).await;
+        if let Some(problem) = self.disk_problem().await
+            && !self.has_named_disk.swap(true, Ordering::Relaxed)
+        {
+            message(&format!("the backup waits: {problem}"));
+        }
+    }
+
+    /// Describes a value disk of the node that cannot be read, if the node tells of one.
+    async fn disk_problem(&self) -> Option<String> {
+        let json = self.admin_within(END_TIMEOUT).disks().await.ok()?;
+        let NodeDisks { node_id, disks, .. } = serde_json::from_str(&json).ok()?;
+        let with_state = |state: &str| disks.iter().find(|disk| disk.state == state);
+        let disk = with_state(states::STALLED).or_else(|| with_state(states::ABSENT))?;
+        Some(format!("the value disk {} of node {node_id} is {}", disk.path, disk.state))
     }
 
     /// Lets the node free the files whose names precede `file`.
@@ -203,7 +242,7 @@ impl BackupSource {
         self.client.admin().on(&self.node)
     }
 
-    fn failure(&self, error: kv_client::Error) -> Failure {
+    fn failure(&self, error: Error) -> Failure {
         self.share.iter().fold(error.into(), |failure, (group, _)| failure.of(format!("group {group}")))
     }
 }

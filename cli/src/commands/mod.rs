@@ -84,6 +84,7 @@ fn is_for_one_group(command: &Command) -> bool {
     match command {
         Command::Compact(args) => !args.unfinished_uploads,
         Command::Du(args) => !args.histogram,
+        Command::Uploads(args) => args.abort_damaged,
         Command::Backup(args::Backup::Create { .. } | args::Backup::Run(_) | args::Backup::Forget { .. })
         | Command::Checkpoint(_)
         | Command::Cluster(_)

@@ -1,9 +1,12 @@
 //! `scrub status` and `scrub run`: the damaged files of a running node, and the keys that they concern.
 
+use std::collections::BTreeSet;
+
 use kv_api::admin::{DamagedInterval, DamagedKeys, DamagedVersion, ScrubReport};
 use kv_api::overview::short_size;
 use kv_api::versions::format_id;
 use kv_client::{Admin, Error};
+use kv_vlog::UploadId;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -45,7 +48,8 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
         context.long_request(async |admin: Admin| admin.damaged_keys().await).await?
     };
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
-    lines.dedup();
+    let mut seen = BTreeSet::new();
+    lines.retain(|line| seen.insert(line.clone()));
     match &keys {
         Ok(keys) => lines.extend(key_lines(keys)),
         Err(Error::Protocol { .. }) => {
@@ -53,10 +57,15 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
         }
         Err(error) => lines.push(format!("the node has not named the damaged keys: {error}")),
     }
-    let repaired = if *damaged > 0 && damages.is_empty() { ", all repaired" } else { "" };
+    let found = match (*damaged, damages.is_empty()) {
+        // The count lacks missing files, and damage that a read has met.
+        (0, false) => "but damage remains".into(),
+        (1.., true) => format!("{damaged} damaged, all repaired"),
+        _ => format!("{damaged} damaged"),
+    };
     let since = if run { "" } else { " since its start" };
     lines.push(format!(
-        "node {node_id}: {}, {} verified{since}, {damaged} damaged{repaired}",
+        "node {node_id}: {}, {} verified{since}, {found}",
         count(*files, "file"),
         short_size(*bytes)
     ));
@@ -73,7 +82,15 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
         "the damage is not repaired: no other node has sent this data, the disk is full, or a scan still reads an \
          older state. The log of the node has the reason; see docs/runbook.md",
     );
-    let values = keys.map(|keys| keys.values).unwrap_or_default();
+    let values = keys.map(|keys| keys.values).unwrap_or_default().into_iter();
+    let (of_uploads, values): (Vec<_>, Vec<_>) =
+        values.partition(|value| UploadId::of_key(&value.key).is_some());
+    if !of_uploads.is_empty() {
+        message(
+            "if no node can read a damaged key of an upload, run `kvadmin uploads --abort-damaged` on this node, and then \
+             `kvadmin scrub run`",
+        );
+    }
     if values.iter().any(|value| value.version.is_none()) {
         message("if no node can read a damaged key, write or delete the key, and run `kvadmin scrub run`");
     }

@@ -1,14 +1,16 @@
 //! `uploads`: lists and ends unfinished uploads. Also the part of `compact` that converts objects.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kv_api::multipart::is_multipart;
 use kv_api::overview::short_size;
 use kv_client::{Conversion, Error, Scan, UnfinishedUpload};
+use kv_vlog::UploadId;
 use serde_json::{Value, json};
 
 use crate::context::Context;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::views::count;
@@ -19,6 +21,9 @@ use crate::{args, keys};
 /// # Errors
 /// No leader answers, or the user may not write these keys.
 pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Failure> {
+    if args.abort_damaged {
+        return Box::pin(abort_damaged(context)).await;
+    }
     let client = context.client()?;
     let mut uploads = client.uploads(Scan::prefix(&args.prefix.0)).await.map_err(|error| match error {
         Error::Denied(_) if args.prefix.0.is_empty() => {
@@ -53,6 +58,26 @@ pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Fa
         if args.abort {
             message(&format!("aborted {}", count(uploads.len() as u64, "upload")));
         }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Ends the uploads in which the node knows of damage. It finds them by their hidden keys, because their records may be lost.
+async fn abort_damaged(context: &mut Context) -> Result<Exit, Failure> {
+    let (_, node) = context.chosen_node().await?;
+    let damaged = node.damaged_keys().await.map_err(failure_of_new_call)?;
+    let keys = damaged.values.into_iter().map(|value| value.key);
+    let uploads = BTreeMap::from_iter(keys.filter_map(|key| Some((UploadId::of_key(&key)?.0, key))));
+    let client = context.client()?;
+    for key in uploads.values() {
+        client.end_upload_with(key.clone()).await?;
+    }
+    let aborted = uploads.len() as u64;
+    context.out.result(&json!({ "aborted": aborted }), &format!("aborted {}", count(aborted, "upload")))?;
+    if damaged.withheld > 0 {
+        message("the keys of uploads are not within your prefixes: ask as an administrator without prefixes");
+    } else if !damaged.is_complete {
+        message("more uploads may be damaged: run `kvadmin scrub run`, and repeat this command");
     }
     Ok(Exit::Ok)
 }

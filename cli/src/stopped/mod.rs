@@ -47,7 +47,7 @@ impl StoppedNode {
     pub fn open(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
         require_existing(dir)?;
         let environment = environment();
-        let objects = ColdSource::of(dir, cold)?.objects();
+        let objects = ColdSource::on_demand(dir, cold)?.objects();
         let has_objects = objects.is_some();
         // Unlike the other locks, this one writes no name into the file.
         let lock = environment.vfs.lock_shared(&dir.join(kv_manifest::names::LOCK), "kvadmin").map_err(

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kv_manifest::DirectoryIdentity;
 use kv_manifest::names::{self, FileName};
@@ -24,21 +24,26 @@ use crate::error::StoreError;
 #[derive(Debug)]
 pub struct StoppedDisks {
     vfs: Arc<dyn Vfs>,
+    dir: PathBuf,
+    paths: Vec<PathBuf>,
+    survey: OnceLock<DiskSurvey>,
+}
+
+/// What the disks have answered.
+#[derive(Debug, Default)]
+struct DiskSurvey {
     present: Vec<PathBuf>,
     absent: Vec<PathBuf>,
     absent_files: BTreeSet<u64>,
+    /// The error that has ended the survey. No disk is read then.
+    failure: Option<(ErrorKind, String)>,
 }
 
-impl StoppedDisks {
-    /// Finds out which of these disks have a home of the directory.
-    ///
-    /// # Errors
-    /// The directory cannot be listed, or this user must not read a disk.
-    pub fn open(vfs: &Arc<dyn Vfs>, dir: &Path, paths: Vec<PathBuf>) -> Result<Arc<Self>, StoreError> {
-        let stubs = intact_stubs(&**vfs, dir)?;
-        let homes = homes_of(&**vfs, dir, &stubs);
-        let mut disks =
-            Self { vfs: vfs.clone(), present: Vec::new(), absent: Vec::new(), absent_files: BTreeSet::new() };
+impl DiskSurvey {
+    fn take(vfs: &dyn Vfs, dir: &Path, paths: &[PathBuf]) -> Result<Self, StoreError> {
+        let stubs = intact_stubs(vfs, dir)?;
+        let homes = homes_of(vfs, dir, &stubs);
+        let mut survey = Self::default();
         for path in paths {
             // Without a home, the directory has no object that an empty disk could lack.
             let mut is_present = homes.is_empty();
@@ -48,13 +53,60 @@ impl StoppedDisks {
                     exists => is_present |= exists.unwrap_or(false),
                 }
             }
-            if is_present { &mut disks.present } else { &mut disks.absent }.push(path);
+            if is_present { &mut survey.present } else { &mut survey.absent }.push(path.clone());
         }
-        if !disks.absent.is_empty() {
-            let on_no_disk = stubs.iter().filter(|(_, stub)| disks.disk_of(&stub.object_name()).is_none());
-            disks.absent_files = on_no_disk.map(|(file, _)| *file).collect();
+        if !survey.absent.is_empty() {
+            let on_no_disk =
+                stubs.iter().filter(|(_, stub)| survey.disk_of(vfs, &stub.object_name()).is_none());
+            survey.absent_files = on_no_disk.map(|(file, _)| *file).collect();
         }
-        Ok(Arc::new(disks))
+        Ok(survey)
+    }
+
+    fn disk_of(&self, vfs: &dyn Vfs, name: &str) -> Option<&Path> {
+        let has_object = |disk: &&PathBuf| matches!(vfs.exists(&disk.join(name)), Ok(true));
+        self.present.iter().find(has_object).map(PathBuf::as_path)
+    }
+}
+
+impl StoppedDisks {
+    /// Finds out which of these disks have a home of the directory.
+    ///
+    /// # Errors
+    /// Those of [`Self::ask`].
+    pub fn open(vfs: &Arc<dyn Vfs>, dir: &Path, paths: Vec<PathBuf>) -> Result<Arc<Self>, StoreError> {
+        let disks = Self::on_demand(vfs, dir, paths);
+        disks.ask()?;
+        Ok(disks)
+    }
+
+    /// Does [`Self::open`] at the first use. So a disk that hangs stops no command that needs no object.
+    #[must_use]
+    pub fn on_demand(vfs: &Arc<dyn Vfs>, dir: &Path, paths: Vec<PathBuf>) -> Arc<Self> {
+        Arc::new(Self { vfs: vfs.clone(), dir: dir.into(), paths, survey: OnceLock::new() })
+    }
+
+    /// Asks the disks for the home, unless that was done.
+    ///
+    /// # Errors
+    /// The directory cannot be listed, or this user must not read a disk.
+    pub fn ask(&self) -> io::Result<()> {
+        self.survey().failure.clone().map_or(Ok(()), |(kind, why)| Err(io::Error::new(kind, why)))
+    }
+
+    fn survey(&self) -> &DiskSurvey {
+        self.survey.get_or_init(|| {
+            DiskSurvey::take(&*self.vfs, &self.dir, &self.paths).unwrap_or_else(|error| {
+                let kind = if let StoreError::Io(error) = &error { error.kind() } else { ErrorKind::Other };
+                DiskSurvey { failure: Some((kind, error.to_string())), ..DiskSurvey::default() }
+            })
+        })
+    }
+
+    /// Returns the disks that have the home.
+    fn present(&self) -> Result<&[PathBuf], ObjectError> {
+        self.ask().map_err(|error| failed_read(&self.dir, &error))?;
+        Ok(&self.survey().present)
     }
 
     /// Returns the homes in which a directory has its objects. A copy has those of its original until its first start.
@@ -68,19 +120,19 @@ impl StoppedDisks {
     /// Returns the disks that lack the home.
     #[must_use]
     pub fn absent(&self) -> &[PathBuf] {
-        &self.absent
+        &self.survey().absent
     }
 
     /// Returns the cold files that no present disk has, if a disk is absent.
     #[must_use]
     pub fn absent_files(&self) -> &BTreeSet<u64> {
-        &self.absent_files
+        &self.survey().absent_files
     }
 
     /// Names the absent disks, if there are any.
     #[must_use]
     pub fn absence(&self) -> Option<String> {
-        match &self.absent[..] {
+        match self.absent() {
             [] => None,
             [one] => Some(format!("the value disk {} is absent; is it mounted?", one.display())),
             several => Some(format!("the value disks {} are absent; are they mounted?", listed(several))),
@@ -90,8 +142,7 @@ impl StoppedDisks {
     /// Returns the disk that has an object.
     #[must_use]
     pub fn disk_of(&self, name: &str) -> Option<&Path> {
-        let has_object = |disk: &&PathBuf| matches!(self.vfs.exists(&disk.join(name)), Ok(true));
-        self.present.iter().find(has_object).map(PathBuf::as_path)
+        self.survey().disk_of(&*self.vfs, name)
     }
 
     /// Opens the longest copy, because an interrupted `mv` leaves a short one.
@@ -100,7 +151,7 @@ impl StoppedDisks {
         // A retirement may move the object to a disk that was already asked.
         for _ in 0..2 {
             let mut copies = Vec::new();
-            for path in self.present.iter().map(|disk| disk.join(name)) {
+            for path in self.present()?.iter().map(|disk| disk.join(name)) {
                 match self.vfs.open_read(&path, IoMode::Buffered).and_then(|file| Ok((file.len()?, file))) {
                     Ok(copy) => copies.push(copy),
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -126,7 +177,7 @@ impl StoppedDisks {
 
 impl Objects for StoppedDisks {
     fn url(&self) -> String {
-        listed(&self.present)
+        listed(self.survey.get().map_or(&self.paths, |survey| &survey.present))
     }
 
     fn get(&self, name: &str, range: Range<u64>, _: Patience) -> Result<Vec<u8>, ObjectError> {
@@ -141,7 +192,7 @@ impl Objects for StoppedDisks {
 
     fn list(&self, folder: &str) -> Result<Vec<ObjectEntry>, ObjectError> {
         let mut lengths = BTreeMap::new();
-        for path in self.present.iter().map(|disk| disk.join(folder)) {
+        for path in self.present()?.iter().map(|disk| disk.join(folder)) {
             let entries = match self.vfs.list(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 entries => entries.map_err(|error| failed_read(&path, &error))?,

@@ -69,11 +69,12 @@ pub(crate) fn state_name(disk: &DiskStatus) -> &'static str {
 pub(crate) fn problems(id: u64, address: &str, disks: &[DiskStatus], refill: &RefillStatus) -> Vec<Problem> {
     let of_state = |state: DiskState, kind: &str, what: &str, advice: &str| {
         let found: Vec<&DiskStatus> = disks.iter().filter(|disk| disk.state == state).collect();
-        let first = found.first()?;
+        if found.is_empty() {
+            return None;
+        }
         let described = listed(&found, &|disk| disk.note.clone());
-        let retire = format!("disk retire {}", shell_word(&first.path.to_string_lossy()));
         Some(Problem {
-            command: Some(command(&retire, std::iter::once(address.to_owned()))),
+            command: Some(command("disk list", std::iter::once(address.to_owned()))),
             ..problem_of(id, kind, format!("node {id} {what} {described}. {advice}"))
         })
     };
@@ -81,13 +82,13 @@ pub(crate) fn problems(id: u64, address: &str, disks: &[DiskStatus], refill: &Re
         DiskState::Absent,
         DISK_ABSENT,
         "lacks the value disk",
-        "Mount the disk; or mount a new one, and run `kvadmin disk add PATH`; or give it up",
+        "Mount the disk; or mount a new one, and run `kvadmin disk add PATH`; or give it up with `kvadmin disk retire PATH`",
     );
     let failed = of_state(
         DiskState::Failed,
         DISK_FAILED,
         "cannot write to the value disk",
-        "Remove the cause, and run `kvadmin disk add PATH`; or move its files to the other disks",
+        "Remove the cause, and run `kvadmin disk add PATH`; or move its files to the other disks with `kvadmin disk retire PATH`",
     );
     let missing = refill_summary(refill).filter(|_| refill.missing_files > 0);
     let missing = missing.map(|summary| problem_of(id, REFILL, format!("node {id}: {summary}")));
@@ -112,12 +113,4 @@ fn listed(disks: &[&DiskStatus], remark: &dyn Fn(&DiskStatus) -> Option<String>)
         shown.push(format!("and {} more", disks.len() - PATHS_MAX));
     }
     shown.join(", ")
-}
-
-/// Returns the text so that a shell reads it as one word.
-fn shell_word(text: &str) -> String {
-    if text.chars().all(|letter| letter.is_alphanumeric() || "/._-+:".contains(letter)) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
 }

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use kv_api::disks::{NodeDisks, states};
 use kv_client::Client;
 use kv_lsm::cold;
-use kv_lsm::gc::GcOptions;
+use kv_lsm::gc::{GcOptions, are_most_missing};
 use kv_proof::shelf::DiskCondition;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, next_node, noise, wait};
@@ -271,6 +271,24 @@ fn each_kill_during_a_refill_repeats_at_most_one_file() {
         }
         fetched_bytes += refilled(&cluster, id).await.refill.fetched_bytes;
         assert!(fetched_bytes <= live_bytes * 105 / 100 + 3 * FILE_BYTES, "{fetched_bytes} for {live_bytes}");
+        cluster.stop().await;
+    });
+}
+
+/// Catches: a refill that waits for a further command after a restart, although no disk is absent.
+#[test]
+fn refill_of_most_files_continues_after_a_kill() {
+    simulate(async |world| {
+        let nodes = nodes_with_disks(&world).setting("raft.snapshot_bytes_per_second_max", SLOW_RATE);
+        let mut cluster = filled(nodes).await;
+        let id = next_node(cluster.leader().await);
+        for bay in 0..DISKS {
+            replace(&cluster, id, bay).await;
+        }
+        cluster.kill(id);
+        cluster.launch(id).await;
+        wait().until(async || are_most_missing(&cluster.store(id)), |are_missing| *are_missing).await;
+        refilled(&cluster, id).await;
         cluster.stop().await;
     });
 }

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use kv_client::Client;
+use bytes::Bytes;
+use kv_client::{Client, Multipart};
 use kv_tests::{Cluster, IDS, Launch, Node, files, metric, noise, programs, wait};
 use serde_json::Value;
 
@@ -141,7 +142,7 @@ async fn unmounted_disk_of_a_single_node_is_reported_and_left_alone() {
     let node = machine.launch(&["d1", "d2"]).start();
     let problem = wait_for_problems(&node, &["disk-absent", "refill"]).remove(0);
     assert!(problem["message"].as_str().unwrap().contains(&disk), "{problem}");
-    assert_eq!(problem["command"], format!("kvadmin disk retire {disk} --endpoints {}", node.listen));
+    assert_eq!(problem["command"], format!("kvadmin disk list --endpoints {}", node.listen));
     node.kvadmin(["bench", "--ops=32", "--value-size=64KiB"]).expect_code(0);
     node.kvadmin(["flush"]).expect_code(0);
     assert!(metric(&node.http_get("/metrics").1, "kvnode_missing_bytes") > 0.0);
@@ -281,6 +282,43 @@ async fn loss_of_all_disks_is_not_taken_for_object_storage() {
     let repair = ["repair", &machine.text("data"), "--into", &machine.text("new")];
     kv_tests::kvadmin(&address, repair).expect_code(6);
     assert!(machine.path("new/CURRENT").exists());
+}
+
+/// Catches: a lost record of an upload that hides the other uploads, or that the operator cannot delete.
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_with_a_lost_record_hides_no_other_and_is_aborted() {
+    let machine = Machine::new();
+    let node = machine.launch(&["d1"]).start();
+    let client = node.client();
+    // The record has the key, and a short one might stay in a table.
+    let long_key = [&b"lost/"[..], &noise(1, 2_000)[..]].concat();
+    Multipart::begin(&client, long_key.into(), Bytes::new()).await.unwrap();
+    fill(&client).await;
+    node.kvadmin(["flush"]).expect_code(0);
+    // The file with the record is the first one.
+    let first_file = || {
+        let names = files::names(&machine.path("data")).into_iter();
+        names.filter(|name| name.ends_with(".seg") || name.ends_with(".cold")).min().unwrap()
+    };
+    wait().block_until(first_file, |name| name.ends_with(".cold"));
+    rename(&machine.path("d1"), &machine.path("dead"));
+    wait_for_states(&node, &["absent"]);
+    files::make_dir(&machine.path("d1"), 0o700);
+    node.kvadmin(["disk", "add", &machine.text("d1")]).expect_code(0);
+    wait_for(&node, |now| now["refill"]["missing_files"] != 0);
+    for number in 0..KEYS {
+        client.delete(format!("key{number}")).await.unwrap();
+    }
+    Multipart::begin(&client, "intact".into(), Bytes::new()).await.unwrap();
+
+    let scrubbed = node.kvadmin(["scrub", "run"]);
+    assert!(scrubbed.prints("record of upload") && !scrubbed.prints(" 0 damaged"), "{}", scrubbed.stderr);
+    assert!(scrubbed.stderr.contains("uploads --abort-damaged"), "{}", scrubbed.stderr);
+    assert!(node.kvadmin(["uploads"]).expect_code(0).contains("intact"));
+    assert!(node.kvadmin(["uploads", "--abort-damaged"]).expect_code(0).contains("aborted 1 upload"));
+    wait().block_until(|| node.kvadmin(["scrub", "run"]).is_success(), |is_intact| *is_intact);
+    wait_for_problems(&node, &[]);
+    assert!(node.kvadmin(["uploads"]).expect_code(0).contains("intact"));
 }
 
 /// Catches: a refusal that blames only the data directory; puts that do not resume.

@@ -39,7 +39,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             _ => failure,
         },
     )?;
-    let cold = ColdSource::of(&directory.path, &args.cold)?;
+    let cold = ColdSource::on_demand(&directory.path, &args.cold)?;
     let directory = directory.with_cold_files(cold)?;
     let (replayed, exit_of_log) = directory.replay_up_to_damage()?;
     let exit = if exit == Exit::Ok { exit_of_log } else { exit };

@@ -76,6 +76,9 @@ impl<'a> RecordLocator<'a> {
         let object = stub.transpose().map_err(failure)?.map(|stub| stub.object_name());
         let file =
             if object.is_some() { names::stub_name(meta.file) } else { names::segment_name(meta.file) };
+        if object.is_some() {
+            directory.cold.ask_disks()?;
+        }
         let disk = directory.cold.disks().zip(object.as_ref()).and_then(|(disks, name)| disks.disk_of(name));
         let disk = disk.map(|path| path.display().to_string());
         Ok(RecordLocation { segment: owner.identity.segment, file, offset, object, disk })

@@ -146,8 +146,8 @@ pub fn problems_of_other_groups(status: &StoreStatus) -> Vec<Problem> {
     problems
 }
 
-/// Commands that change the one node in `--endpoints`. With a group, they would reach any of its members.
-const NODE_COMMANDS: [&str; 2] = ["disk add", "disk retire"];
+/// Commands for the one node in `--endpoints`. With a group, they would reach any of its members.
+const NODE_COMMANDS: [&str; 3] = ["disk list --endpoints", "disk add", "disk retire"];
 
 /// Makes the commands in a text go to this group.
 fn with_group(text: &str, group: GroupId) -> String {

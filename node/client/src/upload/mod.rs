@@ -294,4 +294,13 @@ impl Client {
     pub async fn end_upload(&self, name: UploadName) -> Result<(), Error> {
         self.unfinished_uploads().end(name).await
     }
+
+    /// Ends the upload that has this hidden key, in the group of the endpoints. Needs an administrator without prefixes.
+    ///
+    /// # Errors
+    /// See [`Client::delete`].
+    #[doc(hidden)]
+    pub async fn end_upload_with(&self, hidden_key: Bytes) -> Result<(), Error> {
+        self.unfinished_uploads().end_with(hidden_key).await
+    }
 }

@@ -77,6 +77,23 @@ impl<'a> UnfinishedUploads<'a> {
         })
     }
 
+    /// See [`Client::end_upload_with`].
+    #[inline(never)]
+    pub(super) fn end_with(self, key: Bytes) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let name = UploadName { key, number: 0 };
+            let until = self.client.until();
+            let call =
+                GroupCall { route: Route::Leader, size: Size::Bulk, repeat: Repeat::WriteAgain, until };
+            call.send(
+                &self.client.inner,
+                &|_| Ok(KvRequest::EndUpload { name: name.clone() }),
+                reply_of!(EndUpload),
+            )
+            .await
+        })
+    }
+
     #[inline(never)]
     pub(super) fn end_if_possible(self, name: UploadName) -> BoxFuture<'a, ()> {
         Box::pin(async move {

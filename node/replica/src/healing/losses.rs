@@ -12,6 +12,7 @@ use kv_api::versions::format_id;
 use kv_lsm::keeping::{KeepRules, NULL_VERSION, VersionStamp, find_version, history_of, object_of};
 use kv_lsm::{DamagedValue, ScanItem, Store, StoreError, cold};
 use kv_vfs::{Patience, is_bad_sector};
+use kv_vlog::UploadId;
 
 use super::{ANSWER_DEADLINE, Repairer};
 use crate::raft::peer::peer_call;
@@ -105,6 +106,9 @@ pub(crate) fn kept_id(rules: &KeepRules, item: &ScanItem) -> Option<u64> {
 
 /// Names a current value or a kept version that cannot be read, and says what to do.
 fn advice_for(store: &Store, item: &ScanItem) -> String {
+    if UploadId::of_key(&item.key).is_some() {
+        return "end the damaged upload with `kvadmin uploads --abort-damaged` on that node".into();
+    }
     let object = object_of(&item.key).unwrap_or_else(|| item.key.clone());
     let key = object.escape_ascii();
     let Some(id) = kept_id(&KeepRules::of(store), item).map(format_id) else {

@@ -40,8 +40,11 @@ const MEMBER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Requests per second if the rate is limited.
 const REQUESTS_PER_SECOND: u64 = 4;
 
-const MOST_ARE_MISSING: &str = "over half of the objects are missing, so a path or cold.url may be wrong; if they are \
+const MOST_ARE_MISSING: &str = "over half of the objects are missing, so cold.url may be wrong; if they are \
                                 lost, run `kvadmin scrub run` on this node";
+const MOST_ARE_ABSENT: &str = "over half of the files are missing, so check the mounts and value_dirs; for a disk that \
+                               is lost, run `kvadmin disk add` or `kvadmin disk retire`";
+const BEGINS_SOON: &str = "it begins in a few seconds";
 const AWAITS_DISK: &str =
     "the disk may return; `kvadmin disk add` or `kvadmin disk retire` begins the refill now";
 const AWAITS_MEMBER: &str = "another node does not send values: see `kvadmin cluster health`";
@@ -175,21 +178,25 @@ impl Refill {
                 let is_commanded = std::mem::replace(&mut seen, commands) != commands;
                 schedule.observe(self.missing().await.files);
                 let is_new = schedule.retry_delay.is_none();
-                if is_new && disks.is_some_and(|disks| !disks.is_any_absent()) {
+                let has_all_disks = disks.is_some_and(|disks| !disks.is_any_absent());
+                if is_new && has_all_disks {
                     schedule.expect_no_disk();
                 }
-                let is_doubtful = is_new && schedule.files > 0 && are_most_missing(self.store());
+                let is_doubtful =
+                    is_new && !has_all_disks && schedule.files > 0 && are_most_missing(self.store());
                 if schedule.files > 0 && (is_commanded || !is_doubtful && Instant::now() >= schedule.due_at) {
                     let postponed;
                     (postponed, postponement) = RefillAttempt::new(self, &files).run().await;
                     schedule.note_attempt(postponed);
                     self.report(RefillState::Waiting, postponement.as_deref()).await;
                 } else if is_new {
-                    self.report(
-                        RefillState::Waiting,
-                        Some(if is_doubtful { MOST_ARE_MISSING } else { AWAITS_DISK }),
-                    )
-                    .await;
+                    let reason = match disks {
+                        None if is_doubtful => MOST_ARE_MISSING,
+                        Some(_) if is_doubtful => MOST_ARE_ABSENT,
+                        Some(_) if !has_all_disks => AWAITS_DISK,
+                        _ => BEGINS_SOON,
+                    };
+                    self.report(RefillState::Waiting, Some(reason)).await;
                 } else {
                     self.report(RefillState::Waiting, postponement.as_deref()).await;
                 }

@@ -72,8 +72,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
         let call = self.0.into();
-        let is_admin = call.is_admin();
-        call.blocking(move |shared| cold::status_json(shared, with_files, is_admin)).await
+        // The paths of value disks are also hidden from an administrator with prefixes.
+        let sees_all = call.is_admin() && (call.covers(b"") || call.store.options().cold.disks.is_none());
+        call.blocking(move |shared| cold::status_json(shared, with_files, sees_all)).await
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {

@@ -20,8 +20,12 @@ use crate::value_disks::{object_storage_url, set_of};
 /// Duration from which on an outage of the object storage is a problem, in ms.
 const UNREACHABLE_AFTER_MS: u64 = 60_000;
 
+/// Replaces an error that may have the path of a value disk.
+const DISK_WORK_FAILED: &str =
+    "work on a value disk has failed; an administrator without prefixes sees the reason";
+
 /// Returns a [`ColdStatus`] as JSON.
-pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> Result<String, StoreError> {
+pub(super) fn status_json(shared: &Shared, with_files: bool, sees_all: bool) -> Result<String, StoreError> {
     let (store, node_id) = (&shared.store, shared.raft.id());
     let stats = store.cold_status();
     let file = |ColdVerdict { file, object, decision }| {
@@ -29,7 +33,10 @@ pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> 
         ColdFileStatus { file, object, why }
     };
     let verdicts = if with_files { store.cold_report()? } else { Vec::new() };
-    let text = |error: StoreError| if is_admin { error.to_string() } else { error.public_text() };
+    let text = |error: StoreError| if sees_all { error.to_string() } else { error.public_text() };
+    let last_error =
+        stats.failure.clone().map(|failure| text(failure.error.into())).or(stats.last_error.clone());
+    let hides_paths = !sees_all && set_of(store).is_some();
     let status = ColdStatus {
         node_id,
         url: object_storage_url(store),
@@ -45,7 +52,7 @@ pub(super) fn status_json(shared: &Shared, with_files: bool, is_admin: bool) -> 
         read_bytes: stats.counters.read_bytes,
         failed_reads: stats.counters.failed_reads,
         problems: problems_of_store(node_id, &stats, store),
-        last_error: stats.failure.map(|failure| text(failure.error.into())).or(stats.last_error),
+        last_error: last_error.map(|why| if hides_paths { DISK_WORK_FAILED.into() } else { why }),
         lost_objects: stats.lost_objects,
         segment_files: verdicts.into_iter().map(file).collect(),
     };

@@ -149,7 +149,6 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn end_upload(self, _: Context, name: UploadName) -> Result<(), KvError> {
-        check_keys([&name.key])?;
         Box::pin(uploads::end_named(&self.0.into(), name)).await
     }
 

@@ -75,10 +75,12 @@ struct FoundUpload {
     record: (Revision, Option<u32>),
 }
 
-/// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record.
+/// Calls `each` for the uploads in a range of hidden keys, until it returns false. Skips parts without a record; with
+/// `skips_damage`, also those whose record is damaged.
 fn each_upload(
     store: &Store,
     range: ScanRange,
+    skips_damage: bool,
     mut each: impl FnMut(FoundUpload) -> bool,
 ) -> Result<(), StoreError> {
     let (mut current, mut parts, mut bytes, mut newest) = (None, 0, 0, (0, 0));
@@ -96,7 +98,10 @@ fn each_upload(
             bytes += length;
             continue;
         }
-        let record = store.read(&item, None)?.value;
+        let record = match store.read(&item, None) {
+            Err(error) if skips_damage && error.is_damage() => continue,
+            read => read?.value,
+        };
         // A newer version has written a record that cannot be decoded.
         let Ok(UploadRecord::V1 { user, key, ttl_seconds }) = postcard::from_bytes(&record) else { continue };
         let name = UploadName { key, number: number_of(id) };
@@ -140,7 +145,7 @@ pub(super) async fn list_some(
     let span = KeySpan { from: from.clone(), to: to.clone() };
     let first = after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default();
     let ttl = call.uploads.ttl().as_secs();
-    let read = move |store: &Arc<Store>, places: &[ScanRange]| {
+    let read = move |store: &Arc<Store>, places: &[ScanRange], skips_damage: bool| {
         let (mut listed, mut key_bytes) = (Vec::new(), 0);
         let mut is_full = false;
         let mut each = |found| {
@@ -164,7 +169,7 @@ pub(super) async fn list_some(
         };
         for place in places.iter().filter(|place| place.to.as_ref().is_none_or(|to| *to > first)) {
             let from = place.from.clone().max(first.clone());
-            each_upload(store, ScanRange { from, to: place.to.clone() }, |found| {
+            each_upload(store, ScanRange { from, to: place.to.clone() }, skips_damage, |found| {
                 is_full = !each(found);
                 !is_full
             })?;
@@ -176,7 +181,16 @@ pub(super) async fn list_some(
     };
     let listing = async {
         let places = places_of(call, &span).await?;
-        call.read_store(move |store| read(store, &places)).await
+        let read = Arc::new(move |store: &Arc<Store>, skips_damage: bool| read(store, &places, skips_damage));
+        let attempt = |skips_damage: bool| {
+            let read = read.clone();
+            call.read_store(move |store| read(store, skips_damage))
+        };
+        match attempt(false).await {
+            // No member has a copy. One lost record must not hide all other uploads.
+            Err(KvError::Corrupt(_)) => attempt(true).await,
+            listed => listed,
+        }
     };
     call.while_served(span.clone(), listing).await
 }
@@ -232,7 +246,13 @@ pub(super) async fn parts(
 }
 
 /// Ends an upload for a client. If its key moves meanwhile, the client ends it in the new group, too.
+///
+/// An administrator without prefixes may name one of its hidden keys instead, because a lost record names no key.
 pub(super) async fn end_named(call: &ClientCall, name: UploadName) -> Result<(), KvError> {
+    if let Some((id, _)) = UploadId::of_key(&name.key).filter(|_| call.is_admin() && call.covers(b"")) {
+        return end(call, id, None).await;
+    }
+    check_keys([&name.key])?;
     call.raft.log_time().await?;
     let span = KeySpan::of_key(&name.key);
     call.admit(|| vec![span.clone()]).await?;

@@ -356,11 +356,11 @@ fn states(
     Ok(found)
 }
 
-/// Returns the user in a record. `None`: a newer version has written the record, or it is in object storage, for which a
-/// write must not wait.
+/// Returns the user in a record. `None`: a newer version has written the record; it is in object storage, for which a
+/// write must not wait; or it is damaged, which must not stop all other uploads.
 fn owner_in(store: &Store, record: &ScanItem) -> Result<Option<String>, StoreError> {
     let value = match store.read(record, None) {
-        Err(error) if error.needs_object_store() => return Ok(None),
+        Err(error) if error.needs_object_store() || error.is_damage() => return Ok(None),
         read => read?.value,
     };
     Ok(postcard::from_bytes(&value).ok().map(|UploadRecord::V1 { user, .. }| user))
