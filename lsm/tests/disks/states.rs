@@ -171,8 +171,7 @@ fn add_refuses_a_mount_point_without_its_disk() {
     set.add(&path(1)).unwrap();
     drop(set);
     // From now on, it is a plain directory, which may be emptied and added again.
-    machine.root.remove(&home.join("LOCK")).unwrap();
-    machine.root.remove_dir(&home).unwrap();
+    machine.root.rename(&home, Path::new("/elsewhere")).unwrap();
     let set = machine.open();
     set.add(&path(1)).unwrap();
     assert_eq!(states(&set), [InUse; 3]);
