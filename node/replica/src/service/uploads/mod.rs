@@ -20,6 +20,7 @@ use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::ranges::KeySpan;
 use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
+use kv_vfs::is_bad_sector;
 use kv_vlog::{LogTime, Op, UploadId};
 
 pub(crate) use maintenance::maintain_uploads;
@@ -100,6 +101,8 @@ fn each_upload(
         }
         let record = match store.read(&item, None) {
             Err(error) if skips_damage && error.is_damage() => continue,
+            // A missing object counts as a bad sector.
+            Err(StoreError::Io(error)) if skips_damage && is_bad_sector(&error) => continue,
             read => read?.value,
         };
         // A newer version has written a record that cannot be decoded.
