@@ -252,7 +252,10 @@ async fn replaced_disk_of_a_member_is_refilled() {
     node.kvadmin(["disk", "add", disk.to_str().unwrap()]).expect_code(0);
     let listed = wait_for(node, |now| now["refill"]["ended_unix_ms"].is_u64());
     assert!(listed["refill_summary"].as_str().unwrap().contains("nothing is missing"), "{listed}");
-    assert!(metric(&node.http_get("/metrics").1, "kvnode_refill_fetched_bytes_total") > 0.0);
+    assert!(listed["refill"]["done_bytes"].as_u64() > Some(0), "{listed}");
+    // 0 if this node has answered the reads above: the refill then uses their copies.
+    let fetched = metric(&node.http_get("/metrics").1, "kvnode_refill_fetched_bytes_total");
+    assert_eq!(listed["refill"]["fetched_bytes"].as_f64(), Some(fetched));
     wait_for_problems(&cluster.nodes[&1], &[]);
     node.kvadmin(["verify", "--cold"]).expect_code(0);
 
