@@ -129,7 +129,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     ("late member recorded before it has caught up",
         &[Simulation(1..=4, &["--late-member-misses-bootstrap"], "an acknowledged write is lost")]),
     ("any data directory counts",
-        &[Simulation(1..=1, &["--late-member-misses-bootstrap"], "a directory that is not recorded")]),
+        &[Simulation(1..=8, &["--late-member-misses-bootstrap"], "a directory that is not recorded")]),
     ("leader without the bootstrap is followed",
         &[Simulation(1..=1, &["--bootstrap-twice"], "not all are recorded voters")]),
     ("clients learn a bootstrap before the first write",
