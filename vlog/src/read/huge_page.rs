@@ -15,6 +15,8 @@ const READ_BYTES: RangeInclusive<usize> = (512 << 10)..=PAGE_BYTES;
 const PAGES_MAX: usize = 48;
 /// Number of unused pages that an idle process keeps. A busy one keeps another for each page in use.
 const IDLE_PAGES_MAX: usize = 8;
+/// Number of reads after which a page is freed that none of them has needed. So a light load keeps no pages of a rare burst.
+const SPARE_READS_MAX: u32 = 256;
 
 static PAGES: Mutex<PagePool> = Mutex::new(PagePool::new());
 
@@ -22,11 +24,13 @@ static PAGES: Mutex<PagePool> = Mutex::new(PagePool::new());
 struct PagePool {
     unused: Vec<AlignedBuf>,
     used: usize,
+    /// Number of reads in a row that have left a page unused.
+    spare_reads: u32,
 }
 
 impl PagePool {
     const fn new() -> Self {
-        Self { unused: Vec::new(), used: 0 }
+        Self { unused: Vec::new(), used: 0, spare_reads: 0 }
     }
 
     /// Returns a page, which is empty if it has no memory yet; `None` if all are in use.
@@ -35,6 +39,7 @@ impl PagePool {
             return None;
         }
         self.used += 1;
+        self.spare_reads = if self.unused.len() > 1 { self.spare_reads + 1 } else { 0 };
         Some(self.unused.pop().unwrap_or_default())
     }
 
@@ -42,7 +47,12 @@ impl PagePool {
     fn give_back(&mut self, page: AlignedBuf) -> Vec<AlignedBuf> {
         self.used -= 1;
         self.unused.push(page);
-        self.unused.split_off(self.unused.len().min(IDLE_PAGES_MAX + self.used))
+        let mut kept = self.unused.len();
+        if self.spare_reads >= SPARE_READS_MAX {
+            self.spare_reads = 0;
+            kept -= 1;
+        }
+        self.unused.split_off(kept.min(IDLE_PAGES_MAX + self.used))
     }
 }
 
@@ -104,5 +114,19 @@ mod tests {
             assert!(pool.used + pool.unused.len() <= PAGES_MAX);
         }
         assert_eq!((pool.used, pool.unused.len()), (0, IDLE_PAGES_MAX));
+    }
+
+    /// Catches: memory that rises with each larger burst, and never falls; a steady load that loses the pages it needs.
+    #[test]
+    fn a_load_keeps_only_the_pages_that_it_needs() {
+        let mut pool = PagePool::new();
+        let mut read_at_once = |reads: usize| {
+            let taken: Vec<_> = (0..reads).map(|_| pool.take().unwrap()).collect();
+            taken.into_iter().for_each(|page| drop(pool.give_back(page)));
+            pool.unused.len()
+        };
+        assert_eq!(read_at_once(IDLE_PAGES_MAX), IDLE_PAGES_MAX);
+        let kept: Vec<_> = (0..10 * SPARE_READS_MAX).map(|_| read_at_once(3)).collect();
+        assert_eq!((kept.iter().min(), kept.last()), (Some(&3), Some(&3)));
     }
 }
