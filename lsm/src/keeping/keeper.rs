@@ -1,30 +1,27 @@
 //! The keep rules of one tree, and the entries that it has applied under them.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kv_vlog::{Entry, KEPT_PREFIX, LogTime, Op};
+use kv_vlog::{Entry, KEPT_PREFIX, LogTime, Op, OpValue};
 use parking_lot::{Mutex, RwLock};
 
 use super::plan::{AdmittedEntry, PlannedRows, plan};
+use super::recent_results::{RESULTS_BYTES_MAX, RecentResults};
 use super::remote::encode_result;
 use super::removed_runs::{KeysPastRuns, RemovedRuns};
 use super::rules::{KeepRules, has_orders};
 use super::scan::read_for_change;
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
+use crate::options::Options;
 use crate::store::entry::{ViewAt, evaluate};
 use crate::store::join::{find_joined, joined_keys};
 use crate::store::tree::LsmTree;
 use crate::store::view::TreeView;
 use crate::store::{Evaluation, Ownership, WriteOutcome};
 
-/// Memory for the results of the last entries, in bytes. A longer result is not remembered.
-const RESULTS_BYTES_MAX: usize = 16 << 20;
-/// Memory of a result besides its bytes.
-const RESULT_BYTES: usize = 64;
 /// Maximum number of operations whose keys are looked up on a thread that must not wait.
 const QUICK_OPS_MAX: usize = 256;
 
@@ -36,12 +33,6 @@ pub(crate) struct Keeper {
     rules: RwLock<Arc<KeepRules>>,
     pub removed_runs: RemovedRuns,
     results: Mutex<RecentResults>,
-}
-
-#[derive(Debug, Default)]
-struct RecentResults {
-    by_index: VecDeque<(u64, Bytes)>,
-    bytes: usize,
 }
 
 impl Keeper {
@@ -124,19 +115,25 @@ impl Keeper {
         let Some(encoded) = encode_result(entry.at.index, evaluation, rows, RESULTS_BYTES_MAX) else {
             return;
         };
-        let results = &mut *self.results.lock();
-        results.bytes += RESULT_BYTES + encoded.len();
-        results.by_index.push_back((entry.at.index, encoded));
-        while results.bytes > RESULTS_BYTES_MAX
-            && let Some((_, oldest)) = results.by_index.pop_front()
-        {
-            results.bytes -= RESULT_BYTES + oldest.len();
-        }
+        self.results.lock().add(entry.at.index, value_record_bytes(entry.payload.ops()), encoded);
+    }
+
+    /// Forgets the results that no replica replays any more, because each has received the entry `purged`.
+    pub(crate) fn forget_flushed_results(&self, purged: u64, options: &Options) {
+        let memtables = options.memtables_waiting_max as u64 + 1;
+        self.results.lock().forget_before(purged, options.log_flush_bytes_max.saturating_mul(memtables));
     }
 
     pub(super) fn result_of(&self, index: u64) -> Option<Bytes> {
-        let results = &self.results.lock().by_index;
-        let at = results.binary_search_by_key(&index, |(index, _)| *index).ok()?;
-        results.get(at).map(|(_, encoded)| encoded.clone())
+        self.results.lock().get(index)
     }
+}
+
+/// Returns a lower bound of the log bytes of these operations.
+fn value_record_bytes(ops: &[Op]) -> u64 {
+    let bytes = |op: &Op| match op {
+        Op::Put { value: OpValue::At { pointer, .. }, .. } => u64::from(pointer.length),
+        _ => 0,
+    };
+    ops.iter().map(bytes).sum()
 }

@@ -24,6 +24,7 @@ pub(crate) mod keeper;
 mod keys;
 mod order;
 pub(crate) mod plan;
+mod recent_results;
 mod remote;
 mod removed_runs;
 mod rules;

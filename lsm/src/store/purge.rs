@@ -68,6 +68,7 @@ fn purge(shared: &StoreInner, at: Position) -> Result<(), StoreError> {
     let edits = vec![Edit::PurgeFloor(to_manifest(at))];
     manifest.commit("purge", edits).inspect_err(|error| shared.poison(error))?;
     log.purge(at);
+    tree.keeper.forget_flushed_results(at.index, &tree.options);
     drop_segments_locked(shared)?;
     // GC can now collect the segments of purged entries.
     shared.wake_collector_if_urgent();
