@@ -298,6 +298,13 @@ impl Sweep {
             // Only the stub says where the object is.
             _ if file.ends_with(".cold") => return,
             _ if file.ends_with(".sst") => 0..0,
+            // The group with the cut counts as a torn write, which is not listed.
+            Damage::Cut(_) if self.may_look_like_crash(file, damage) => {
+                self.groups(file)
+                    .into_iter()
+                    .find(|group| group.contains(&at))
+                    .map_or(at, |group| group.start)..u64::MAX
+            }
             Damage::Cut(_) => at..u64::MAX,
             // A flip in a value costs only that value, and any other one at most its group.
             _ if all.iter().any(|record| (record.at + 100..record.at + record.bytes).contains(&at)) => {
