@@ -74,12 +74,15 @@ async fn abort_damaged(context: &mut Context) -> Result<Exit, Failure> {
     }
     let aborted = uploads.len() as u64;
     context.out.result(&json!({ "aborted": aborted }), &format!("aborted {}", count(aborted, "upload")))?;
-    if damaged.withheld > 0 {
-        message("the keys of uploads are not within your prefixes: ask as an administrator without prefixes");
+    let rest = if damaged.withheld > 0 {
+        "the keys of uploads are not within your prefixes: ask as an administrator without prefixes"
     } else if !damaged.is_complete {
-        message("more uploads may be damaged: run `kvadmin scrub run`, and repeat this command");
-    }
-    Ok(Exit::Ok)
+        "more uploads may be damaged: run `kvadmin scrub run`, and repeat this command"
+    } else {
+        return Ok(Exit::Ok);
+    };
+    message(rest);
+    Ok(Exit::Error)
 }
 
 fn upload_json(UnfinishedUpload { name, user, parts, bytes, idle_seconds, .. }: &UnfinishedUpload) -> Value {
