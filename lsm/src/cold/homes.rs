@@ -289,7 +289,8 @@ impl ColdState {
     }
 
     fn copy_objects(&self, stubs: &[&Stub], old_home: u64) -> Result<(), StoreError> {
-        let (objects, home) = (&self.files.access, self.home);
+        let objects = &self.files.access;
+        let home = self.home;
         let (hold, of_damaged) = self.begin_copy(stubs, old_home);
         hold.write(objects, old_home)?;
         for object in of_damaged {

@@ -29,7 +29,7 @@ pub struct StoppedDisks {
     survey: OnceLock<DiskSurvey>,
 }
 
-/// What the disks have answered.
+/// Result of a look at each disk.
 #[derive(Debug, Default)]
 struct DiskSurvey {
     present: Vec<PathBuf>,

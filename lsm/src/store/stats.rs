@@ -231,7 +231,8 @@ impl Store {
         let StoreInner { tree, log, counters, .. } = &*self.shared;
         let view = tree.view();
         let frozen: usize = view.frozen.iter().map(|frozen| frozen.memtable.approximate_bytes()).sum();
-        let (totals, free) = (self.shared.manifest.recent_totals(), log.recycler().files());
+        let totals = self.shared.manifest.recent_totals();
+        let free = log.recycler().files();
         let open_bytes: u64 = totals.open.iter().filter_map(|segment| log.written(*segment)).sum();
         let (compactions, compactions_running) = {
             let compactions = self.shared.compactions.lock();

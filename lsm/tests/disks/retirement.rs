@@ -132,7 +132,8 @@ fn bad_sector_delays_a_retirement_and_is_reported() {
     let machine = DiskMachine::new();
     let set = machine.filled(20);
     let objects = machine.objects_on(0);
-    let (bad, flaky) = (objects[0], objects[1]);
+    let bad = objects[0];
+    let flaky = objects[1];
     // Three whole reads, and then the second block.
     [1, 2, 3, 5].into_iter().for_each(|nth| machine.fail(0, OpKind::Read, &name(bad), nth, Times::Once));
     machine.fail(0, OpKind::Read, &name(flaky), 1, Times::Once);

@@ -169,7 +169,8 @@ fn bad_sector_is_found_past_the_page_cache_and_costs_one_value() {
 /// Runs a transfer. The sender gets its missing values from `replica`.
 fn transfer(from: &Store, to: &Process, replica: &Store) {
     let export = from.export();
-    let (at, time) = (export.at().unwrap(), export.time());
+    let at = export.at().unwrap();
+    let time = export.time();
     let outgoing = Arc::new(OutgoingTransfer::new(export).unwrap());
     let mut incoming = IncomingTransfer::begin(&to.node.store, at).unwrap();
     let mut choice = ValueChoice::new(RoundLimits { page_bytes: 256 * KIB, ..RoundLimits::default() });
@@ -199,7 +200,8 @@ fn transfer(from: &Store, to: &Process, replica: &Store) {
 /// Catches: a node with a small data directory that can never be replaced; a transfer that needs all disks.
 #[test]
 fn transfer_fills_a_small_data_directory_while_each_side_lacks_a_disk() {
-    let (sending, receiving) = (Machine::large(3), Machine::new(4 * MIB, &[16 * MIB; 3]));
+    let sending = Machine::large(3);
+    let receiving = Machine::new(4 * MIB, &[16 * MIB; 3]);
     let sender = sending.start();
     let receiver = receiving.start_with(|options| options.cold.disk_percent = 70);
     sender.put_cold(0..400);

@@ -60,7 +60,8 @@ impl NodeEnvironment {
     /// write or a panic in a vital task ends the process.
     #[must_use]
     pub fn real(vfs: Arc<dyn Vfs>) -> Self {
-        let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThriftyExecutor));
+        let clock = Arc::new(SystemClock::default());
+        let executor = Arc::new(ThriftyExecutor);
         Self {
             environment: Environment { vfs, clock, executor },
             dialer: Arc::new(TcpDialer),

@@ -356,8 +356,8 @@ fn states(
     Ok(found)
 }
 
-/// Returns the user in a record. `None`: a newer version has written the record; it is in object storage, for which a
-/// write must not wait; or it is damaged, which must not stop all other uploads.
+/// Returns the user in a record; `None` if it is of a newer version, damaged, or in object storage. A write must neither fail
+/// for the record of another upload, nor wait for it.
 fn owner_in(store: &Store, record: &ScanItem) -> Result<Option<String>, StoreError> {
     let value = match store.read(record, None) {
         Err(error) if error.needs_object_store() || error.is_damage() => return Ok(None),
