@@ -1,5 +1,6 @@
 //! The newest changes of keys, without values. The log cannot serve instead: it does not say which writes were refused.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -17,6 +18,8 @@ use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
 const CHANGE_BYTES: usize = 28;
 /// Size of a block of changes, unless one change is longer. The list grows by blocks, so it has little unused memory.
 const BLOCK_BYTES: usize = 16 << 10;
+/// A block is compressed if it took so many seconds of log time to fill. So compression costs a busy store nothing.
+const SLOW_BLOCK_SECONDS: LogTime = 2;
 /// Encoded length of the value of a delete.
 const DELETED: u64 = u64::MAX;
 
@@ -71,12 +74,64 @@ impl<'a> PackedChange<'a> {
     }
 }
 
+/// One or more whole [`PackedChange`]s. The list of a quiet store grows for hours, and is rarely read: it is compressed.
+#[derive(Debug)]
+enum ChangeBlock {
+    Plain(BytesMut),
+    Compressed { first_revision: Seq, first_time: LogTime, plain_bytes: usize, frame: Box<[u8]> },
+}
+
+impl ChangeBlock {
+    /// Returns revision and time of the first change.
+    fn first(&self) -> Option<(Seq, LogTime)> {
+        match self {
+            Self::Plain(changes) => PackedChange::first_of(changes).map(|first| (first.revision, first.time)),
+            Self::Compressed { first_revision, first_time, .. } => Some((*first_revision, *first_time)),
+        }
+    }
+
+    fn changes(&self) -> Cow<'_, [u8]> {
+        match self {
+            Self::Plain(changes) => Cow::Borrowed(changes),
+            Self::Compressed { plain_bytes, frame, .. } => {
+                let changes = zstd::bulk::decompress(frame, *plain_bytes);
+                assert!(changes.is_ok(), "a block of changes has not left the memory, so it is intact");
+                Cow::Owned(changes.unwrap_or_default())
+            }
+        }
+    }
+
+    /// Compresses a full block, if it has filled slowly until `now`.
+    fn seal(&mut self, now: LogTime) {
+        if let Self::Plain(changes) = &*self
+            && let Some((first_revision, first_time)) = self.first()
+            && now.saturating_sub(first_time) >= SLOW_BLOCK_SECONDS
+            && let Ok(frame) = zstd::bulk::compress(changes, 1)
+        {
+            // A copy: shrinking the vector might keep its whole allocation.
+            let frame = frame.as_slice().into();
+            *self = Self::Compressed { first_revision, first_time, plain_bytes: changes.len(), frame };
+        }
+    }
+
+    /// Removes the first change, and returns its revision and length.
+    fn pop(&mut self) -> Option<(Seq, usize)> {
+        let Self::Plain(changes) = self else {
+            *self = Self::Plain(BytesMut::from(&*self.changes()));
+            return self.pop();
+        };
+        let removed = PackedChange::first_of(changes).map(|first| (first.revision, first.bytes()))?;
+        changes.advance(removed.1);
+        Some(removed)
+    }
+}
+
 /// Invariant: has all changes after the revision `oldest`, in order.
 #[derive(Debug, Default)]
 pub(super) struct ChangeList {
-    /// Each block has one or more whole [`PackedChange`]s.
-    blocks: VecDeque<BytesMut>,
+    blocks: VecDeque<ChangeBlock>,
     pub(super) oldest: Seq,
+    /// Length of the changes without compression.
     pub(super) bytes: u64,
     pub(super) bytes_max: u64,
 }
@@ -140,24 +195,27 @@ impl ChangeList {
 
     /// Adds a change, and removes the oldest ones if the list is full.
     fn push(&mut self, change: PackedChange<'_>) {
-        match self.blocks.back_mut().filter(|block| block.capacity() - block.len() >= change.bytes()) {
-            Some(block) => change.append_to(block),
-            None => {
+        match self.blocks.back_mut() {
+            Some(ChangeBlock::Plain(block)) if block.capacity() - block.len() >= change.bytes() => {
+                change.append_to(block);
+            }
+            last => {
+                if let Some(full) = last {
+                    full.seal(change.time);
+                }
                 let mut block = BytesMut::with_capacity(BLOCK_BYTES.max(change.bytes()));
                 change.append_to(&mut block);
-                self.blocks.push_back(block);
+                self.blocks.push_back(ChangeBlock::Plain(block));
             }
         }
         self.bytes += change.bytes() as u64;
         while self.bytes > self.bytes_max
             && let Some(block) = self.blocks.front_mut()
-            && let Some(removed) = PackedChange::first_of(block)
+            && let Some((revision, bytes)) = block.pop()
         {
-            let bytes = removed.bytes();
-            self.oldest = removed.revision;
+            self.oldest = revision;
             self.bytes -= bytes as u64;
-            block.advance(bytes);
-            if block.is_empty() {
+            if block.first().is_none() {
                 self.blocks.pop_front();
             }
         }
@@ -167,8 +225,10 @@ impl ChangeList {
     pub(super) fn visit(&self, after: Seq, each: &mut dyn FnMut(&StoredChange) -> bool) {
         let is_old =
             |bytes: &[u8]| PackedChange::first_of(bytes).is_some_and(|change| change.revision <= after);
-        let first = self.blocks.partition_point(|block| is_old(block)).saturating_sub(1);
-        for block in self.blocks.range(first..) {
+        let begins_before =
+            |block: &ChangeBlock| block.first().is_some_and(|(revision, _)| revision <= after);
+        let first = self.blocks.partition_point(begins_before).saturating_sub(1);
+        for block in self.blocks.range(first..).map(ChangeBlock::changes) {
             let mut rest = &block[..];
             while is_old(rest) {
                 PackedChange::take(&mut rest);
@@ -186,7 +246,7 @@ impl ChangeList {
 
     /// Returns the log time of the oldest change.
     pub(super) fn since(&self) -> Option<LogTime> {
-        PackedChange::first_of(self.blocks.front()?).map(|change| change.time)
+        self.blocks.front()?.first().map(|(_, time)| time)
     }
 
     /// Returns the contents of the file, as `docs/dev/format/manifest.md` describes them.
@@ -194,7 +254,7 @@ impl ChangeList {
         let mut out = head.to_vec();
         out.put_u64_le(self.oldest);
         for block in &self.blocks {
-            out.put_slice(block);
+            out.put_slice(&block.changes());
         }
         let crc = crc32fast::hash(&out);
         out.put_u32_le(crc);
@@ -250,7 +310,8 @@ mod tests {
             // Three changes share a revision, and one key is longer than a block.
             let key = vec![number as u8; if number == 800 { BLOCK_BYTES } else { number % 400 }];
             let revision = 1 + number as u64 / 3;
-            list.push(PackedChange { key: &key, revision, put: None, time: 0 });
+            // The first half of the blocks is compressed.
+            list.push(PackedChange { key: &key, revision, put: None, time: number.min(700) as LogTime });
             all.push(StoredChange { key: key.into(), revision, put: None });
         }
         assert!(list.oldest > 0 && list.blocks.len() > 4);
@@ -268,6 +329,35 @@ mod tests {
             list.push(PackedChange { key: b"a/b/c/d", revision, put: None, time: 0 });
             assert!(list.blocks.len() <= 22, "{} blocks", list.blocks.len());
         }
+    }
+
+    /// Catches: memory of a quiet store that rises for a day; a busy store that pays for compression.
+    #[test]
+    fn only_slowly_filled_blocks_are_compressed() {
+        let memory = |changes_per_second: u32| {
+            let mut list = ChangeList::new(None, 1 << 20);
+            for number in 0..50_000 {
+                let key = format!("shop/photos/{number}");
+                let revision = u64::from(number + 1) << 16;
+                let put = Some((u64::from(number), Expiry::NEVER));
+                list.push(PackedChange {
+                    key: key.as_bytes(),
+                    revision,
+                    put,
+                    time: number / changes_per_second,
+                });
+            }
+            let copy = ChangeList::decode(&list.encode(b""), b"", 1 << 20).unwrap();
+            assert_eq!(changes_after(&copy, 0), changes_after(&list, 0));
+            let bytes = |block: &ChangeBlock| match block {
+                ChangeBlock::Plain(changes) => changes.len(),
+                ChangeBlock::Compressed { frame, .. } => frame.len(),
+            };
+            (list.blocks.iter().map(bytes).sum::<usize>() as u64, list.bytes)
+        };
+        let (quiet, plain) = memory(10);
+        assert!(quiet < plain / 3, "{quiet} of {plain} bytes");
+        assert_eq!(memory(1_000), (plain, plain));
     }
 
     #[test]

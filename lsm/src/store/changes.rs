@@ -19,7 +19,7 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 /// State of the list of changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeListStats {
-    /// Memory of the changes.
+    /// Length of the changes. A quiet store compresses them, and needs less memory.
     pub bytes: u64,
     /// Log time of the oldest change; `None`: there is none.
     pub since: Option<LogTime>,
@@ -50,7 +50,7 @@ impl LsmTree {
         if bytes_max == 0 || !self.vfs.exists(&path).unwrap_or(false) {
             return;
         }
-        // A change takes as much space in the file as in memory.
+        // The limit counts the changes as the file has them.
         let bytes = self.vfs.read_all(&path, bytes_max.saturating_add(64)).unwrap_or_default();
         match self.changes_head().and_then(|head| ChangeList::decode(&bytes, &head, bytes_max)) {
             Some(list) => *self.changes.lock() = list,
