@@ -216,7 +216,7 @@ def replace_lost_disks(nodes: KvnodeMachines) -> None:
 
 
 def some_values_lose_all_copies(setup: Setup) -> Iterator[Result]:
-    """A file with a value that no node has waits until its key is written again."""
+    """Only the values that no node has wait, until their keys are written again."""
     with group(setup) as nodes:
         values = nodes.filled(values_of(setup, 256))
         _, lost = lose_a_disk_of_each_node(nodes, values, loses_values=True)
@@ -228,12 +228,13 @@ def some_values_lose_all_copies(setup: Setup) -> Iterator[Result]:
         errors = [fault for fault in values.call_each(nodes, "GET", sample) if fault.status not in (WRONG, 404)]
         yield at_least("reads of lost values that report an error", len(errors), len(sample))
         replace_lost_disks(nodes)
-        for node in range(nodes.nodes):
-            wait_for("the refill to wait", lambda: nodes.disk_list(node)["refill"]["state"] == "waiting")  # noqa: B023
-        waiting_bytes = max(nodes.missing_bytes(node) for node in range(nodes.nodes))
-        yield Result(
-            "MiB without a copy; MiB that wait", f"{text(len(lost) * values.size / MIB)}; {text(waiting_bytes / MIB)}"
-        )
+        lost_bytes = len(lost) * values.size
+
+        def waiting_bytes() -> int:
+            return max(nodes.missing_bytes(node) for node in range(nodes.nodes))
+
+        wait_for("the refill of all other values", lambda: waiting_bytes() < lost_bytes + values.size)
+        yield Result("MiB without a copy; MiB that wait", f"{text(lost_bytes / MIB)}; {text(waiting_bytes() / MIB)}")
         yield none_of("lost keys that cannot be written again", values.call_each(nodes, "PUT", lost))
         for node in range(nodes.nodes):
             nodes.admin(node, "scrub", "run")

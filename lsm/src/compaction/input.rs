@@ -380,6 +380,12 @@ pub struct Reservation {
 }
 
 impl Reservation {
+    /// Returns the reservation for a compaction that writes one table anew, in its own level.
+    pub(super) fn in_place(table: &TableMeta) -> Self {
+        let level = usize::from(table.level);
+        Self { tables: vec![table.id], from: level, to: level, range: KeyRange::of(table) }
+    }
+
     /// Returns true if the two compactions must not run at the same time.
     #[must_use]
     pub fn conflicts_with(&self, other: &Self) -> bool {

@@ -14,8 +14,11 @@ use super::input::{LEVELS, ManualCompaction, Reservation, value_bytes};
 use super::merge::SubcompactionSpec;
 use super::outputs::OutputTables;
 use super::pick::{CompactionKind, CompactionPlan, CompactionReason};
+use super::redirect::PointerRedirection;
 use crate::error::StoreError;
+use crate::gc::RescuedValues;
 use crate::gc::state::PointerRewriter;
+use crate::store::manifest::SharedManifest;
 use crate::store::progress::WorkProgress;
 use crate::store::view::{Table, TableAge, TreeView};
 use crate::table::TableError;
@@ -30,6 +33,8 @@ pub(crate) struct CompactionJob {
     /// Rewrites pointers to moved values. Until it is dropped, GC does not collect the files that the new
     /// pointers may lead to.
     pub pointer_rewriter: Arc<PointerRewriter>,
+    /// Values whose pointers it redirects to other files.
+    pub rescued: Option<Arc<RescuedValues>>,
     /// True if the compaction skips damage in its inputs. It then has only one part.
     pub skips_damage: bool,
     /// Set if the compaction repairs a damaged table.
@@ -133,6 +138,7 @@ pub(crate) struct JobTable {
     pub manual_waiters: Vec<ManualCompactionWaiter>,
     /// Repairs that no compaction has begun yet.
     pub repairs: Vec<Arc<RequestedRepair>>,
+    pub redirection: Option<PointerRedirection>,
     pub stats: CompactionStats,
     /// Tables in which a compaction has found damage, each with the error.
     pub damaged: BTreeMap<u64, String>,
@@ -205,6 +211,16 @@ impl JobTable {
     /// Returns true if there is a pause, and no entry was applied since its start.
     pub(super) fn is_paused(&self, applied: Option<Position>) -> bool {
         self.paused_at.upgrade().is_some_and(|paused_at| *paused_at == applied)
+    }
+
+    /// Ends the redirection once no table of `view` needs it.
+    pub(super) fn advance_redirection(&mut self, view: &TreeView, manifest: &SharedManifest) {
+        self.redirection.take_if(|redirection| {
+            let redirects = |running: &RunningJob| {
+                running.job.rescued.as_ref().is_some_and(|values| Arc::ptr_eq(values, redirection.values()))
+            };
+            self.running.iter().all(redirects) && redirection.is_complete(view, manifest)
+        });
     }
 
     /// Returns the number of running compactions.
@@ -297,8 +313,9 @@ impl JobTable {
         self.cancel_manual();
     }
 
-    /// Cancels all requested manual compactions and repairs, and wakes their callers.
+    /// Cancels all requested manual compactions, repairs and redirections, and wakes their callers.
     pub(crate) fn cancel_manual(&mut self) {
+        self.redirection = None;
         self.repairs.clear();
         // A job that has failed stays in the table, so its repair is not dropped.
         let running = self.running.iter().filter_map(|running| running.job.repair.as_ref());

@@ -13,6 +13,7 @@ use super::input::RangeSet;
 use super::outputs::{Grandparent, Grandparents, NextTableIdentity, OutputTables, OutputWriter};
 use crate::cursor::Cursor;
 use crate::extras::VersionExtras;
+use crate::gc::RescuedValues;
 use crate::gc::parts::CountedParts;
 use crate::keeping::KeepRules;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
@@ -64,6 +65,7 @@ pub struct Subcompaction {
     rewrite_pointer: RewritePointer,
     rules: Arc<KeepRules>,
     parts: Arc<CountedParts>,
+    rescued: Option<Arc<RescuedValues>>,
     to: Option<Vec<u8>>,
     outputs: OutputWriter,
 }
@@ -185,6 +187,7 @@ impl Subcompaction {
             rewrite_pointer,
             rules: Arc::default(),
             parts: Arc::default(),
+            rescued: None,
             to,
             outputs,
         })
@@ -193,6 +196,11 @@ impl Subcompaction {
     /// Tells the merge which keys keep versions, and which parts are shared. Otherwise it rewrites no pointer to a part.
     pub(crate) fn with_sharing(self, rules: Arc<KeepRules>, parts: Arc<CountedParts>) -> Self {
         Self { rules, parts, ..self }
+    }
+
+    /// Makes the merge redirect the pointers to these values, even to shared parts.
+    pub(crate) fn with_rescued(self, rescued: Option<Arc<RescuedValues>>) -> Self {
+        Self { rescued, ..self }
     }
 
     /// Merges the next `versions` versions. Returns false if the end is reached.
@@ -212,12 +220,19 @@ impl Subcompaction {
             }
             let older_may_be_in_gap = self.outputs.may_be_missing(key);
             let is_part = UploadId::of_key(key).is_some();
-            let rewrite_part = |at: &ValuePointer| {
-                if self.parts.are_unshared_in(at.segment) { (self.rewrite_pointer)(at) } else { *at }
+            let rewrite = |at: &ValuePointer, is_part: bool| match self
+                .rescued
+                .as_ref()
+                .and_then(|rescued| rescued.redirect(at))
+            {
+                Some(redirected) => redirected,
+                None if is_part && !self.parts.are_unshared_in(at.segment) => *at,
+                None => (self.rewrite_pointer)(at),
             };
+            let rewrite_part = |at: &ValuePointer| rewrite(at, true);
             match (self.filter.keep_beside_gap(key, seq, &value, older_may_be_in_gap), &value) {
                 (Some(InternalValue::Pointer(at, expires)), _) => {
-                    let at = if is_part { rewrite_part(at) } else { (self.rewrite_pointer)(at) };
+                    let at = rewrite(at, is_part);
                     let extras = self.cursor.extras();
                     let parts = extras.parts.as_ref().and_then(|parts| parts.rewritten(rewrite_part));
                     let rewritten = parts

@@ -16,6 +16,7 @@ mod merge;
 mod outputs;
 pub(crate) mod pause;
 mod pick;
+pub(crate) mod redirect;
 pub(crate) mod repair;
 mod restored;
 pub(crate) mod worker;

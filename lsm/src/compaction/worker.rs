@@ -163,11 +163,10 @@ impl Compactor {
             }
             None => Subcompaction::start(vfs, dir, spec, options, next_identity, rewrite_pointer)?,
         };
-        self.active = Some(ActiveWork::Merge {
-            job: job.clone(),
-            part,
-            merge: Box::new(merge.with_sharing(tree.keeper.rules(), self.shared.manifest.parts.last())),
-        });
+        let merge = merge
+            .with_sharing(tree.keeper.rules(), self.shared.manifest.parts.last())
+            .with_rescued(job.rescued.clone());
+        self.active = Some(ActiveWork::Merge { job: job.clone(), part, merge: Box::new(merge) });
         Ok(())
     }
 
@@ -234,6 +233,7 @@ impl StoreInner {
 
     /// Chooses what to compact. Also wakes the callers whose manual compactions are complete.
     fn choose(&self, view: &TreeView, compactions: &mut JobTable) -> Option<CompactionJob> {
+        compactions.advance_redirection(view, &self.manifest);
         let reservations = compactions.reservations();
         let horizon = self.tree.horizon();
         let wanted: Vec<ManualCompaction> =
@@ -255,9 +255,12 @@ impl StoreInner {
         let flushed = *self.tree.flushed.lock();
         let repair = next_repair(view, flushed, &mut compactions.repairs, &reservations);
         let plan = match &repair {
-            Some(requested) => Some(repair_plan(requested, &compactions.cursors)),
+            Some(requested) => Some(plan_in_place(repair_reservation(requested), &compactions.cursors)),
             None if compactions.is_paused(self.tree.applied()) => None,
-            None => plan_compaction(&picker_input, &options),
+            None => plan_compaction(&picker_input, &options).or_else(|| {
+                let reservation = compactions.redirection.as_ref()?.next(view, &reservations)?;
+                Some(plan_in_place(reservation, &compactions.cursors))
+            }),
         };
         let job = plan.map(|plan| {
             let free_workers = self.tree.options.compactions_max.saturating_sub(reservations.len());
@@ -286,6 +289,7 @@ impl StoreInner {
                 inputs,
                 parts: specs,
                 pointer_rewriter,
+                rescued: compactions.redirection.as_ref().map(|redirection| redirection.values().clone()),
                 skips_damage,
                 repair,
                 progress,
@@ -355,15 +359,11 @@ fn next_repair(
     Some(repairs.remove(next))
 }
 
-/// A repair writes one table anew, in its own level.
 fn repair_reservation(repair: &RequestedRepair) -> Reservation {
-    let meta = &repair.repair.table().meta;
-    let level = usize::from(meta.level);
-    Reservation { tables: vec![meta.id], from: level, to: level, range: KeyRange::of(meta) }
+    Reservation::in_place(&repair.repair.table().meta)
 }
 
-fn repair_plan(repair: &RequestedRepair, cursors: &[Vec<u8>]) -> CompactionPlan {
-    let reservation = repair_reservation(repair);
+fn plan_in_place(reservation: Reservation, cursors: &[Vec<u8>]) -> CompactionPlan {
     let cursor = cursors.get(reservation.from).cloned().unwrap_or_default();
     CompactionPlan { reservation, kind: CompactionKind::Merge, reason: CompactionReason::Wanted, cursor }
 }

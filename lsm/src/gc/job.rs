@@ -24,6 +24,7 @@ use kv_vlog::{
 use parking_lot::Mutex;
 
 use super::references::{LiveReferences, ReferenceCache};
+use super::refill::RescuedValues;
 use super::repairs::ValueCopy;
 use super::state::{FileReservation, GcStats};
 use super::usage::{Eligibility, eligibility};
@@ -342,16 +343,20 @@ impl GcJob {
         // newer tables.
         let tables = self.shared.tree.view().tables.clone();
         self.check_all_copied(&tables)?;
-        let output = self.complete()?;
+        let moves = self.moves();
+        let output = self.complete(Some(&moves))?;
         self.commit(output)
     }
 
-    /// Makes the new file durable, its contents before its name.
-    fn complete(&mut self) -> Result<Option<Output>, StoreError> {
+    /// Makes the new file durable, its contents before its name. Without `moves`, it gets no remap.
+    fn complete(&mut self, moves: Option<&[RemapEntry]>) -> Result<Option<Output>, StoreError> {
         let Some(writer) = self.writer.take() else { return Ok(None) };
         let (identity, path) = (*writer.identity(), writer.path().to_path_buf());
-        let finished = writer.finish_moved(&self.moves()).map_err(StoreError::from);
-        let (summary, bytes) = finished.inspect_err(|error| {
+        let finished = match moves {
+            Some(moves) => writer.finish_moved(moves),
+            None => writer.finish().map(|summary| (summary.clone(), summary.end)),
+        };
+        let (summary, bytes) = finished.map_err(StoreError::from).inspect_err(|error| {
             // After a failed sync, it is unknown what is on disk: stop the store.
             if matches!(error, StoreError::Poisoned { .. }) {
                 self.shared.poison(error);
@@ -529,8 +534,9 @@ impl GcJob {
         self.copies.remove(&self.values.get(number)?.location)
     }
 
-    /// Ends the job without the values that were not supplied. It is cancelled if anything still points to one of them.
-    pub(super) fn finish_supplied(mut self) -> Result<GcStats, StoreError> {
+    /// Gives up the values that were not supplied. Returns true if nothing points to them, so that the job can
+    /// [finish](GcJob::finish).
+    pub(super) fn end_supply(&mut self) -> Result<bool, StoreError> {
         let left_out =
             BTreeSet::from_iter(self.values.extract_if(.., |value| value.to == 0).map(|it| it.location));
         if !left_out.is_empty() {
@@ -539,7 +545,33 @@ impl GcJob {
             self.live_references.retain(|segment, offset| !references.contains(&(segment, offset)));
         }
         self.phase = JobPhase::Copied;
-        self.finish()
+        let tables = self.shared.tree.view().tables.clone();
+        Ok(self.live_references.find_new(&self.shared, &tables)?.is_none())
+    }
+
+    /// Ends a job that cannot finish. The old file stays, and the supplied values get a segment to which nothing points yet.
+    pub(super) fn rescue(mut self, rescued: &mut RescuedValues) -> Result<(), StoreError> {
+        let Some(output) = self.complete(None)? else { return Ok(()) };
+        let shared = self.shared.clone();
+        let SegmentIdentity { segment, file, .. } = output.identity;
+        let locations =
+            self.moves().into_iter().map(|it| ((it.segment, it.from), (segment, it.to))).collect();
+        let reader =
+            shared.log.open_value_segment(output.identity, output.path.clone(), output.summary.end)?;
+        let reservation = shared.gc_state.reservations.reserve_new(file, segment);
+        let _file_set = shared.file_set_lock.lock();
+        shared.check()?;
+        // Keep the file from here on: if the commit fails, it is unknown whether the manifest names it.
+        self.path = None;
+        let edits = edits(&Outcome::default(), Some(&output));
+        let record = JobRecord { output_bytes: output.bytes, ..JobRecord::default() };
+        shared
+            .manifest
+            .commit_job("gc", edits, self.began, record)
+            .inspect_err(|error| shared.poison(error))?;
+        shared.log.publish_remap(reader, &[]);
+        rescued.add(reservation, output.summary.value_bytes, locations);
+        Ok(())
     }
 }
 

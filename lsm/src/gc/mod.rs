@@ -33,6 +33,7 @@ pub use decide::{
 };
 pub use disk_usage::DiskUsage;
 pub(crate) use disk_usage::urgent_bytes;
+pub(crate) use refill::RescuedValues;
 pub use usage::{Eligibility, FileUsage};
 
 #[doc(hidden)]

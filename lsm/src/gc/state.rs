@@ -167,6 +167,8 @@ pub(crate) struct FileReservations(Mutex<ReservationState>);
 struct ReservationState {
     /// Files that GC jobs are collecting.
     reserved: BTreeSet<u64>,
+    /// Segment of each reserved file that is new. It is not dropped, although no table may point to it yet.
+    new_segments: BTreeMap<u64, u64>,
     /// Files that GC will collect after the running compactions. Later compactions redirect no pointers to them.
     awaiting_compaction: BTreeSet<u64>,
     /// The same for the refill.
@@ -211,6 +213,19 @@ impl FileReservations {
         Ok(FileReservation { reservations: self.clone(), files })
     }
 
+    /// Reserves a file that the manifest is about to get, and to which compactions will redirect pointers.
+    pub(super) fn reserve_new(self: &Arc<Self>, file: u64, segment: u64) -> FileReservation {
+        let mut state = self.0.lock();
+        state.reserved.insert(file);
+        state.new_segments.insert(file, segment);
+        FileReservation { reservations: self.clone(), files: [file].into() }
+    }
+
+    /// Returns the segments of the files of [`Self::reserve_new`].
+    pub(crate) fn new_segments(&self) -> Vec<u64> {
+        self.0.lock().new_segments.values().copied().collect()
+    }
+
     /// Creates a [`PointerRewriter`]. It redirects no pointers to files that are reserved, or wait for a compaction.
     pub(super) fn pointer_rewriter(self: &Arc<Self>, log: &Arc<Vlog>) -> PointerRewriter {
         let (number, left_alone) = {
@@ -248,7 +263,9 @@ impl FileReservations {
 
 impl Drop for FileReservation {
     fn drop(&mut self) {
-        self.reservations.0.lock().reserved.retain(|file| !self.files.contains(file));
+        let mut state = self.reservations.0.lock();
+        state.reserved.retain(|file| !self.files.contains(file));
+        state.new_segments.retain(|file, _| !self.files.contains(file));
     }
 }
 

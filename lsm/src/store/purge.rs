@@ -97,8 +97,9 @@ pub(crate) fn drop_segments(shared: &StoreInner) -> Result<(), StoreError> {
 /// The caller holds `StoreInner::file_set_lock`.
 pub(crate) fn drop_segments_locked(shared: &StoreInner) -> Result<(), StoreError> {
     let StoreInner { tree, manifest, .. } = shared;
-    let taken = tree.taken_pointers.segments();
-    let dead = manifest.with_state(|state| dead_segments(state, &taken));
+    let mut kept = tree.taken_pointers.segments();
+    kept.extend(shared.gc_state.reservations.new_segments());
+    let dead = manifest.with_state(|state| dead_segments(state, &kept));
     if dead.is_empty() {
         return Ok(());
     }

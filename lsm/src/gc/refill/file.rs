@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::names::FileNames;
-use super::{FetchOutcome, segments_of};
+use super::{FetchOutcome, RescuedValues, segments_of};
 use crate::error::{StoreError, missing_object};
 use crate::gc::heal::is_current;
 use crate::gc::job::GcJob;
@@ -27,32 +27,22 @@ pub(super) struct RefillJob {
     due: VecDeque<(usize, DamagedValue)>,
     /// Values of the last request that have not arrived.
     requested: BTreeMap<PointerLocation, (usize, DamagedValue)>,
-    /// True until the first value is settled, if the file has waited for this one before.
-    is_probing: bool,
     /// First value that a key needs, and that no replica has sent.
     lacking: Option<DamagedValue>,
+    /// False once such a value was not listed as damage, because a replica has not answered, or the list is full.
+    lists_all: bool,
     /// Overwritten or deleted values that no replica has sent.
     overwritten: Vec<DamagedValue>,
     /// Failed write of the new file.
     failure: Option<StoreError>,
 }
 
-/// Next step of a [`RefillJob`].
-pub(super) enum RefillNeed {
-    Values(Vec<DamagedValue>),
-    /// The file cannot be written without this value.
-    Lacks(DamagedValue),
-    Finish,
-}
-
 impl RefillJob {
-    /// `obstacle`: the value for which the file has waited. It is requested first, so that no other is fetched in vain.
     pub(super) fn begin(
         store: &Store,
         file: u64,
         names: &FileNames,
         references: Arc<Mutex<ReferenceCache>>,
-        obstacle: Option<&DamagedValue>,
     ) -> Result<Self, StoreError> {
         let job = GcJob::begin_with(&store.shared, &[file], references)?;
         let mut named = BTreeMap::new();
@@ -71,21 +61,13 @@ impl RefillJob {
         let revisions = BTreeSet::from_iter(named.values().map(|value| value.revision));
         let segments = segments_of(store, [file]);
         store.shared.gc_state.repairs.retain_damaged(&segments, |revision| revisions.contains(&revision));
-        let mut due = VecDeque::from_iter(named);
-        let probe =
-            obstacle.and_then(|known| due.iter().position(|(_, value)| value.revision == known.revision));
-        if let Some(probe) = probe.and_then(|position| due.remove(position)) {
-            due.push_front(probe);
-        }
-        let is_probing = probe.is_some();
-        let requested = BTreeMap::new();
         Ok(Self {
             file,
             job,
-            due,
-            requested,
-            is_probing,
+            due: VecDeque::from_iter(named),
+            requested: BTreeMap::new(),
             lacking: None,
+            lists_all: true,
             overwritten: Vec::new(),
             failure: None,
         })
@@ -104,89 +86,69 @@ impl RefillJob {
             self.failure = self.job.supply(*number, copy).err();
         }
         self.requested.remove(&value.location());
-        self.is_probing = false;
         Ok(())
     }
 
-    /// Settles the last request, and makes the next one, for about `bytes_max` bytes.
+    /// Settles the last request, and makes the next one, for about `bytes_max` bytes. It is empty at the end.
     pub(super) fn next(
         &mut self,
         store: &Store,
         last: FetchOutcome,
         bytes_max: u64,
-    ) -> Result<RefillNeed, StoreError> {
+    ) -> Result<Vec<DamagedValue>, StoreError> {
         self.failure.take().map_or(Ok(()), Err)?;
         if !self.requested.is_empty() && last == FetchOutcome::Repeat {
             return Ok(self.request());
         }
-        if let Some(obstacle) = self.settle(store, last)? {
-            return Ok(RefillNeed::Lacks(obstacle));
-        }
+        self.settle(store, last)?;
         let repairs = &store.shared.gc_state.repairs;
         let mut bytes = 0;
         while bytes < bytes_max
-            && self.requested.len() < if self.is_probing { 1 } else { VALUES_MAX }
+            && self.requested.len() < VALUES_MAX
             && let Some((number, value)) = self.due.pop_front()
         {
             let (segment, offset) = value.location();
             match self.job.take_copy(number).or_else(|| repairs.copy_at(segment, offset)) {
                 // A read has fetched it.
-                Some(copy) if copy.seq == value.revision => {
-                    self.job.supply(number, copy)?;
-                    self.is_probing = false;
-                }
+                Some(copy) if copy.seq == value.revision => self.job.supply(number, copy)?,
                 _ => {
                     bytes += value.record_bytes();
                     self.requested.insert(value.location(), (number, value));
                 }
             }
         }
-        if !self.requested.is_empty() {
-            return Ok(self.request());
-        }
-        let Some(lacking) = self.lacking.take() else { return Ok(RefillNeed::Finish) };
-        let is_complete = true;
-        repairs.note_search(&[self.file].into(), is_complete);
-        Ok(RefillNeed::Lacks(lacking))
+        Ok(self.request())
     }
 
-    fn request(&self) -> RefillNeed {
+    fn request(&self) -> Vec<DamagedValue> {
         let mut requested = Vec::from_iter(self.requested.values());
         requested.sort_by_key(|(number, _)| *number);
-        RefillNeed::Values(requested.into_iter().map(|(_, value)| value.clone()).collect())
+        requested.into_iter().map(|(_, value)| value.clone()).collect()
     }
 
-    /// Notes the requested values that have not arrived. Returns one of them if the job is to end now. It goes on after
-    /// a lost value only to list the others, whose keys the operator needs.
-    fn settle(&mut self, store: &Store, last: FetchOutcome) -> Result<Option<DamagedValue>, StoreError> {
+    /// Notes the requested values that have not arrived. Lists those that no replica has: the operator needs their keys.
+    fn settle(&mut self, store: &Store, last: FetchOutcome) -> Result<(), StoreError> {
         let repairs = &store.shared.gc_state.repairs;
-        let was_probe = !self.requested.is_empty() && std::mem::take(&mut self.is_probing);
         let why = format!("{}, and no other node has sent one of its values", missing_object(self.file));
         for (_, value) in std::mem::take(&mut self.requested).into_values() {
-            if is_current(store, &value)? {
-                let lists_more = last == FetchOutcome::Answered
-                    && repairs.search_of(self.file) != Some(true)
-                    && repairs.list_lacking(&value, &why);
-                if !lists_more {
-                    return Ok(Some(self.lacking.take().unwrap_or(value)));
-                }
+            if !self.lists_all {
+                break;
+            } else if is_current(store, &value)? {
+                self.lists_all = last == FetchOutcome::Answered && repairs.list_lacking(&value, &why);
                 self.lacking.get_or_insert(value);
-            } else if was_probe {
-                // It has outlasted a compaction before.
-                return Ok(Some(value));
             } else {
                 self.overwritten.push(value);
             }
         }
-        Ok(None)
+        Ok(())
     }
 
-    /// Returns the first overwritten value that no replica has sent.
-    pub(super) fn first_overwritten(&self) -> Option<&DamagedValue> {
-        self.overwritten.first()
+    /// Returns true if no replica has sent some value that a key needs.
+    pub(super) fn lacks_current_value(&self) -> bool {
+        self.lacking.is_some()
     }
 
-    /// Compacts the keys of these values. Unless a snapshot or a past revision needs them, nothing points to them afterwards.
+    /// Compacts the keys of the overwritten values. Unless a snapshot or a past revision needs them, nothing points to them afterwards.
     pub(super) fn drop_overwritten(&self, store: &Store) -> Result<(), StoreError> {
         let objects = self
             .overwritten
@@ -198,8 +160,21 @@ impl RefillJob {
         store.compact_range(&ScanRange { from: history_of(first).from, to: history_of(last).to })
     }
 
-    /// Replaces the file. [`StoreError::Cancelled`] if anything still points to a value that has not arrived.
-    pub(super) fn finish(self) -> Result<(), StoreError> {
-        self.job.finish_supplied().map(drop)
+    /// Replaces the file. If anything still points to a value that has not arrived, returns that one instead, and adds the
+    /// others to `rescued`.
+    pub(super) fn finish(
+        mut self,
+        store: &Store,
+        rescued: &mut RescuedValues,
+    ) -> Result<Option<DamagedValue>, StoreError> {
+        let is_whole = self.job.end_supply()?;
+        if !is_whole && self.lacking.is_some() && self.lists_all {
+            let is_complete = true;
+            store.shared.gc_state.repairs.note_search(&[self.file].into(), is_complete);
+        }
+        match self.lacking.or(self.overwritten.into_iter().next()).filter(|_| !is_whole) {
+            Some(obstacle) => self.job.rescue(rescued).map(|()| Some(obstacle)),
+            None => self.job.finish().map(|_| None),
+        }
     }
 }

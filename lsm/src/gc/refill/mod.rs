@@ -3,15 +3,17 @@
 //! ```text
 //! lost files -> compact -> choose files -> one pass finds the names of their values (`names.rs`)
 //!     -> for each file: GC job -> request values -> verify and write them -> change-set (`file.rs`)
+//!     -> if some files lack values: redirect the pointers to their other ones (`rescue.rs`)
 //! ```
 //!
 //! Invariants
-//! 1. The change-set of a job is the only record of progress. So a crash repeats at most one file.
+//! 1. The change-set of a job is the only record of progress. So a crash repeats at most one file, and those that lack values.
 //! 2. A file is replaced only if it gets each value that a table or a memtable points to, with its key, revision and length.
 //! 3. An attempt takes each file that was lost at its start once. So it ends, whatever clients write.
 
 mod file;
 mod names;
+mod rescue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,14 +22,16 @@ use std::sync::atomic::Ordering;
 use kv_manifest::names::segment_name;
 use parking_lot::Mutex;
 
-use self::file::{RefillJob, RefillNeed};
+use self::file::RefillJob;
 use self::names::{FileNames, NameSearch};
+pub(crate) use self::rescue::RescuedValues;
 use super::disk_usage::headroom_bytes;
 use super::heal::{compact_pointers_to, is_current};
 use super::references::ReferenceCache;
 use super::repairs::DamagedValue;
 use crate::cold;
 use crate::cold::files::ColdFile;
+use crate::compaction::redirect::PointerRedirection;
 use crate::error::StoreError;
 use crate::store::{ExportRecord, Store, StoreInner};
 
@@ -64,9 +68,9 @@ fn segments_of(store: &Store, files: impl IntoIterator<Item = u64>) -> BTreeSet<
 pub enum RefillStep {
     /// Fetch these values, and pass each to [`FileRefiller::add`]. They are in the order of their file.
     Fetch(Vec<DamagedValue>),
-    /// A file was written anew.
+    /// A file was written anew, or those values of some postponed files that have arrived.
     Written {
-        /// Bytes of its live values.
+        /// Bytes of the values.
         bytes: u64,
     },
     /// A file stays lost until the next attempt, for this reason.
@@ -108,6 +112,8 @@ pub struct FileRefiller {
     /// False once a compaction has not dropped an overwritten value, until the next pass. It would fail for each file.
     may_compact: bool,
     job: Option<RefillJob>,
+    /// Values of postponed files whose pointers are still to be redirected.
+    rescued: RescuedValues,
     /// A value that no replica has sent, for each file that has waited for one.
     obstacles: BTreeMap<u64, DamagedValue>,
     passes: u64,
@@ -127,6 +133,7 @@ impl FileRefiller {
             references: Arc::default(),
             may_compact: true,
             job: None,
+            rescued: RescuedValues::default(),
             obstacles: BTreeMap::new(),
             passes: 0,
         }
@@ -147,6 +154,7 @@ impl FileRefiller {
     /// Begins an attempt for all files that are lost now.
     pub fn begin(&mut self) {
         self.job = None;
+        self.rescued = RescuedValues::default();
         self.named.clear();
         self.attempted = lost_files(&self.store);
         self.queued.clone_from(&self.attempted);
@@ -177,10 +185,25 @@ impl FileRefiller {
                     self.advance(job, last, bytes_max)
                         .unwrap_or_else(|error| self.after_failure(file, &error))
                 }
+                None if self.named.is_empty() && !self.rescued.is_empty() => Some(self.redirect()),
                 None => self.begin_job(),
             };
-            if let Some(step) = step {
-                return step;
+            match step {
+                // Until then, the new files cannot leave the data directory.
+                Some(RefillStep::Paused(_)) if !self.rescued.is_empty() => return self.redirect(),
+                Some(step) => return step,
+                None => {}
+            }
+        }
+    }
+
+    /// Rewrites the tables, once for all files of a pass.
+    fn redirect(&mut self) -> RefillStep {
+        let bytes = self.rescued.bytes();
+        match PointerRedirection::run(&self.store, std::mem::take(&mut self.rescued)) {
+            Ok(()) => RefillStep::Written { bytes },
+            Err(error) => {
+                RefillStep::Postponed(format!("fetched values were not stored: {}", error.public_text()))
             }
         }
     }
@@ -239,7 +262,7 @@ impl FileRefiller {
             // Otherwise each queued file would repeat the pass that has failed.
             return self.find_names().map(|()| None).inspect_err(|_| self.queued.clear());
         };
-        match RefillJob::begin(&store, file, names, self.references.clone(), self.obstacles.get(&file)) {
+        match RefillJob::begin(&store, file, names, self.references.clone()) {
             Err(StoreError::Cancelled(_)) => return Ok(Some(RefillStep::Busy)),
             job => self.job = Some(job?),
         }
@@ -293,30 +316,26 @@ impl FileRefiller {
         if !self.is_lost(file) {
             return Ok(None);
         }
-        match job.next(&self.store, last, bytes_max.max(1))? {
-            RefillNeed::Values(values) => {
-                self.job = Some(job);
-                Ok(Some(RefillStep::Fetch(values)))
-            }
-            RefillNeed::Lacks(value) => self.postpone(file, value).map(Some),
-            RefillNeed::Finish => self.finish(job).map(Some),
+        let values = job.next(&self.store, last, bytes_max.max(1))?;
+        if values.is_empty() {
+            return self.finish(job).map(Some);
         }
+        self.job = Some(job);
+        Ok(Some(RefillStep::Fetch(values)))
     }
 
     fn finish(&mut self, job: RefillJob) -> Result<RefillStep, StoreError> {
         let file = job.file;
-        if self.may_compact {
+        let compacts = self.may_compact && !job.lacks_current_value();
+        if compacts {
             job.drop_overwritten(&self.store)?;
         }
-        let overwritten = job.first_overwritten().cloned();
         let bytes = self.store.live_bytes_in(file);
-        match (job.finish(), overwritten) {
-            (Err(StoreError::Cancelled(_)), Some(value)) if self.is_lost(file) => {
-                self.may_compact = false;
-                self.postpone(file, value)
-            }
-            (finished, _) => finished.map(|()| RefillStep::Written { bytes }),
-        }
+        let Some(obstacle) = job.finish(&self.store, &mut self.rescued)? else {
+            return Ok(RefillStep::Written { bytes });
+        };
+        self.may_compact &= !compacts;
+        self.postpone(file, obstacle)
     }
 
     fn postpone(&mut self, file: u64, value: DamagedValue) -> Result<RefillStep, StoreError> {

@@ -238,7 +238,7 @@ fn a_file_waits_for_values_that_no_replica_has_and_lists_them() {
     let lost = [key(1), key(3)];
     let sends = |value: &DamagedValue| !lost.iter().any(|key| value.key == *key);
     assert!(!lists_all_lost_values(&loss.pair.store));
-    for requested in [14, 1] {
+    for requested in [14, 2] {
         loss.requested_bytes = 0;
         loss.refiller.begin();
         let reasons = loss.finish_with(&sends);
@@ -252,6 +252,84 @@ fn a_file_waits_for_values_that_no_replica_has_and_lists_them() {
         loss.pair.write(Op::Delete { key: key.into() });
     }
     loss.assert_refilled();
+}
+
+impl Loss {
+    /// Returns the number of values without a copy here.
+    fn missing_values(&self) -> u64 {
+        cold::missing(&self.pair.store).live_bytes / VALUE_BYTES as u64
+    }
+
+    fn unreadable(&self, keys: u64) -> Vec<u64> {
+        (0..keys).filter(|number| read(&self.pair.store, &key(*number)).is_err()).collect()
+    }
+}
+
+fn is_fifth(value: &DamagedValue) -> bool {
+    value.key.ends_with(b"0") || value.key.ends_with(b"5")
+}
+
+/// Catches: values without a copy here, because their neighbour has none anywhere; a new file
+/// that is dropped before the tables point to it; a lacking value that is given up, although its disk returns.
+#[test]
+fn values_beside_a_lacking_one_are_stored() {
+    let mut loss = Loss::prepare(20);
+    let before = loss.lose_all();
+    loss.refiller.begin();
+    while loss.step_with(&|value| !is_fifth(value)) != RefillStep::End {
+        // Drops the segments to which nothing points.
+        loss.pair.write(put("other key", ""));
+        loss.pair.complete_files();
+    }
+    assert_eq!((loss.missing(), loss.missing_values()), (4, 4));
+    let pair = loss.pair.restarted_on(loss.pair.disk.crash_clone(&Survival::Synced));
+    pair.store.tidy_cold().unwrap();
+    let loss = Loss { refiller: FileRefiller::new(pair.store.clone()), pair, ..loss };
+    assert_eq!(loss.unreadable(20), [0, 5, 10, 15]);
+    for name in before.names() {
+        loss.objects.put(&name, &before.get(&name, 0..u64::MAX, Patience::Client).unwrap()).unwrap();
+    }
+    loss.pair.store.tidy_cold().unwrap();
+    assert_eq!(loss.pair.store.repair_files().unwrap(), 0);
+    loss.pair.assert_healed();
+}
+
+/// Catches: parts that are fetched in each attempt, because compactions leave the pointers to shared ones.
+#[test]
+fn shared_parts_beside_a_lacking_value_are_stored() {
+    let mut loss = Loss::prepare(1);
+    let list = loss.pair.upload();
+    let joined = loss.pair.write(join("long value", &list));
+    loss.pair.store.collect(&loss.pair.complete_files()).unwrap();
+    loss.lose_all();
+    let snapshot = loss.pair.store.snapshot();
+    loss.pair.write(join("long value", &PartList { source: PartSource::Version(joined), ..list }));
+    loss.refiller.begin();
+    assert_eq!(loss.finish_with(&|value| value.key != key(0)).len(), 1);
+    assert!(cold::missing(&loss.pair.store).live_bytes < VALUE_BYTES as u64 + 100);
+    read(&loss.pair.store, "long value").unwrap();
+    drop(snapshot);
+    loss.assert_refilled();
+}
+
+/// Catches: a pointer to a new file that is not durable; such a file that stays without any pointer.
+#[test]
+fn no_power_loss_beside_lacking_values_loses_another_one() {
+    for steps in 1..16 {
+        let mut loss = Loss::of(14);
+        loss.refiller.begin();
+        for _ in 0..steps {
+            loss.step_with(&|value| !is_fifth(value));
+        }
+        let pair = loss.pair.restarted_on(loss.pair.disk.crash_clone(&Survival::Synced));
+        pair.store.tidy_cold().unwrap();
+        let mut loss = Loss { refiller: FileRefiller::new(pair.store.clone()), pair, ..loss };
+        loss.refiller.begin();
+        loss.finish_with(&|value| !is_fifth(value));
+        assert_eq!(loss.unreadable(14), [0, 5, 10], "after {steps} steps");
+        loss.assert_refilled();
+        assert_no_orphans(&loss.pair.disk, &loss.pair.store);
+    }
 }
 
 #[test]
