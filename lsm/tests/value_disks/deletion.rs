@@ -67,10 +67,15 @@ fn hanging_hold_delays_only_deletions() {
     let machine = Machine::large(2);
     let process = machine.start_with_threads();
     let store = &process.node.store;
-    process.put(0..40);
+    process.put(0..80);
     store.flush().unwrap();
-    kv_testkit::wait().block_until(|| process.cold_files().len(), |files| *files >= 8);
-    let (file, object) = store.state().cold.files().next().unwrap();
+    // Not of the disk that will hang: the hold and a late move may occupy all its threads.
+    let of_other_disk = || {
+        let objects = machine.objects_on(1);
+        let is_there = |object: u128| objects.iter().any(|path| path.ends_with(format!("{object:032x}")));
+        store.state().cold.files().find(|(_, object)| is_there(*object))
+    };
+    let (file, object) = kv_testkit::wait().block_until(of_other_disk, Option::is_some).unwrap();
     std::thread::scope(|scope| {
         let hanging = machine.disks[0].1.block_sync(".tmp");
         let checkpoint = scope.spawn(|| store.checkpoint(Path::new("/checkpoint")));
