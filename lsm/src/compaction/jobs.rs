@@ -223,6 +223,11 @@ impl JobTable {
         });
     }
 
+    /// Returns the number of compactions so far.
+    pub(super) fn begun(&self) -> u64 {
+        self.begun
+    }
+
     /// Returns the number of running compactions.
     pub(crate) fn running(&self) -> u64 {
         self.running.len() as u64

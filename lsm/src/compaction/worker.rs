@@ -257,10 +257,15 @@ impl StoreInner {
         let plan = match &repair {
             Some(requested) => Some(plan_in_place(repair_reservation(requested), &compactions.cursors)),
             None if compactions.is_paused(self.tree.applied()) => None,
-            None => plan_compaction(&picker_input, &options).or_else(|| {
-                let reservation = compactions.redirection.as_ref()?.next(view, &reservations)?;
-                Some(plan_in_place(reservation, &compactions.cursors))
-            }),
+            None => {
+                let usual = || plan_compaction(&picker_input, &options);
+                let redirected = compactions.redirection.as_ref().and_then(|it| it.next(view, &reservations));
+                match redirected.map(|reservation| plan_in_place(reservation, &compactions.cursors)) {
+                    // They take turns, so that neither waits for the end of the other.
+                    Some(plan) if compactions.begun().is_multiple_of(2) => Some(plan),
+                    redirection => usual().or(redirection),
+                }
+            }
         };
         let job = plan.map(|plan| {
             let free_workers = self.tree.options.compactions_max.saturating_sub(reservations.len());

@@ -249,6 +249,11 @@ impl Repairs {
         has_space || state.damaged.contains_key(&value.location)
     }
 
+    /// Undoes [`Self::list_lacking`], because a replica has the value after all.
+    pub(super) fn unlist_lacking(&self, value: &DamagedValue) {
+        self.0.lock().damaged.remove(&value.location);
+    }
+
     /// Removes the values of these segments from the damage, unless `keep` returns true for their revision.
     pub(super) fn retain_damaged(&self, segments: &BTreeSet<u64>, keep: impl Fn(Seq) -> bool) {
         self.0

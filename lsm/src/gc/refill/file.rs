@@ -86,6 +86,7 @@ impl RefillJob {
             self.failure = self.job.supply(*number, copy).err();
         }
         self.requested.remove(&value.location());
+        store.shared.gc_state.repairs.unlist_lacking(value);
         Ok(())
     }
 

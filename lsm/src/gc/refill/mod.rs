@@ -178,6 +178,10 @@ impl FileRefiller {
 
     /// Goes on until the caller has something to do or to know. A request is for about `bytes_max` bytes.
     pub fn step(&mut self, last: FetchOutcome, bytes_max: u64) -> RefillStep {
+        // The other replicas are away, so these copies may be the last ones.
+        if last == FetchOutcome::Repeat && !self.rescued.is_empty() {
+            return self.redirect();
+        }
         loop {
             let step = match self.job.take() {
                 Some(job) => {

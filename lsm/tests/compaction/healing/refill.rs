@@ -172,6 +172,19 @@ fn one_pass_serves_as_many_files_as_fit() {
     }
 }
 
+#[test]
+#[ignore = "writes a million keys: `.ci/long engine` runs it"]
+fn a_million_other_keys_cost_one_pass() {
+    let mut loss = Loss::prepare(200);
+    for batch in 0..1_000 {
+        let puts = (0..1_000).map(|number| put(format!("{}/{batch}", key(number)), ""));
+        loss.pair.try_write(puts.collect()).unwrap();
+    }
+    loss.lose_all();
+    assert!(loss.missing() >= 30);
+    assert_eq!((loss.attempt(), loss.missing(), loss.refiller.passes()), (vec![], 0, 1));
+}
+
 /// Catches: the newest value of a key in place of the lost one.
 #[test]
 fn another_revision_or_a_damaged_record_is_refused() {
@@ -292,6 +305,21 @@ fn values_beside_a_lacking_one_are_stored() {
     loss.pair.store.tidy_cold().unwrap();
     assert_eq!(loss.pair.store.repair_files().unwrap(), 0);
     loss.pair.assert_healed();
+}
+
+/// Catches: the last copies of values without a pointer to them; a key that is named as lost although its value has arrived.
+#[test]
+fn fetched_values_are_stored_while_the_other_replicas_are_away() {
+    let mut loss = Loss::of(14);
+    loss.refiller.begin();
+    loss.finish_with(&|_| false);
+    assert_eq!(loss.pair.store.lost_values().len(), 14);
+    loss.refiller.begin();
+    while !matches!(loss.step_with(&|value| !is_fifth(value)), RefillStep::Postponed(_)) {}
+    let request = loss.refiller.step(FetchOutcome::Answered, 1);
+    assert!(matches!(loss.refiller.step(FetchOutcome::Repeat, 1), RefillStep::Written { .. }));
+    assert_eq!((loss.missing_values(), loss.pair.store.lost_values().len()), (10, 10));
+    assert_eq!(loss.refiller.step(FetchOutcome::Repeat, 1), request);
 }
 
 /// Catches: parts that are fetched in each attempt, because compactions leave the pointers to shared ones.
