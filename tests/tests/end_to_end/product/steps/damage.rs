@@ -179,6 +179,11 @@ pub fn flip_value(site: &Site, machine: &Machine, key: &str, version: &Version) 
     let record = place["offset"].as_u64().unwrap();
     let is_flipped = [100, 200].into_iter().any(|at| flip_first(&file, record, &value[at..at + 16]));
     assert!(is_flipped, "the value is not at {place}");
+    // The stub of a cold file has a copy of its last block, and reads prefer that copy.
+    if place["disk"].is_string() {
+        let stub = machine.dir.join(text(&place["file"]));
+        _ = [100, 200].into_iter().any(|at| flip_first(&stub, 0, &value[at..at + 16]));
+    }
     site.journal.note(format!("a bit flips in {key} {version} on node {}", machine.id));
 }
 
