@@ -193,6 +193,8 @@
 
 // The documentation shows `Db` and what its signatures need. All else is for kvnode and kvadmin, and is hidden; so is
 // each new item that only they need.
+#[doc(hidden)]
+pub mod changes;
 pub mod cold;
 #[doc(hidden)]
 pub mod compaction;
