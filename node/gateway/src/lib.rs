@@ -20,6 +20,7 @@ mod request;
 mod resources;
 mod s3;
 mod web_rules;
+mod webhooks;
 
 use std::sync::Arc;
 
@@ -35,6 +36,7 @@ use self::s3::S3Api;
 #[cfg(fuzzing)]
 pub use self::s3::fuzzing;
 pub use self::web_rules::BrowserRules;
+pub use self::webhooks::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
 
 /// State that all HTTP connections of a node share.
 pub struct Gateway {

@@ -1,5 +1,7 @@
 //! The settings of a node that concern its gateway.
 
+use crate::Webhook;
+
 /// Options of a [`Gateway`](crate::Gateway). `docs/config.md` describes the settings.
 #[derive(Clone, Debug)]
 #[cfg_attr(test, derive(Default))]
@@ -20,6 +22,8 @@ pub struct GatewayOptions {
     pub disks_are_encrypted: bool,
     /// The setting `s3.public_buckets`.
     pub allows_public_buckets: bool,
+    /// The settings `s3.webhooks` and `s3.webhook_tokens`.
+    pub webhooks: Vec<Webhook>,
     /// Length of a day in lifecycle rules.
     pub lifecycle_day_seconds: u64,
     /// The setting `engine.compression`.

@@ -15,6 +15,7 @@ mod source;
 mod user_text;
 mod validate;
 mod value;
+mod webhooks;
 
 use std::ffi::OsString;
 use std::fmt::Write;
@@ -33,6 +34,9 @@ pub use settings::{
 pub use source::{ConfigError, Origin, Origins};
 pub use validate::Invalid;
 pub use value::{LogLevel, SettingKind};
+pub use webhooks::WebhookSecrets;
+
+use value::{Raw, SettingValue};
 
 /// Variables that give MinIO its access key. An operator who has only changed the image still has them.
 const MINIO_KEYS: [&str; 4] =
@@ -61,7 +65,7 @@ impl Loaded {
     }
 
     /// Returns the settings as a TOML file, with the effect and the source of each in comments. Loading this file
-    /// gives the same settings, except for `s3.secret_key`.
+    /// gives the same settings, except for secrets.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut out = String::from("# Effective settings, and the source of each.\n");
@@ -81,7 +85,7 @@ impl Loaded {
                     writeln!(out, "#{name} = {value}  # {origin}")
                 }
                 Some(value) => writeln!(out, "{name} = {value}  # {origin}"),
-                None if spec.kind == SettingKind::Secret && self.settings.s3.secret_key.is_some() => {
+                None if (spec.field)(&self.settings).has_secret() => {
                     writeln!(out, "# {name} is set, and never shown  # {origin}")
                 }
                 None => writeln!(out, "# {name} is not set  # {origin}"),
@@ -127,12 +131,17 @@ fn merge_layers(
     })?;
     let warning = warning.or_else(|| user_text::several_disks(&data_dir));
     settings.data_dir = data_dir;
-    let key = "s3.secret_key_file";
-    read_secret_key(&mut settings.s3).map_err(|why| ConfigError::Value {
-        key,
-        at: origins.of(key).clone(),
-        why,
-    })?;
+    let s3 = &mut settings.s3;
+    let secrets: [(_, _, &mut dyn SettingValue); 3] = [
+        ("s3.secret_key_file", &s3.secret_key_file, &mut s3.secret_key),
+        ("s3.webhooks_file", &s3.webhooks_file, &mut s3.webhooks),
+        ("s3.webhook_tokens_file", &s3.webhook_tokens_file, &mut s3.webhook_tokens),
+    ];
+    for (key, file, secret) in secrets {
+        let Some(file) = file else { continue };
+        let invalid = |why| ConfigError::Value { key, at: origins.of(key).clone(), why };
+        read_secret(key, file, secret).map_err(invalid)?;
+    }
     if *origins.of("require_tokens") == Origin::Default {
         // The data directory may close the node, too: see `server/closure.rs`.
         settings.require_tokens = settings.s3.access_key.is_some();
@@ -149,15 +158,15 @@ fn merge_layers(
     Ok(Loaded { settings, origins, warning })
 }
 
-fn read_secret_key(s3: &mut S3Settings) -> Result<(), String> {
-    let Some(file) = &s3.secret_key_file else { return Ok(()) };
-    if s3.secret_key.is_some() {
-        return Err("s3.secret_key is set, too: remove one of them".into());
+/// Sets `secret` from the file that the setting `key` names.
+fn read_secret(key: &str, file: &Path, secret: &mut dyn SettingValue) -> Result<(), String> {
+    if secret.has_secret() {
+        return Err(format!("{} is set, too: remove one of them", key.trim_end_matches("_file")));
     }
-    // The error leaves out the path, which may be the password in the wrong setting.
+    // The error leaves out the path, which may be the secret in the wrong setting.
     let text = layers::read_text(file).map_err(|why| format!("cannot read this file: {why}"))?;
-    s3.secret_key = Some(text.parse()?);
-    Ok(())
+    // With the line break, an empty file is a password that is too short, not one that is unset.
+    secret.set(SettingKind::Secret, Raw::Word(text + "\n"))
 }
 
 /// Replaces control characters. A file name may contain a line feed, which would end the TOML comment.
@@ -216,7 +225,7 @@ fn row(spec: &Spec, defaults: &Settings) -> String {
         // `i64::MAX` stands for "no limit".
         (_, Some((min, max))) if max == i64::MAX as u64 => format!("{min} or more"),
         (kind, Some((min, max))) => format!("{} to {}", kind.show_number(min), kind.show_number(max)),
-        (kind, None) => format!("`{}`", kind.value_name().replace('|', "\\|")),
+        (kind, None) => format!("`{}`", (spec.field)(defaults).value_name(kind).replace('|', "\\|")),
     };
     format!("| `{}`{flag} | {default} | {takes} | {} |\n", spec.key, spec.effect())
 }

@@ -26,6 +26,10 @@ impl SettingValue for Option<Password> {
     fn show(&self, _kind: SettingKind) -> Option<String> {
         None
     }
+
+    fn has_secret(&self) -> bool {
+        self.is_some()
+    }
 }
 
 /// Names of new buckets.

@@ -8,6 +8,7 @@ use kv_objects::StorageUrl;
 use super::address::{Address, Addresses, Cluster, WebHosts, WebOrigins};
 use super::s3_key::{AccessKey, BucketNames, Password};
 use super::value::{LogLevel, SettingKind, SettingValue};
+use super::webhooks::WebhookSecrets;
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -266,6 +267,14 @@ section! {
     /// Your statement that all data directories, cold files and backups are encrypted, by dm-crypt and key files. The node then
     /// accepts and repeats `x-amz-server-side-encryption: AES256`. This setting encrypts nothing.
     disks_are_encrypted: bool = false, SettingKind::Switch;
+    /// Receivers of bucket notifications, as `NAME=URL`, at most 32: see `docs/notifications.md`. Give all nodes the same.
+    webhooks: WebhookSecrets = WebhookSecrets::default(), SettingKind::Names;
+    /// File with these entries, in place of `s3.webhooks`. It is read at the start.
+    webhooks_file: Option<PathBuf> = None, SettingKind::File;
+    /// Tokens for those receivers, as `NAME=TOKEN`. Each is sent as `Authorization: Bearer TOKEN`.
+    webhook_tokens: WebhookSecrets = WebhookSecrets::default(), SettingKind::Names;
+    /// File with these entries, in place of `s3.webhook_tokens`. It is read at the start.
+    webhook_tokens_file: Option<PathBuf> = None, SettingKind::File;
     /// Length of a day in lifecycle rules, in whole seconds. Only for tests: a shorter day deletes objects sooner.
     lifecycle_day_ms: u64 = 86_400_000, SettingKind::millis(1_000, 86_400_000);
 }

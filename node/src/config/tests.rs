@@ -94,8 +94,10 @@ fn every_setting_can_be_set_by_its_variable_and_in_the_file() {
         })
         .collect();
     let defaults = Settings::default();
-    // The secret key is never shown, and its file must exist.
-    for spec in all().filter(|spec| !spec.key.starts_with("s3.secret_key")) {
+    // Secrets are never shown, and their files must exist.
+    for spec in
+        all().filter(|spec| !["s3.secret_key", "s3.webhook"].iter().any(|key| spec.key.starts_with(key)))
+    {
         let value = values[spec.key];
         let by_env = loaded("", &[(&spec.variable(), value)], &[]);
         assert_ne!(spec.show(&by_env.settings), spec.show(&defaults), "{}", spec.key);
@@ -133,6 +135,45 @@ fn secret_key_is_never_shown() {
     let errors = mistakes.map(|rest| file_error(&format!("[s3]\nsecret_key{rest}")));
     let shown = format!("{} {loaded:?} {errors:?}", loaded.to_toml());
     assert!(!shown.contains("1234567"), "{shown}");
+}
+
+/// Catches: a URL or a token in the output of `--print-config`, or in the message about a typing error.
+#[test]
+fn webhooks_and_their_tokens_are_never_shown() {
+    let loaded =
+        loaded("[s3]\nwebhooks = ['a=http://h/1234567?b=c']\nwebhook_tokens = 'a=1234567=='", &[], &[]);
+    loaded.validate().unwrap();
+    assert_eq!(loaded.settings.s3.webhook_tokens.0["a"], "1234567==");
+    assert!(loaded.to_toml().contains("# webhooks is set, and never shown"));
+    assert!(loaded.to_toml().contains("# secret_key is not set"));
+    let mistakes = [
+        ("s = http://h/1234567", "quotes"),
+        ("s = 1234567", "quotes"),
+        ("s = 'http://h/1234567?b=c'", "entry 1 is not NAME=VALUE"),
+        ("s = 'a=h:80/1234567'", "a needs a URL"),
+        ("s = 'a=http://h/1234567,a=http://h'", "entry 2 repeats a name"),
+        ("s_file = 'a=http://h/1234567'", "cannot read this file"),
+        ("_tokens = '1234567=='", "a name that s3.webhooks lacks"),
+        ("_tokens = 'a=1234567ä'\nwebhooks = 'a=http://h'", "printable ASCII"),
+        ("_tokens = 'a=b'\nwebhooks = 'a=http://u:1234567@h'", "remove one of them"),
+    ];
+    let mut shown = format!("{} {loaded:?}", loaded.to_toml());
+    for (rest, expected) in mistakes {
+        let error = file_error(&format!("[s3]\nwebhook{rest}"));
+        assert!(error.contains(expected), "{error}");
+        shown += &error;
+    }
+    assert!(!shown.contains("1234567"), "{shown}");
+}
+
+#[test]
+fn number_and_names_of_webhooks_are_limited() {
+    let is_valid = |text: String| text.parse::<WebhookSecrets>().is_ok();
+    assert_eq!(
+        [32, 33].map(|count| is_valid((0..count).map(|n| format!("{n}=x\n")).collect::<Vec<_>>().concat())),
+        [true, false]
+    );
+    assert_eq!([0, 64, 65].map(|bytes| is_valid("a".repeat(bytes) + "=x")), [false, true, false]);
 }
 
 #[test]

@@ -136,7 +136,8 @@ pub(super) fn advice(line: &str) -> Option<String> {
         && !["true", "false"].contains(&text)
         && text.parse::<i64>().is_err()
     {
-        let is_secret = ["secret", "password"].iter().any(|word| name.to_lowercase().contains(word));
+        let is_secret =
+            ["secret", "password", "webhook"].iter().any(|word| name.to_lowercase().contains(word));
         let text = if is_secret { "..." } else { text };
         return Some(format!("put the text in quotes: {name} = \"{text}\""));
     }

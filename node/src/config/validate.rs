@@ -40,6 +40,7 @@ impl Settings {
         self.check_cold()?;
         self.check_value_dirs()?;
         self.check_s3_key()?;
+        self.s3.check_webhooks()?;
         self.check_join()
     }
 

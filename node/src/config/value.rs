@@ -172,6 +172,14 @@ pub(super) trait SettingValue {
     fn check(&self, _kind: SettingKind) -> Result<(), String> {
         Ok(())
     }
+    /// Returns true if the value is set, although [`SettingValue::show`] withholds it.
+    fn has_secret(&self) -> bool {
+        false
+    }
+    /// Returns the placeholder for the value in `docs/config.md`.
+    fn value_name(&self, kind: SettingKind) -> &'static str {
+        kind.value_name()
+    }
 }
 
 fn unexpected(expected: &str, found: &Raw) -> String {

@@ -7,6 +7,7 @@ mod first_start;
 mod node;
 mod options;
 mod value_disks;
+mod webhook_client;
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,6 +21,8 @@ use kv_api::transport::io::raise_backlog;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
 use kv_gateway::BrowserRules;
+#[doc(hidden)]
+pub use kv_gateway::{Webhook, WebhookTransport};
 use kv_manifest::names::LOCK;
 use kv_replica::check_certificates;
 #[doc(hidden)]

@@ -12,7 +12,7 @@ use kv_api::limits::REPLY_BYTES_MAX;
 use kv_api::transport::{
     Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
 };
-use kv_gateway::Gateway;
+use kv_gateway::{Gateway, WebhookTransport};
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
@@ -26,6 +26,7 @@ use super::closure::Closure;
 use super::first_start::FirstStart;
 use super::options::{access_rules, cold_options, engine_options, gateway_options, object_storage_options};
 use super::value_disks::ConfiguredDisks;
+use super::webhook_client::WebhookClient;
 use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
 use crate::disk::DiskGuard;
@@ -53,6 +54,9 @@ pub struct NodeEnvironment {
     pub limits: FixedLimits,
     /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
     pub objects: Option<Arc<dyn Objects>>,
+    /// Requests to the receivers of `s3.webhooks`.
+    #[doc(hidden)]
+    pub webhooks: Arc<dyn WebhookTransport>,
 }
 
 impl NodeEnvironment {
@@ -70,6 +74,7 @@ impl NodeEnvironment {
             features: FEATURES,
             limits: FixedLimits::default(),
             objects: None,
+            webhooks: Arc::new(WebhookClient::default()),
         }
     }
 }

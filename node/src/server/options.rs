@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_gateway::GatewayOptions;
+use kv_gateway::{GatewayOptions, Webhook};
 use kv_lsm::Options;
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::gc::GcOptions;
@@ -130,6 +130,11 @@ pub(super) fn access_rules(
 pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
     let Settings { web, s3, limits, .. } = settings;
     let hosts = web.hosts.iter().flat_map(|hosts| hosts.0.clone());
+    let webhooks = s3.webhooks.0.iter().map(|(name, url)| Webhook {
+        name: name.clone(),
+        url: url.clone(),
+        token: s3.webhook_tokens.0.get(name).cloned(),
+    });
     GatewayOptions {
         has_tls: settings.tls.is_on(),
         hosts: hosts.chain([settings.listen.host().into()]).collect(),
@@ -139,6 +144,7 @@ pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
         s3_domains: s3.domains.iter().flat_map(|domains| domains.0.clone()).collect(),
         disks_are_encrypted: s3.disks_are_encrypted,
         allows_public_buckets: s3.public_buckets,
+        webhooks: webhooks.collect(),
         lifecycle_day_seconds: s3.lifecycle_day_ms / 1000,
         compresses_values: settings.engine.compression,
         value_bytes_max: limits.wire().value_bytes_max,

@@ -21,7 +21,7 @@ use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
 use kvnode::process::Code;
 use kvnode::raft::features::FEATURES;
-use kvnode::server::{NodeEnvironment, RunningNode};
+use kvnode::server::{NodeEnvironment, RunningNode, Webhook, WebhookTransport};
 use kvnode::{FixedLimits, datadir};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -349,6 +349,7 @@ impl Cluster {
             features,
             limits,
             objects,
+            webhooks: Arc::new(NoReceivers),
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {
@@ -627,4 +628,17 @@ fn on_fatal(id: Host, dialer: NetDialer, disk: Disk, rng: Rng, exits: Option<Dam
             dialer.kill();
         });
     })
+}
+
+/// A network in which no webhook answers.
+struct NoReceivers;
+
+impl WebhookTransport for NoReceivers {
+    fn post<'a>(
+        &'a self,
+        _: &'a Webhook,
+        _: bytes::Bytes,
+    ) -> futures::future::BoxFuture<'a, Result<u16, String>> {
+        Box::pin(std::future::pending())
+    }
 }

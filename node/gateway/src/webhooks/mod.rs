@@ -1,0 +1,5 @@
+//! Delivery of bucket notifications to webhooks.
+
+mod transport;
+
+pub use self::transport::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};

@@ -1,0 +1,98 @@
+//! Requests to webhooks in production, over HTTP and HTTPS.
+
+use std::error::Error;
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use kv_api::blocking::run_blocking;
+use kv_gateway::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::redirect::Policy;
+use reqwest::{Client, Response, Url};
+use tokio::sync::OnceCell;
+
+/// The body of an answer is read only so that its connection can be used again. A longer one closes the connection.
+const BODY_BYTES_MAX: usize = 4 << 10;
+/// So does a slower one.
+const BODY_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time for which an unused connection stays open. Many servers close theirs after 5 s, which could fail a request.
+const IDLE_MAX: Duration = Duration::from_secs(4);
+
+/// Keeps the connections to all webhooks.
+#[derive(Default)]
+pub(super) struct WebhookClient {
+    /// Needs no certificates, so it also works on a system that has none.
+    plain: OnceCell<Client>,
+    secure: OnceCell<Client>,
+}
+
+impl WebhookClient {
+    async fn client(&self, is_secure: bool) -> Result<&Client, String> {
+        let cell = if is_secure { &self.secure } else { &self.plain };
+        let build = async || run_blocking(move || build(is_secure)).await.map_err(|e| e.to_string())?;
+        cell.get_or_try_init(build).await
+    }
+}
+
+impl WebhookTransport for WebhookClient {
+    fn post<'a>(&'a self, webhook: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<u16, String>> {
+        Box::pin(async move {
+            let url = Url::parse(&webhook.url).map_err(|error| error.to_string())?;
+            let client = self.client(url.scheme() == "https").await?;
+            let mut request = client.post(url).header(CONTENT_TYPE, "application/json").body(json);
+            if let Some(token) = &webhook.token {
+                request = request.bearer_auth(token);
+            }
+            let answer = request.send().await.map_err(reason)?;
+            let status = answer.status().as_u16();
+            let _ = tokio::time::timeout(BODY_TIME_MAX, drop_body(answer)).await;
+            Ok(status)
+        })
+    }
+}
+
+/// Blocks while it reads the certificates of the system.
+fn build(is_secure: bool) -> Result<Client, String> {
+    // Sets the cryptography for TLS. Fails only if it is already set.
+    #[expect(deprecated, reason = "the same provider as for nodes")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    // Only the settings name addresses: neither an answer nor the environment may add one.
+    let builder = Client::builder()
+        .redirect(Policy::none())
+        .no_proxy()
+        .http1_only()
+        .pool_max_idle_per_host(WEBHOOK_REQUESTS_MAX)
+        .pool_idle_timeout(IDLE_MAX)
+        .user_agent("kvnode");
+    if is_secure { builder } else { builder.tls_certs_only([]) }.build().map_err(reason)
+}
+
+async fn drop_body(mut answer: Response) {
+    let mut bytes = 0;
+    while bytes <= BODY_BYTES_MAX
+        && let Ok(Some(chunk)) = answer.chunk().await
+    {
+        bytes += chunk.len();
+    }
+}
+
+/// Returns the innermost cause, which names no address.
+fn reason(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut cause: &(dyn Error + 'static) = &error;
+    // The source of an `io::Error` skips the error that it wraps.
+    while let Some(inner) =
+        cause.downcast_ref().and_then(io::Error::get_ref).map(|e| e as _).or(cause.source())
+    {
+        cause = inner;
+    }
+    match cause.downcast_ref() {
+        // The text of this error may have the host.
+        Some(rustls::Error::InvalidCertificate(_)) => "its certificate has expired, lacks the host of its URL, or is \
+                                                       from a CA that neither the system nor SSL_CERT_FILE has"
+            .into(),
+        _ => cause.to_string(),
+    }
+}
