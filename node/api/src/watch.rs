@@ -83,6 +83,76 @@ pub struct ChangedValue {
     pub value: Option<Bytes>,
 }
 
+/// Effect of a change on its object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ChangeKind {
+    /// A new value.
+    Put,
+    /// A delete in a bucket without versions.
+    Delete,
+    /// A delete that keeps the value as an old version.
+    DeleteMarker,
+    /// The removal of a version. [`Change::put`] has the older version that has become the current one, if any.
+    VersionRemoved,
+    /// New tags, a new lock or a new expiry of a value that stays.
+    Amendment,
+}
+
+/// A change with its kind, its version and its time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FeedChange {
+    /// Key, revision and new value.
+    pub change: Change,
+    /// Effect of the change.
+    pub kind: ChangeKind,
+    /// Id of the version, or 0 for the null version; `None`: the key is in no bucket with versions.
+    pub version_id: Option<u64>,
+    /// True if only an old version has changed. The key then has the same value as before, whatever [`Change::put`] says.
+    pub is_old_version: bool,
+    /// Time of the change, by the clock of the node, in seconds since 1970.
+    pub changed_at: u64,
+    /// The same as log time, which is equal on all nodes of a group.
+    pub log_time: u32,
+}
+
+impl From<Change> for FeedChange {
+    /// Returns a put or a delete without a version, at the time 0.
+    fn from(change: Change) -> Self {
+        let kind = if change.put.is_some() { ChangeKind::Put } else { ChangeKind::Delete };
+        Self { change, kind, version_id: None, is_old_version: false, changed_at: 0, log_time: 0 }
+    }
+}
+
+/// [`WatchPage`] with the details of each change, and with the changes of old versions.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedPage {
+    pub changes: Vec<FeedChange>,
+    pub through: Revision,
+    pub newest: Revision,
+    pub log_time: u32,
+    pub log_clock: u32,
+    /// No change after `through` is older than this log time; `None`: the node cannot tell.
+    pub through_time: Option<u32>,
+}
+
+impl From<WatchPage> for FeedPage {
+    fn from(WatchPage { changes, through, newest, log_time, log_clock }: WatchPage) -> Self {
+        let changes = changes.into_iter().map(FeedChange::from).collect();
+        let through_time = (through >= newest).then_some(log_clock);
+        Self { changes, through, newest, log_time, log_clock, through_time }
+    }
+}
+
+impl From<FeedPage> for WatchPage {
+    fn from(FeedPage { changes, through, newest, log_time, log_clock, .. }: FeedPage) -> Self {
+        let changes = changes.into_iter().filter(|it| !it.is_old_version).map(|it| it.change).collect();
+        Self { changes, through, newest, log_time, log_clock }
+    }
+}
+
 /// Point in the changes of one cluster. As text: `REVISION@CLUSTER`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WatchPosition {

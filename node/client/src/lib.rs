@@ -111,7 +111,7 @@ pub use kv_api::{
     transport::{Dialer, Tls, TlsError},
     uploads::{UnfinishedUpload, UploadName},
     users::{Token, User, UserRole},
-    watch::{Change, ChangedValue, WatchPosition},
+    watch::{Change, ChangeKind, ChangedValue, FeedChange, WatchPosition},
 };
 #[doc(inline)]
 pub use object::Conversion;
@@ -130,6 +130,8 @@ pub use values::{
 #[doc(hidden)]
 pub use versions::{BrowseVersions, VersionCalls};
 pub use watch::Watch;
+#[doc(hidden)]
+pub use watch::detailed::DetailedWatch;
 pub use watch::mirror::Mirrored;
 pub use watch::position::StorePosition;
 pub use write::Batch;

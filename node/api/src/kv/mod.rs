@@ -18,7 +18,7 @@ use crate::versions::{
     FilteredVersionsPage, KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
     VersionsRequest,
 };
-use crate::watch::{KeysPage, WatchPage, WatchRequest};
+use crate::watch::{FeedPage, KeysPage, WatchPage, WatchRequest};
 
 /// Reads and writes of keys.
 #[tarpc::service]
@@ -126,4 +126,7 @@ pub trait Kv {
     async fn retention_limits(
         name: Option<String>,
     ) -> Result<Vec<(String, crate::buckets::RetentionLimit)>, KvError>;
+    /// [`Kv::watch`] with the kind, version and time of each change, and with the changes of old versions. Older nodes do not
+    /// know this call, nor the following ones.
+    async fn changes(request: WatchRequest) -> Result<FeedPage, KvError>;
 }

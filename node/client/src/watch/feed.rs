@@ -15,10 +15,14 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use kv_api::{
+    KvError,
     kv::{Consistency, KvRequest, KvResponse, Revision},
     members::BootstrapId,
     ranges::{GroupId, KeySpan},
-    watch::{Change, KeysPage, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchPosition, WatchRequest},
+    watch::{
+        Change, FeedChange, FeedPage, KeysPage, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchPosition,
+        WatchRequest,
+    },
 };
 use tokio::time::Instant;
 
@@ -26,6 +30,7 @@ use crate::{
     Client, Error, Scan,
     error::{AttemptFailure, mismatch},
     group::call::GroupCall,
+    group::connection::{KvRpc, NodeConnection},
     group::endpoints::{Endpoint, Route, Size},
     group::in_background,
     group::retry::{Repeat, SILENCE_MAX},
@@ -54,6 +59,8 @@ pub(crate) struct ChangeFeed {
     pub(crate) after: Option<Revision>,
     /// Identity of the store.
     pub(crate) cluster: Option<BootstrapId>,
+    /// True if it asks for kinds, times and old versions, which older nodes do not have.
+    is_detailed: bool,
 }
 
 impl ChangeFeed {
@@ -64,7 +71,12 @@ impl ChangeFeed {
         after: Option<Revision>,
         cluster: Option<BootstrapId>,
     ) -> Self {
-        Self { client: client.clone(), range, group: Arc::clone(client.router.home()), after, cluster }
+        let group = Arc::clone(client.router.home());
+        Self { client: client.clone(), range, group, after, cluster, is_detailed: false }
+    }
+
+    pub(crate) fn with_details(self, is_detailed: bool) -> Self {
+        Self { is_detailed, ..self }
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -181,9 +193,14 @@ impl ChangeFeed {
         })
     }
 
+    /// [`ChangeFeed::next_detailed_page`] without the details.
+    pub(crate) async fn next_page(&mut self, wait: Duration) -> Result<WatchPage, Error> {
+        self.next_detailed_page(wait).await.map(WatchPage::from)
+    }
+
     /// Returns the next page, after `wait` if nothing changes. [`WAIT`] may become [`LONG_WAIT`].
     #[inline(never)]
-    pub(crate) fn next_page(&mut self, wait: Duration) -> BoxFuture<'_, Result<WatchPage, Error>> {
+    pub(crate) fn next_detailed_page(&mut self, wait: Duration) -> BoxFuture<'_, Result<FeedPage, Error>> {
         Box::pin(async move {
             let group = Arc::clone(&self.group);
             let short_wait = (wait == WAIT).then(|| group.short_waits.try_acquire());
@@ -207,15 +224,16 @@ impl ChangeFeed {
             self.after = Some(page.through);
             // A node may tell less about its cluster than an earlier one.
             self.cluster = [self.cluster, cluster].into_iter().flatten().max_by_key(|cluster| cluster.number);
-            self.hide_parts(&mut page.changes);
+            page.changes.retain(|it| self.shows(&it.change));
             Ok(page)
         })
     }
 
     /// Adds the requested values that the group has deleted after a move. No later change would bring them.
-    async fn add_moved_values(&self, changes: &mut [Change]) -> Result<(), Error> {
+    async fn add_moved_values(&self, changes: &mut [FeedChange]) -> Result<(), Error> {
         let Some(bytes_max) = self.request()?.value_bytes_max else { return Ok(()) };
-        let last: BTreeMap<_, _> = changes.iter_mut().map(|change| (change.key.clone(), change)).collect();
+        let of_keys = changes.iter_mut().filter(|it| !it.is_old_version);
+        let last: BTreeMap<_, _> = of_keys.map(|it| (it.change.key.clone(), &mut it.change)).collect();
         let (client, mut reads) = (&self.client.raw(), Vec::new());
         for (key, Change { revision, put, .. }) in last {
             if let Some(put) =
@@ -233,7 +251,7 @@ impl ChangeFeed {
     }
 
     /// Asks each node once for changes that one of them no longer has.
-    async fn ask_all(&self, mut oldest: Revision) -> Result<(WatchPage, Option<BootstrapId>), Error> {
+    async fn ask_all(&self, mut oldest: Revision) -> Result<(FeedPage, Option<BootstrapId>), Error> {
         let until = self.client.until().min(Instant::now() + SILENCE_MAX);
         let ask = |address| async move { self.ask(&Route::Only(address), Duration::ZERO, until).await };
         let mut answers: FuturesUnordered<_> = self.group.all_addresses().into_iter().map(ask).collect();
@@ -254,7 +272,7 @@ impl ChangeFeed {
         route: &'a Route,
         wait: Duration,
         until: Instant,
-    ) -> BoxFuture<'a, Result<(WatchPage, Option<BootstrapId>), Error>> {
+    ) -> BoxFuture<'a, Result<(FeedPage, Option<BootstrapId>), Error>> {
         Box::pin(async move {
             let (request, wait_end) = (self.request()?, Instant::now() + wait);
             let attempt = async |endpoint: Arc<Endpoint>| {
@@ -264,10 +282,7 @@ impl ChangeFeed {
                 let wait_ms = wait_end.saturating_duration_since(Instant::now()).as_millis() as u32;
                 let request =
                     WatchRequest { wait_ms: if is_foreign { 0 } else { wait_ms }, ..request.clone() };
-                let KvResponse::Watch(page) = connection.call(KvRequest::Watch { request }, until).await?
-                else {
-                    return Err(mismatch(&connection.endpoint));
-                };
+                let page = self.call(&connection, request, until).await?;
                 match page.map_err(AttemptFailure::from) {
                     // Without a map, only this answer shows that the node may be of another group of the same store.
                     Err(failure) if failure.is_moved() && !self.group.is_from_map() => Err(failure),
@@ -283,6 +298,26 @@ impl ChangeFeed {
         })
     }
 
+    async fn call(
+        &self,
+        connection: &NodeConnection<KvRpc>,
+        request: WatchRequest,
+        until: Instant,
+    ) -> Result<Result<FeedPage, KvError>, AttemptFailure> {
+        let request =
+            if self.is_detailed { KvRequest::Changes { request } } else { KvRequest::Watch { request } };
+        match connection.call(request, until).await {
+            Ok(KvResponse::Changes(page)) if self.is_detailed => Ok(page),
+            Ok(KvResponse::Watch(page)) if !self.is_detailed => Ok(page.map(FeedPage::from)),
+            Ok(_) => Err(mismatch(&connection.endpoint)),
+            Err(failure) if self.is_detailed && failure.is_unknown_call() => {
+                let what = "the node is too old for feeds and notifications, so upgrade it".into();
+                Err(AttemptFailure::Final(Error::Protocol { endpoint: connection.endpoint.clone(), what }))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
     /// Lists the keys from `from` on, as of the position or later.
     pub(crate) async fn keys_from(&self, from: Option<Bytes>) -> Result<KeysPage, Error> {
         let (mut request, until) = (self.request()?, self.client.until());
@@ -296,18 +331,19 @@ impl ChangeFeed {
         };
         let mut page =
             self.group.run(&self.client.read_route(&self.group), Repeat::Read, until, attempt).await?;
-        self.hide_parts(&mut page.puts);
+        page.puts.retain(|put| self.shows(put));
         Ok(page)
     }
 
-    /// Omits all keys that have the form of a part. Parts come before their header, so it cannot tell which ones are.
-    fn hide_parts(&self, changes: &mut Vec<Change>) {
-        changes.retain(|change| self.client.is_raw || object_of_part(&change.key).is_none());
+    /// Returns false for all keys that have the form of a part. Parts come before their header, so it cannot tell which ones are.
+    fn shows(&self, change: &Change) -> bool {
+        self.client.is_raw || object_of_part(&change.key).is_none()
     }
 }
 
-pub(crate) fn pause_after(page: &WatchPage) -> Duration {
-    if page.changes.is_empty() || page.through < page.newest { Duration::ZERO } else { PAGE_INTERVAL }
+/// `is_current`: the page has reached the newest revision.
+pub(crate) fn pause_after(changes: usize, is_current: bool) -> Duration {
+    if changes > 0 && is_current { PAGE_INTERVAL } else { Duration::ZERO }
 }
 
 /// Returns true if these parts follow each other, and have exactly the keys of the interval.

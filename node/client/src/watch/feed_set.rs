@@ -6,6 +6,7 @@
 //! 3. A feed may be behind the [`WatchProgress`] of its keys, but never ahead. Changes up to the progress are dropped.
 
 use std::{
+    cmp::max_by_key,
     collections::VecDeque,
     task::{Context, Poll, ready},
     time::Duration,
@@ -15,7 +16,7 @@ use kv_api::{
     kv::Revision,
     members::BootstrapId,
     ranges::KeySpan,
-    watch::{Change, WatchPage},
+    watch::{FeedChange, FeedPage},
 };
 use tokio::time::{Instant, sleep};
 
@@ -28,6 +29,8 @@ use crate::{
 
 /// Time for which a node keeps the call of a feed that could merge with a neighbour.
 const MERGE_WAIT: Duration = Duration::from_millis(500);
+/// Age of the changes after a position, until a page tells it.
+pub(crate) const UNKNOWN_AGE: Duration = Duration::from_secs(u32::MAX as u64);
 
 /// A feed, and what decides about its next request.
 #[derive(Clone)]
@@ -43,10 +46,39 @@ struct WatchedPart {
     search: Option<GroupSearch>,
     /// True if the caller has given a single revision.
     needs_one_unit: bool,
+    backlog: BacklogAge,
+}
+
+/// Upper bound for the age of the changes that a feed has not fetched.
+#[derive(Clone, Copy)]
+struct BacklogAge {
+    /// Arrival of the last page.
+    at: Instant,
+    /// [`FeedPage::log_clock`] of this page.
+    log_clock: u32,
+    /// The age at that time.
+    age: Duration,
+}
+
+impl BacklogAge {
+    fn now(self) -> Duration {
+        self.age + self.at.elapsed()
+    }
+
+    /// Returns the age of a change of the last page.
+    fn of(self, log_time: u32) -> Duration {
+        Duration::from_secs(self.log_clock.saturating_sub(log_time).into()) + self.at.elapsed()
+    }
+
+    fn after(self, page: &FeedPage) -> Self {
+        let next = Self { at: Instant::now(), log_clock: page.log_clock, age: self.now() };
+        let time = page.through_time.or(page.changes.last().map(|last| last.log_time));
+        Self { age: time.map_or(next.age, |time| next.of(time)), ..next }
+    }
 }
 
 enum PartStep {
-    Page(Box<WatchedPart>, WatchPage),
+    Page(Box<WatchedPart>, FeedPage),
     /// These feeds continue instead.
     Replaced(Vec<WatchedPart>),
 }
@@ -64,9 +96,11 @@ impl WatchedPart {
             }
             self.feed.placed()
         } else {
-            match self.feed.next_page(self.served_since.map_or(Duration::ZERO, |_| wait)).await {
+            match self.feed.next_detailed_page(self.served_since.map_or(Duration::ZERO, |_| wait)).await {
                 Ok(page) => {
-                    (self.pause, self.search) = (Some(pause_after(&page)), None);
+                    self.pause = Some(pause_after(page.changes.len(), page.through >= page.newest));
+                    self.search = None;
+                    self.backlog = self.backlog.after(&page);
                     self.served_since.get_or_insert(page.through);
                     self.current_at = (page.through == page.newest).then(Instant::now);
                     return Ok(PartStep::Page(Box::new(self), page));
@@ -106,25 +140,33 @@ pub(crate) struct FeedSet {
     idle: Vec<WatchedPart>,
     running: FeedTasks<WatchedPart, PartStep>,
     /// Feeds with at least one change that was not returned yet.
-    fetched: VecDeque<(WatchedPart, VecDeque<Change>)>,
+    fetched: VecDeque<(WatchedPart, VecDeque<FeedChange>)>,
     /// Number of feeds before their first page.
     beginning: usize,
 }
 
 impl FeedSet {
-    pub(crate) fn new(client: &Client, range: &Scan, after: Option<&StorePosition>) -> Result<Self, Error> {
+    pub(crate) fn new(
+        client: &Client,
+        range: &Scan,
+        after: Option<&StorePosition>,
+        is_detailed: bool,
+    ) -> Result<Self, Error> {
         let progress = match after {
             Some(position) => WatchProgress::at(range.span(), position)?,
             None => WatchProgress::new(range.span(), 0),
         };
         let cluster = after.and_then(StorePosition::cluster);
+        let age = if after.is_some() { UNKNOWN_AGE } else { Duration::ZERO };
         let part = |(span, revision)| WatchedPart {
-            feed: ChangeFeed::new(client, range.within(span), after.map(|_| revision), cluster),
+            feed: ChangeFeed::new(client, range.within(span), after.map(|_| revision), cluster)
+                .with_details(is_detailed),
             pause: None,
             served_since: None,
             current_at: None,
             search: None,
             needs_one_unit: after.is_some_and(|position| position.single().is_some()),
+            backlog: BacklogAge { at: Instant::now(), log_clock: 0, age },
         };
         let idle: Vec<_> = progress.parts().map(part).collect();
         let (running, fetched) = (FeedTasks::default(), VecDeque::new());
@@ -140,7 +182,7 @@ impl FeedSet {
         self.has_begun() && !self.fetched.is_empty()
     }
 
-    pub(crate) fn pop(&mut self) -> Option<Change> {
+    pub(crate) fn pop(&mut self) -> Option<FeedChange> {
         let change = self.fetched.front_mut().filter(|_| self.beginning == 0)?.1.pop_front();
         if self.fetched.front().is_some_and(|(_, changes)| changes.is_empty()) {
             let (part, _) = self.fetched.pop_front()?;
@@ -152,9 +194,19 @@ impl FeedSet {
     pub(crate) fn position(&self) -> StorePosition {
         let mut progress = self.progress.clone();
         for (part, changes) in &self.fetched {
-            progress.raise(&part.feed.span(), changes.front().map_or(0, |next| next.revision - 1));
+            progress.raise(&part.feed.span(), changes.front().map_or(0, |next| next.change.revision - 1));
         }
         progress.into_position(self.cluster, self.client.router.is_one_unit(self.progress.span()))
+    }
+
+    /// Returns an age such that all older changes were returned.
+    pub(crate) fn age(&self) -> Duration {
+        let waiting = self.idle.iter().chain(self.running.states()).map(|part| part.backlog.now());
+        let fetched = self
+            .fetched
+            .iter()
+            .filter_map(|(part, changes)| Some(part.backlog.of(changes.front()?.log_time)));
+        waiting.chain(fetched).max().unwrap_or_default()
     }
 
     /// Waits for the next step of any feed. After an error, the next call repeats this step.
@@ -165,9 +217,9 @@ impl FeedSet {
         let (before, step) = ready!(self.running.poll_next(context));
         let was_beginning = usize::from(before.pause.is_none());
         let error = match step {
-            Ok(PartStep::Page(part, WatchPage { mut changes, .. })) => {
+            Ok(PartStep::Page(part, FeedPage { mut changes, .. })) => {
                 (self.beginning, self.cluster) = (self.beginning - was_beginning, part.feed.cluster);
-                changes.retain(|change| change.revision > self.progress.revision_of(&change.key));
+                changes.retain(|it| it.change.revision > self.progress.revision_of(&it.change.key));
                 match changes.is_empty() {
                     true => self.finish_page(*part),
                     false => self.fetched.push_back((*part, changes.into())),
@@ -202,6 +254,7 @@ impl FeedSet {
             match part.feed.joined(&other.feed) {
                 Some(feed) if part.can_merge(other) => {
                     (part.feed, part.served_since) = (feed, part.served_since.max(other.served_since));
+                    part.backlog = max_by_key(part.backlog, other.backlog, |backlog| backlog.now());
                     self.running.cancel(&start);
                 }
                 Some(_) => wait = MERGE_WAIT,

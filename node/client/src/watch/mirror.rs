@@ -144,7 +144,8 @@ impl Mirror {
         range.pause = RETRY_INTERVAL;
         match step {
             Ok(RangeStep::Page(feed, page)) => {
-                (self.whole.cluster, range.pause) = (feed.cluster, pause_after(&page));
+                self.whole.cluster = feed.cluster;
+                range.pause = pause_after(page.changes.len(), page.through >= page.newest);
                 range.feed = *feed;
                 self.state.add(&mut range, page);
                 let ranges = self.running.states().chain([&range]);

@@ -1,5 +1,6 @@
 //! Follows the changes of a range of keys.
 
+pub(crate) mod detailed;
 mod feed;
 mod feed_set;
 pub(crate) mod mirror;
@@ -8,27 +9,21 @@ pub(crate) mod position;
 use std::{
     fmt,
     pin::Pin,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
 };
 
-use futures::{Stream, future::poll_fn};
+use futures::{Stream, StreamExt as _};
 use kv_api::{
     cause::texts,
     kv::Revision,
     watch::{Change, WatchPosition},
 };
 
-use crate::{Client, Error, Scan, StorePosition, watch::feed::ChangeFeed, watch::feed_set::FeedSet};
+use crate::{Client, Error, Scan, StorePosition, watch::detailed::DetailedWatch, watch::feed::ChangeFeed};
 
 /// Changes of a range, in order of their revisions: see [`Client::watch`]. The stream ends after the first error.
 #[must_use = "a watch begins when it is polled"]
-pub struct Watch {
-    range: Scan,
-    /// An error if the position does not fit the range.
-    feeds: Result<FeedSet, Error>,
-    /// Number of changes until the end of the stream.
-    left: u64,
-}
+pub struct Watch(DetailedWatch);
 
 impl Client {
     /// Returns each put and delete in a range once, in order, also while nodes fail. They begin after the revision `after`;
@@ -86,7 +81,7 @@ impl Client {
 
 impl Watch {
     fn new(client: &Client, range: Scan, after: Option<&StorePosition>) -> Self {
-        Self { left: range.limit.unwrap_or(u64::MAX), feeds: FeedSet::new(client, &range, after), range }
+        Self(DetailedWatch::with_details(client, range, after, false))
     }
 
     /// Returns the position up to which all changes were returned. Begins the watch if it has not begun.
@@ -96,7 +91,10 @@ impl Watch {
     /// use [`store_position`](Watch::store_position).
     pub async fn position(&mut self) -> Result<WatchPosition, Error> {
         self.store_position().await?.single().ok_or_else(|| {
-            Error::Invalid(format!("{}, and `Watch::store_position`", texts::spans_units(self.range.span())))
+            Error::Invalid(format!(
+                "{}, and `Watch::store_position`",
+                texts::spans_units(self.0.range.span())
+            ))
         })
     }
 
@@ -105,28 +103,14 @@ impl Watch {
     /// # Errors
     /// Those of the stream, if the watch cannot begin.
     pub async fn store_position(&mut self) -> Result<StorePosition, Error> {
-        let feeds = self.feeds.as_mut().map_err(|error| error.clone())?;
-        while !feeds.has_begun() {
-            poll_fn(|context| feeds.poll_step(context)).await?;
-        }
-        Ok(feeds.position())
+        self.0.store_position().await
     }
 
     /// Returns true if the next change is here already. If not, the last one was the end of a batch, unless that has more
     /// than 4 MiB of keys and requested values.
     #[must_use]
     pub fn has_next(&self) -> bool {
-        self.feeds.as_ref().is_ok_and(FeedSet::has_next)
-    }
-
-    fn poll_change(&mut self, context: &mut Context<'_>) -> Poll<Result<Change, Error>> {
-        let feeds = self.feeds.as_mut().map_err(|error| error.clone())?;
-        loop {
-            if let Some(change) = feeds.pop() {
-                return Poll::Ready(Ok(change));
-            }
-            ready!(feeds.poll_step(context))?;
-        }
+        self.0.has_next()
     }
 }
 
@@ -134,17 +118,12 @@ impl Stream for Watch {
     type Item = Result<Change, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.left == 0 {
-            return Poll::Ready(None);
-        }
-        let change = ready!(self.poll_change(context));
-        self.left = if change.is_ok() { self.left - 1 } else { 0 };
-        Poll::Ready(Some(change))
+        self.0.poll_next_unpin(context).map_ok(|detailed| detailed.change)
     }
 }
 
 impl fmt::Debug for Watch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watch").field("range", &self.range).finish_non_exhaustive()
+        f.debug_struct("Watch").field("range", &self.0.range).finish_non_exhaustive()
     }
 }

@@ -16,7 +16,7 @@ use kv_api::cause::{Cause, texts};
 use kv_api::kv::Revision;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::ranges::{KeySpan, MapReply, MapStamp, UnitRules, quoted};
-use kv_api::watch::{WatchPage, WatchRequest};
+use kv_api::watch::{FeedChange, FeedPage, WatchRequest};
 use kv_lsm::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -225,12 +225,12 @@ impl RangeGate {
     }
 
     /// Answers a watcher. `changes` does so with sequence numbers for revisions, and as if no range moved.
-    pub(crate) async fn watch<F: Future<Output = Result<WatchPage, KvError>>>(
+    pub(crate) async fn watch<F: Future<Output = Result<FeedPage, KvError>>>(
         &self,
         has_map: bool,
         mut request: WatchRequest,
         changes: impl FnOnce(WatchRequest) -> F,
-    ) -> Result<WatchPage, KvError> {
+    ) -> Result<FeedPage, KvError> {
         let (span, mut after) =
             (KeySpan { from: request.from.clone(), to: request.to.clone() }, request.after);
         let newest = || self.group.store().newest_revision();
@@ -263,8 +263,12 @@ impl RangeGate {
         let until = if Some(seq) < asked { after } else { until.unwrap_or(Revision::MAX) };
         page.newest = state.revision_of(page.newest);
         page.through = state.revision_of(page.through).min(until).max(after);
-        page.changes.iter_mut().for_each(|change| change.revision = state.revision_of(change.revision));
-        page.changes.retain(|change| after < change.revision && change.revision <= until);
+        // Another group may have the next changes.
+        page.through_time = page.through_time.filter(|_| page.through < until);
+        page.changes.retain_mut(|FeedChange { change, .. }| {
+            change.revision = state.revision_of(change.revision);
+            after < change.revision && change.revision <= until
+        });
         Ok(page)
     }
 

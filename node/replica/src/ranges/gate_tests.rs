@@ -73,13 +73,7 @@ async fn watcher_ahead_of_the_node_keeps_its_position_through_a_shift() {
         };
         group.update(shift).await?;
         let (through, newest) = (request.after.unwrap(), group.store().newest_revision());
-        Ok(WatchPage {
-            changes: Vec::new(),
-            through,
-            newest,
-            log_time: 0,
-            log_clock: group.raft().log_clock(),
-        })
+        Ok(FeedPage { through, newest, ..FeedPage::default() })
     };
     assert_eq!(RangeGate::new(group.clone()).watch(true, request, catch_up).await.unwrap().through, after);
 }

@@ -21,13 +21,13 @@ use kv_api::versions::{
     FilteredVersionsPage, KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
     VersionsRequest,
 };
-use kv_api::watch::{KeysPage, WatchPage, WatchRequest};
+use kv_api::watch::{FeedPage, KeysPage, WatchPage, WatchRequest};
 use kv_lsm::ScanOrder;
-use kv_vfs::planted_bug;
 use tarpc::context::Context;
 
 use super::buckets::{changes, replacements};
 use super::call::ClientCall;
+use super::change_pages::ChangeScope;
 use super::hidden_keys::check_keys;
 use super::lost_keys;
 use super::scans::scan;
@@ -153,19 +153,11 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
-        let call = self.0.into();
-        watch::check(&call, &request)?;
-        if !planted_bug::is("watch without a barrier") {
-            call.barrier(request.consistency).await?;
-        }
-        let page = Box::pin(
-            call.ranges.gate().watch(call.has_map, request, |request| watch::changes(&call, request)),
-        )
-        .await;
-        if let Err(KvError::Compacted { .. }) = page {
-            call.watchers.count_gap();
-        }
-        page
+        Box::pin(watch::answer(&self.0.into(), request, ChangeScope::Keys)).await.map(WatchPage::from)
+    }
+
+    async fn changes(self, _: Context, request: WatchRequest) -> Result<FeedPage, KvError> {
+        Box::pin(watch::answer(&self.0.into(), request, ChangeScope::Versions)).await
     }
 
     async fn watched_keys(self, _: Context, request: WatchRequest) -> Result<KeysPage, KvError> {

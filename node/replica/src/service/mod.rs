@@ -6,6 +6,7 @@ mod backup_records;
 mod backups;
 mod buckets;
 mod call;
+mod change_pages;
 mod cold;
 mod damaged_keys;
 mod disks;

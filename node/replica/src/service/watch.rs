@@ -11,12 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::{Consistency, Revision, ScanRequest};
-use kv_api::limits::{FRAME_BYTES_EXTRA, ITEM_BYTES};
+use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::ranges::KeySpan;
 use kv_api::transport::release_request_memory;
 use kv_api::watch::{
-    Change, ChangedValue, KeysPage, WAIT_MS_MAX, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchRequest,
+    Change, ChangeKind, ChangedValue, FeedChange, FeedPage, KeysPage, WAIT_MS_MAX, WATCHED_VALUE_BYTES_MAX,
+    WatchRequest,
 };
+use kv_lsm::changes::{ChangeFacts, StoredKind, log_stats, visit_recent};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{ScanRange, ScanStep, Snapshot, Store, StoredChange};
 use kv_vfs::planted_bug;
@@ -26,27 +28,38 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::call::ClientCall;
-use super::errors::to_wire;
+use super::change_pages::{ChangeScope, EXAMINED_MAX, FoundChanges, PAGE_BYTES, page_bytes, wanted_bytes};
 use super::shared::Shared;
 use crate::metrics::Metrics;
 use crate::raft::RaftNode;
 
-/// Size of the changes in a page, with their values, after which no further write is added.
-const PAGE_BYTES: u64 = 256 << 10;
-/// Maximum size of a page. The rest of a longer write follows in the next page.
-const PAGE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of versions that a page of keys may scan.
 const PAGE_VERSIONS_MAX: u64 = 65_536;
-/// Number of changes after which a reader of the list lets writes continue.
-const EXAMINED_MAX: usize = 1024;
 /// Maximum number of waiting calls. A call counts once more for each [`UNIT_BYTES`] of its range.
 const UNITS_MAX: usize = 16_384;
 const UNIT_BYTES: usize = 512;
 /// Maximum length of the prefix of a range.
 const PREFIX_BYTES_MAX: usize = 64;
 
-/// Returns the next changes. The caller has passed the barrier.
-pub(super) async fn changes(call: &ClientCall, request: WatchRequest) -> Result<WatchPage, KvError> {
+/// Returns the next changes of a range.
+pub(super) async fn answer(
+    call: &ClientCall,
+    request: WatchRequest,
+    scope: ChangeScope,
+) -> Result<FeedPage, KvError> {
+    check(call, &request)?;
+    if !planted_bug::is("watch without a barrier") {
+        call.barrier(request.consistency).await?;
+    }
+    let page = call.ranges.gate().watch(call.has_map, request, |request| changes(call, request, scope)).await;
+    if let Err(KvError::Compacted { .. }) = page {
+        call.watchers.gaps.fetch_add(1, Ordering::Relaxed);
+    }
+    page
+}
+
+/// Waits for the next changes. Request and page have sequence numbers for revisions.
+async fn changes(call: &ClientCall, request: WatchRequest, scope: ChangeScope) -> Result<FeedPage, KvError> {
     let range = ScanRange { from: request.from.clone(), to: request.to.clone() };
     let wait = Duration::from_millis(request.wait_ms.into());
     let mut timer = pin!(sleep_until(Instant::now() + wait));
@@ -55,12 +68,10 @@ pub(super) async fn changes(call: &ClientCall, request: WatchRequest) -> Result<
     loop {
         let snapshot = call.store.snapshot();
         let (newest, log_time) = (snapshot.seq(), snapshot.time());
-        let page = |changes, through| WatchPage {
-            changes,
-            through,
-            newest,
-            log_time,
-            log_clock: call.raft.log_clock(),
+        let page = |changes, through, through_time| {
+            let log_clock = call.raft.log_clock();
+            let through_time = if through < newest { through_time } else { Some(log_clock) };
+            FeedPage { changes, through, newest, log_time, log_clock, through_time }
         };
         let through = after.unwrap_or(newest);
         if through > newest && request.consistency == Consistency::Linearizable && after == request.after {
@@ -69,12 +80,15 @@ pub(super) async fn changes(call: &ClientCall, request: WatchRequest) -> Result<
         }
         // The user may have lost the right to see these changes. The next call checks it.
         if call.raft.system_changes() != system_changes {
-            return Ok(page(Vec::new(), through));
+            return Ok(page(Vec::new(), through, None));
         }
-        let (found, through) = read_list(call, &request, through, newest)?;
-        if !found.is_empty() || !may_wait {
-            let changes = with_values(call, snapshot, found, request.value_bytes_max).await?;
-            return Ok(page(changes, through));
+        let found = FoundChanges::read(call, &request, scope, through, newest).await?;
+        let through = found.through;
+        // A hole in the next file must not cost the client its progress through this one.
+        if !found.changes.is_empty() || !may_wait || found.is_from_file {
+            let changes = with_values(call, snapshot, found.changes, request.value_bytes_max).await?;
+            let changes = changes.into_iter().zip(found.facts).map(|(it, facts)| with_facts(call, it, facts));
+            return Ok(page(changes.collect(), through, found.through_time));
         }
         drop(snapshot);
         after = Some(through);
@@ -90,6 +104,22 @@ pub(super) async fn changes(call: &ClientCall, request: WatchRequest) -> Result<
     }
 }
 
+fn with_facts(call: &ClientCall, change: Change, facts: ChangeFacts) -> FeedChange {
+    let mut detailed = FeedChange::from(change);
+    detailed.kind = match facts.kind {
+        StoredKind::Put => ChangeKind::Put,
+        StoredKind::Delete => ChangeKind::Delete,
+        StoredKind::DeleteMarker => ChangeKind::DeleteMarker,
+        StoredKind::VersionRemoved => ChangeKind::VersionRemoved,
+        StoredKind::Amendment => ChangeKind::Amendment,
+    };
+    detailed.version_id = facts.version_id;
+    detailed.is_old_version = facts.is_old_version;
+    detailed.changed_at = call.raft.core().time().to_wall_clock(facts.time);
+    detailed.log_time = facts.time;
+    detailed
+}
+
 /// Checks the limits of a request.
 pub(super) fn check(shared: &Shared, request: &WatchRequest) -> Result<(), KvError> {
     let (from, to) = (request.from.clone(), request.to.clone());
@@ -103,47 +133,6 @@ pub(super) fn check(shared: &Shared, request: &WatchRequest) -> Result<(), KvErr
     } else {
         Ok(())
     }
-}
-
-/// Returns the first changes of the range after `after`, and the revision up to which they are complete. Examines a
-/// limited number, because writes wait meanwhile.
-fn read_list(
-    shared: &Shared,
-    request: &WatchRequest,
-    after: Revision,
-    newest: Revision,
-) -> Result<(Vec<StoredChange>, Revision), KvError> {
-    let (mut bytes, mut examined) = (0, 0);
-    let (mut found, mut through, mut previous) = (Vec::new(), newest.max(after), after);
-    let visited = shared.store.visit_changes(after, |change| {
-        // The lower 16 bits of a revision count within a write.
-        let begins_write = change.revision >> 16 != std::mem::replace(&mut previous, change.revision) >> 16;
-        let is_wanted = change.key >= request.from && request.to.as_ref().is_none_or(|to| change.key < to);
-        let is_full = begins_write && (bytes >= PAGE_BYTES || examined >= EXAMINED_MAX);
-        bytes += if is_wanted { page_bytes(change, request.value_bytes_max) } else { 0 };
-        if change.revision > newest || is_full || bytes > PAGE_BYTES_MAX {
-            if !planted_bug::is("page claims too much") {
-                through = through.min(change.revision - 1);
-            }
-            return false;
-        }
-        examined += 1;
-        found.extend(is_wanted.then(|| change.clone()));
-        true
-    });
-    visited.map_err(|error| to_wire(&error))?;
-    Ok((found, through))
-}
-
-/// Returns the size of a change in a page.
-fn page_bytes(change: &StoredChange, value_bytes_max: Option<u32>) -> u64 {
-    change.key.len() as u64 + ITEM_BYTES + wanted_bytes(change, value_bytes_max).unwrap_or(0)
-}
-
-/// Returns the length of the value of a change, if the page contains this value.
-fn wanted_bytes(change: &StoredChange, value_bytes_max: Option<u32>) -> Option<u64> {
-    let (value_bytes, _) = change.put?;
-    (value_bytes <= value_bytes_max?.into()).then_some(value_bytes)
 }
 
 /// Returns the keys that exist, as of `request.after` or later. The caller has passed the barrier.
@@ -313,10 +302,6 @@ impl Watchers {
         }
     }
 
-    pub(super) fn count_gap(&self) {
-        self.gaps.fetch_add(1, Ordering::Relaxed);
-    }
-
     /// Adds the metrics of watchers and of the list of changes.
     pub(super) fn metrics(&self, store: &Store, metrics: &mut Metrics<'_>) {
         let waiting = self.waiting.lock().count;
@@ -325,8 +310,13 @@ impl Watchers {
         let help = "Calls of watchers for changes that this node no longer had.";
         metrics.counter("kvnode_watch_gaps_total", help, self.gaps.load(Ordering::Relaxed));
         metrics.gauge("kvnode_change_list_bytes", "Memory of the newest changes, in bytes.", list.bytes);
-        let help = "Log time from the oldest to the newest change in memory. Once the list is full, a watcher may be away so long.";
-        let seconds = list.since.map_or(0, |since| store.log_time().saturating_sub(since));
+        let files = log_stats(store);
+        metrics.gauge("kvnode_change_log_bytes", "Size of the files of changes, in bytes.", files.bytes);
+        let help = "Appends to the files of changes that have failed since start. Each may leave a gap on this node.";
+        metrics.counter("kvnode_change_log_failures_total", help, files.failed_appends);
+        let help = "Log time from the oldest to the newest change, in memory or in files. Once they are full, a watcher may be away so long.";
+        let since = list.since.into_iter().chain(files.since).min();
+        let seconds = since.map_or(0, |since| store.log_time().saturating_sub(since));
         metrics.gauge("kvnode_change_list_seconds", help, seconds.into());
     }
 }
@@ -335,7 +325,7 @@ impl WaitingCalls {
     /// Dispatches the next changes. Returns false if there are more.
     fn advance(&mut self, store: &Store) -> bool {
         let (newest, mut changes, mut examined, mut last) = (store.newest_revision(), Vec::new(), 0, 0);
-        let visited = store.visit_changes(self.position, |change| {
+        let visited = visit_recent(store, self.position, &mut |change, _| {
             if change.revision <= newest && self.candidates(&change.key).next().is_some() {
                 changes.push((change.key.clone(), change.revision));
             }

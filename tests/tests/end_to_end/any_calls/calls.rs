@@ -88,6 +88,7 @@ impl AnyCall for KvRequest {
             }
             14 => Self::Parts { name: upload(p), first: p.small(3) },
             15 => Self::EndUpload { name: upload(p) },
+            16 if p.one_in(2) => Self::Changes { request: watch(p, may_wait) },
             16 => Self::Watch { request: watch(p, may_wait) },
             17 => Self::WatchedKeys { request: watch(p, may_wait) },
             18..21 => {

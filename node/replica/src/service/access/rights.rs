@@ -196,6 +196,7 @@ methods! {
         ExpirySums { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
         BucketSizes { prefixes } needs Read, Keys::Prefixes(prefixes), "the buckets";
         RetentionLimits { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
+        Changes { request } needs Read, between(&request.from, &request.to), "the range";
     }
 }
 

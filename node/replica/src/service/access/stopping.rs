@@ -65,7 +65,7 @@ impl Continues for KvRequest {
     }
 
     fn waits(&self) -> bool {
-        matches!(self, Self::Watch { request } if request.wait_ms > 0)
+        matches!(self, Self::Watch { request } | Self::Changes { request } if request.wait_ms > 0)
     }
 }
 

@@ -1,0 +1,99 @@
+//! The stream of changes behind watches, feeds and notifications.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures::{Stream, future::poll_fn};
+use kv_api::watch::FeedChange;
+
+use crate::{
+    Client, Error, Scan, StorePosition,
+    watch::feed_set::{FeedSet, UNKNOWN_AGE},
+};
+
+/// A [`Watch`](crate::Watch) with the kind, version and time of each change, and with the changes of old versions. The stream
+/// ends after the first error, which is [`Error::Protocol`] if a node is too old. A dropped `next()` loses nothing.
+#[must_use = "a watch begins when it is polled"]
+pub struct DetailedWatch {
+    pub(super) range: Scan,
+    /// An error if the position does not fit the range.
+    feeds: Result<FeedSet, Error>,
+    /// Number of changes until the end of the stream.
+    left: u64,
+}
+
+impl DetailedWatch {
+    /// Returns the changes after a position; with `None`, from the first poll on.
+    pub fn new(client: &Client, range: Scan, after: Option<&StorePosition>) -> Self {
+        Self::with_details(client, range, after, true)
+    }
+
+    /// Without details, it uses the call that all nodes know.
+    pub(super) fn with_details(
+        client: &Client,
+        range: Scan,
+        after: Option<&StorePosition>,
+        is_detailed: bool,
+    ) -> Self {
+        let feeds = FeedSet::new(client, &range, after, is_detailed);
+        Self { left: range.limit.unwrap_or(u64::MAX), feeds, range }
+    }
+
+    /// Returns the position up to which all changes were returned. Waits only if the watch has not begun.
+    ///
+    /// # Errors
+    /// Those of the stream, if the watch cannot begin.
+    pub async fn store_position(&mut self) -> Result<StorePosition, Error> {
+        let feeds = self.feeds.as_mut().map_err(|error| error.clone())?;
+        while !feeds.has_begun() {
+            poll_fn(|context| feeds.poll_step(context)).await?;
+        }
+        Ok(feeds.position())
+    }
+
+    /// Returns true if the next change is here already.
+    #[must_use]
+    pub fn has_next(&self) -> bool {
+        self.feeds.as_ref().is_ok_and(FeedSet::has_next)
+    }
+
+    /// Returns an age such that all older changes were returned, to within a second. It grows between two pages, so up to 50 s
+    /// while nothing changes. After a position, it is at least `u32::MAX` seconds until pages have told it.
+    #[must_use]
+    pub fn age(&self) -> Duration {
+        self.feeds.as_ref().map_or(UNKNOWN_AGE, FeedSet::age)
+    }
+
+    fn poll_change(&mut self, context: &mut Context<'_>) -> Poll<Result<FeedChange, Error>> {
+        let feeds = self.feeds.as_mut().map_err(|error| error.clone())?;
+        loop {
+            if let Some(change) = feeds.pop() {
+                return Poll::Ready(Ok(change));
+            }
+            ready!(feeds.poll_step(context))?;
+        }
+    }
+}
+
+impl Stream for DetailedWatch {
+    type Item = Result<FeedChange, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.left == 0 {
+            return Poll::Ready(None);
+        }
+        let change = ready!(self.poll_change(context));
+        self.left = if change.is_ok() { self.left - 1 } else { 0 };
+        Poll::Ready(Some(change))
+    }
+}
+
+impl fmt::Debug for DetailedWatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DetailedWatch").field("range", &self.range).finish_non_exhaustive()
+    }
+}
