@@ -70,6 +70,10 @@ pub const USER_PREFIX: &[u8] = b"\0kv/user/";
 #[doc(hidden)]
 pub const BUCKET_PREFIX: &[u8] = b"\0kv/bucket/";
 
+/// Beginning of the keys that contain the records of feeds. Their values are in tables, like those of users.
+#[doc(hidden)]
+pub const FEED_PREFIX: &[u8] = b"\0kv/feed/";
+
 /// Key that says which keys a group owns. Its value is in tables, because applying an entry reads no segment.
 #[doc(hidden)]
 pub const OWNERSHIP_KEY: &[u8] = b"\0kv/own";

@@ -56,8 +56,8 @@ pub use compression::Compression;
 #[doc(hidden)]
 pub use entry::{ATTRIBUTES_BYTES_MAX, KEEP_RULES_KEY, KEPT_PREFIX};
 pub use entry::{
-    BUCKET_PREFIX, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck,
-    USER_PREFIX, ValueRecord, Vote, seq_of, with_seqs,
+    BUCKET_PREFIX, Entry, Expect, FEED_PREFIX, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position,
+    RangeCheck, USER_PREFIX, ValueRecord, Vote, seq_of, with_seqs,
 };
 pub use error::VlogError;
 pub use format::footer::{RemapCache, RemapEntry, SegmentSummary};

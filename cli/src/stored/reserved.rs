@@ -8,7 +8,8 @@ use kv_lsm::Fork;
 use kv_lsm::keeping::KeepRules;
 use kv_lsm::offline::ownership_detail;
 use kv_vlog::{
-    BUCKET_PREFIX, KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY, PART_PREFIX, USER_PREFIX, UploadId,
+    BUCKET_PREFIX, FEED_PREFIX, KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY, PART_PREFIX, USER_PREFIX,
+    UploadId,
 };
 
 use super::UNKNOWN_FORMAT;
@@ -30,6 +31,7 @@ const KINDS: &[(&[u8], Describe)] = &[
     (kv_api::backups::RECORD_PREFIX, backup),
     (BUCKET_PREFIX, bucket),
     (b"\0kv/feature/", |name, _| Some(format!("switch of the feature {}", keys::format(name)))),
+    (FEED_PREFIX, feed),
     (KEEP_RULES_KEY, keep_rules),
     (KEPT_PREFIX, |rest, _| Some(key_text(&[KEPT_PREFIX, rest].concat()))),
     (b"\0kv/leap", leap),
@@ -91,6 +93,18 @@ fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {
         kv_client::BucketStatus { name: String::from_utf8_lossy(name).into(), settings, used_bytes: None };
     let lines = bucket_lines(&bucket).into_iter().map(|(name, text)| format!("{name} {text}"));
     Some(keys::format(Vec::from_iter(lines).join("; ").as_bytes()))
+}
+
+fn feed(name: &[u8], value: Option<&[u8]>) -> Option<String> {
+    let mut text = format!("feed {}", keys::format(name));
+    let Some(value) = value else { return Some(text) };
+    let record = kv_api::feeds::FeedRecord::decode(value)?;
+    text += &format!(": prefix {}", keys::format(&record.prefix));
+    text.extend(record.user.map(|user| format!(", user {}", keys::format(user.as_bytes()))));
+    text.extend(record.rules.map(|webhook| format!(", {}", count(webhook.rules.len() as u64, "rule"))));
+    let position = keys::format(record.position.as_bytes());
+    let state = keys::format(record.state.to_string().as_bytes());
+    Some(format!("{text}, at {position}, complete at {}, {state}", crate::views::seconds(record.complete_at)))
 }
 
 fn keep_rules(_: &[u8], value: Option<&[u8]>) -> Option<String> {

@@ -8,9 +8,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tarpc::ServerError;
 use tarpc::context::Context;
+use tokio::sync::watch;
 
 use crate::audit::AuditLog;
 use crate::buckets::{BucketSettings, PublicPolicy, Versioning};
+use crate::feeds::WebhookFeed;
 use crate::kv::{KvRequest, KvResponse};
 use crate::members::Member;
 use crate::once::AtomicWrite;
@@ -66,6 +68,10 @@ pub trait GatewayHost: Send + Sync {
 
     /// Returns the versioning of a bucket, as far as this node has applied it.
     fn versioning<'a>(&'a self, bucket: &'a str) -> BoxFuture<'a, Option<Versioning>>;
+
+    /// Returns the feeds whose events this node must send, now and after each change. There are none unless it leads the first
+    /// group. Feeds with a gap are left out, and so are those whose user cannot read the bucket: the store reports both.
+    fn webhook_feeds(&self) -> watch::Receiver<Vec<WebhookFeed>>;
 
     /// Returns the group of a key, as far as this node knows; `None`: the store has no ranges.
     fn group_of(&self, key: &[u8]) -> Option<GroupId>;

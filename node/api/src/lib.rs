@@ -23,6 +23,8 @@ pub mod encoding;
 pub mod erased;
 pub mod error;
 #[doc(hidden)]
+pub mod feeds;
+#[doc(hidden)]
 pub mod host;
 pub mod kv;
 pub mod limits;

@@ -104,6 +104,13 @@ impl User {
         }
         Ok(())
     }
+
+    /// Returns true if the user may use all keys with this prefix.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn covers(&self, prefix: &[u8]) -> bool {
+        self.prefixes.is_empty() || self.prefixes.iter().any(|own| prefix.starts_with(own))
+    }
 }
 
 /// Secret with which a user connects: 256 random bits. `Debug` does not print them.

@@ -68,6 +68,7 @@ mod client;
 mod details;
 mod download;
 mod error;
+mod feed_calls;
 mod group;
 #[doc(hidden)]
 pub mod object;
@@ -95,6 +96,8 @@ pub use download::ValueStream;
 #[doc(hidden)]
 pub use download::pieces::PieceMemory;
 pub use error::Error;
+#[doc(hidden)]
+pub use feed_calls::FeedCalls;
 #[doc(hidden)]
 pub use group::own_node::{OwnNode, RequestHandler};
 pub use kv_api::{

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::KvError;
 use crate::buckets::{ExpirySums, ListedBucket};
 use crate::downloads::{OpenReply, OpenRequest};
+use crate::feeds::{AdvanceReply, ConsumerId, FeedProgress, FeedQuery, ListedFeed, WebhookRules};
 use crate::listing::{ListRequest, ListedPage};
 use crate::multipart::{OpenMultipart, ReceiptsPage};
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
@@ -129,4 +130,28 @@ pub trait Kv {
     /// [`Kv::watch`] with the kind, version and time of each change, and with the changes of old versions. Older nodes do not
     /// know this call, nor the following ones.
     async fn changes(request: WatchRequest) -> Result<FeedPage, KvError>;
+    /// Lists feeds. Older nodes do not know this call, nor the following ones.
+    async fn feeds(query: FeedQuery) -> Result<Vec<ListedFeed>, KvError>;
+    /// Adds a feed at the text of a position. `user` may advance it, beside administrators.
+    async fn add_feed(
+        name: String,
+        prefix: Bytes,
+        user: Option<String>,
+        position: String,
+    ) -> Result<(), KvError>;
+    /// Removes a feed. Returns false if there is none with this name.
+    async fn remove_feed(name: String) -> Result<bool, KvError>;
+    /// Stores the progress of a consumer, if the record has this revision, or its last progress is of the same consumer.
+    async fn advance_feed(
+        name: String,
+        revision: Revision,
+        consumer: ConsumerId,
+        progress: FeedProgress,
+    ) -> Result<AdvanceReply, KvError>;
+    /// Replaces the feeds of the webhooks of a bucket. New ones begin at the position.
+    async fn set_notifications(
+        bucket: String,
+        webhooks: Vec<WebhookRules>,
+        position: String,
+    ) -> Result<(), KvError>;
 }

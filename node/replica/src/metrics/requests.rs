@@ -105,7 +105,8 @@ macro_rules! replies {
 replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
     GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read Map WriteEach
     Locate Buckets ChangeBucket PrepareBuckets Retag OwnUser Versions OpenVersion KeptUsage
-    FilteredVersions ExpirySums BucketSizes RetentionLimits Changes);
+    FilteredVersions ExpirySums BucketSizes RetentionLimits Changes
+    Feeds AddFeed RemoveFeed AdvanceFeed SetNotifications);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers

@@ -40,6 +40,7 @@ pub const FEATURES: &[Feature] = &[
     LIFECYCLE_PROGRESS,
     BACKUP_RECORDS,
     RIGHTS,
+    FEEDS,
 ];
 
 /// Features that only their first use switches on.
@@ -54,6 +55,7 @@ pub const ON_DEMAND: &[Feature] = &[
     LIFECYCLE_PROGRESS,
     BACKUP_RECORDS,
     RIGHTS,
+    FEEDS,
 ];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
@@ -116,6 +118,10 @@ pub(crate) const PROGRESS_PREFIX: &[u8] = b"\0kv/lifecycle/";
 /// Records of the last backup to each target. Only the first record switches it on, in that group.
 #[doc(hidden)]
 pub const BACKUP_RECORDS: Feature = Feature { name: "backup-records", title: "the recording of backups" };
+
+/// Records of feeds. Only the first one switches it on, in the first group.
+#[doc(hidden)]
+pub const FEEDS: Feature = Feature { name: "feeds", title: "the storage of feeds and notifications" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

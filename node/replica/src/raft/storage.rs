@@ -499,6 +499,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     && op.key().starts_with(RESERVED_PREFIX)
                     && !op.key().starts_with(kv_vlog::PART_PREFIX)
                     && !op.key().starts_with(kv_vlog::KEPT_PREFIX)
+                    && !op.key().starts_with(kv_vlog::FEED_PREFIX)
                     && !op.key().starts_with(super::features::PROGRESS_PREFIX)
             };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);

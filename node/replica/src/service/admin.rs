@@ -167,7 +167,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         if !call.covers(b"") {
             withhold_from_problems(&mut of_members);
         }
-        Ok([of_members, call.buckets.notices(&call).await, of_backups].concat())
+        // The other notes matter most while the disk cannot be read.
+        let of_feeds = Box::pin(super::feeds::notices(&call)).await.unwrap_or_default();
+        Ok([of_members, call.buckets.notices(&call).await, of_backups, of_feeds].concat())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {

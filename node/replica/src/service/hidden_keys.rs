@@ -30,6 +30,8 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("the progress of the lifecycle in a bucket, and cannot be read or changed")
     } else if key.starts_with(kv_api::backups::RECORD_PREFIX) {
         Some("the record of the last backup to a target: see `kvadmin backup forget`")
+    } else if key.starts_with(kv_vlog::FEED_PREFIX) {
+        Some("the record of a feed: see `kvadmin feed`")
     } else {
         None
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use kv_api::audit::AuditLog;
 use kv_api::buckets::Versioning;
+use kv_api::feeds::WebhookFeed;
 use kv_api::host::{BucketLookup, GatewayHost, KvHandler, RequestTimer, S3User, UploadSpace};
 use kv_api::members::Member;
 use kv_api::once::AtomicWrite;
@@ -13,6 +14,7 @@ use kv_api::ranges::{GroupId, KeySpan};
 use kv_api::transport::{Service, Welcome};
 use kv_api::users::{Token, User};
 use kv_api::{KvError, Limits};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::access::{self, Guard};
@@ -100,6 +102,10 @@ impl GatewayHost for Host {
 
     fn versioning<'a>(&'a self, bucket: &'a str) -> BoxFuture<'a, Option<Versioning>> {
         Box::pin(self.shared.buckets.versioning(&self.shared, bucket))
+    }
+
+    fn webhook_feeds(&self) -> watch::Receiver<Vec<WebhookFeed>> {
+        self.shared.feeds.webhooks.subscribe()
     }
 
     fn group_of(&self, key: &[u8]) -> Option<GroupId> {

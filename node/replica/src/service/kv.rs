@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::{BucketSize, ExpirySums, ListedBucket};
 use kv_api::downloads::{OpenReply, OpenRequest};
+use kv_api::feeds::{AdvanceReply, ConsumerId, FeedProgress, FeedQuery, ListedFeed, WebhookRules};
 use kv_api::kv::{
     ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
     ScanRequest, ShortRead, WriteReply, WriteRequest,
@@ -33,7 +34,7 @@ use super::lost_keys;
 use super::scans::scan;
 use super::shared::Shared;
 use super::uploads::{self, receipts};
-use super::{downloads, listing, reading, versions, watch, writing};
+use super::{downloads, feeds, listing, reading, versions, watch, writing};
 use crate::ranges::WriteScope;
 
 /// Implementation of [`Kv`] for one request, or for any number of requests without a user.
@@ -287,6 +288,46 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         call.limits.check_list(&request)?;
         call.barrier(request.consistency).await?;
         Box::pin(listing::expiry_sums(&call, request, &settings, now)).await
+    }
+
+    async fn feeds(self, _: Context, query: FeedQuery) -> Result<Vec<ListedFeed>, KvError> {
+        Box::pin(feeds::calls::list(&self.0.into(), query)).await
+    }
+
+    async fn add_feed(
+        self,
+        _: Context,
+        name: String,
+        prefix: Bytes,
+        user: Option<String>,
+        position: String,
+    ) -> Result<(), KvError> {
+        Box::pin(feeds::calls::add(self.0.into(), name, prefix, user, position)).await
+    }
+
+    async fn remove_feed(self, _: Context, name: String) -> Result<bool, KvError> {
+        Box::pin(feeds::calls::remove(self.0.into(), name)).await
+    }
+
+    async fn advance_feed(
+        self,
+        _: Context,
+        name: String,
+        revision: Revision,
+        consumer: ConsumerId,
+        progress: FeedProgress,
+    ) -> Result<AdvanceReply, KvError> {
+        Box::pin(feeds::calls::advance(self.0.into(), name, revision, consumer, progress)).await
+    }
+
+    async fn set_notifications(
+        self,
+        _: Context,
+        bucket: String,
+        webhooks: Vec<WebhookRules>,
+        position: String,
+    ) -> Result<(), KvError> {
+        Box::pin(feeds::webhooks::set(self.0.into(), bucket, webhooks, position)).await
     }
 
     async fn bucket_sizes(

@@ -12,6 +12,7 @@ mod damaged_keys;
 mod disks;
 mod downloads;
 mod errors;
+mod feeds;
 mod hidden_keys;
 mod host;
 mod housekeeping;
@@ -96,6 +97,7 @@ pub fn spawn_jobs(
         spawn(shared.clone().wake_watchers()),
         spawn(uploads::maintain_uploads(shared.clone())),
         spawn_vital("the settings of buckets", on_fatal, buckets::Buckets::run(shared.clone())),
+        spawn_vital("the feeds of webhooks", on_fatal, feeds::webhooks::publish(shared.clone())),
         spawn_vital("the moves of ranges", on_fatal, shared.ranges.clone().run()),
     ]
 }
@@ -117,6 +119,7 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     shared.watch_metrics(metrics);
     downloads::download_metrics(shared, metrics);
     shared.buckets.metrics(metrics);
+    feeds::metrics(shared, metrics);
     shared.cold_metrics(metrics);
     disks::add_metrics(shared, metrics);
     shared.overviews.backups().metrics(metrics);

@@ -20,6 +20,7 @@ use super::buckets::{BucketOptions, Buckets};
 use super::call::{ColdReads, LongWork, PageTurns};
 use super::cold::ColdMonitor;
 use super::downloads::OpenDownloads;
+use super::feeds::Feeds;
 use super::housekeeping::Housekeeping;
 use super::inventory::InventoryTurn;
 use super::maintenance::MaintenanceSlots;
@@ -52,6 +53,7 @@ pub struct Shared {
     #[doc(hidden)]
     pub ranges: Arc<Ranges>,
     pub(super) buckets: Buckets,
+    pub(super) feeds: Feeds,
     pub(super) access: Access,
     pub(super) scans: OpenScans,
     pub(super) downloads: OpenDownloads,
@@ -128,6 +130,7 @@ impl Shared {
             requests: Requests::default(),
             ranges,
             buckets: Buckets::new(buckets),
+            feeds: Feeds::default(),
             access: Access::new(rules),
             scans: OpenScans::default(),
             downloads: OpenDownloads::default(),

@@ -100,6 +100,8 @@ impl Guard {
             return Ok(request.refusal()(request.end().unwrap_or_else(crate::raft::stopping)));
         }
         let (refusal, role, waits) = (request.refusal(), request.role(), request.waits());
+        // The report of a feed's consumer needs only the role read, but must end like a write.
+        let role = if request.only_reads() { role } else { role.max(UserRole::Write) };
         // Otherwise watchers would keep new clients out.
         let _idle = self.slot.as_ref().filter(|_| waits).map(|slot| slot.begin_inactivity());
         tokio::select! {
@@ -120,7 +122,7 @@ impl Guard {
         let refusal = request.refusal();
         let download = request.download();
         let only_reads = request.only_reads();
-        let is_write = request.role() == UserRole::Write && !only_reads;
+        let is_write = request.role() != UserRole::Admin && !only_reads;
         let user = match self.user_of(is_write).await {
             Ok(user) => user,
             Err(error) => {

@@ -159,7 +159,7 @@ pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
 }
 
 /// Returns true if tokens are required, by all that this node has applied.
-async fn requires_tokens(shared: &Arc<Shared>) -> Result<bool, KvError> {
+pub(super) async fn requires_tokens(shared: &Arc<Shared>) -> Result<bool, KvError> {
     let rule = &shared.access.rules.tokens;
     let changes = shared.raft.system_changes();
     if rule.needs_check(is_settled(changes).then_some(changes)) {
@@ -209,8 +209,8 @@ async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
 pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<Arc<S3User>>, KvError> {
     let mut last_error = None;
     let lookup = async {
-        if let Some(found) = current_users(shared).await?.with_secret.get(name) {
-            return Ok(Some(found.clone()));
+        if let Some(found) = known_s3_user(shared, name).await? {
+            return Ok(Some(found));
         }
         // The user may be so new that this node does not know it yet. No client repeats this step during an election.
         let barrier = async {
@@ -220,7 +220,7 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
             }
         };
         Box::pin(shared.raft.core().catch_up().unless_behind(barrier)).await?;
-        Ok(current_users(shared).await?.with_secret.get(name).cloned())
+        known_s3_user(shared, name).await
     };
     let found = timeout(LOOKUP_TIME_MAX, lookup).await;
     found.map_err(|_| {
@@ -231,6 +231,11 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
 /// Returns the user with this token, as far as this node knows.
 pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Arc<User>> {
     current_users(shared).await.ok()?.with_token(&token.hash())
+}
+
+/// Returns the S3 user with this name, as far as this node knows.
+pub(super) async fn known_s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<Arc<S3User>>, KvError> {
+    Ok(current_users(shared).await?.with_secret.get(name).cloned())
 }
 
 /// Returns the user of a call.

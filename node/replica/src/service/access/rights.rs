@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::buckets::prefix_of;
+use kv_api::feeds::FeedQuery;
 use kv_api::kv::{GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteRequest};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::users::{User, UserRole};
@@ -80,6 +81,10 @@ impl Effect for KvRequest {
                 | Self::ChangeBucket { .. }
                 | Self::PrepareBuckets { .. }
                 | Self::Retag { .. }
+                | Self::AddFeed { .. }
+                | Self::RemoveFeed { .. }
+                | Self::AdvanceFeed { .. }
+                | Self::SetNotifications { .. }
         )
     }
 
@@ -197,6 +202,11 @@ methods! {
         BucketSizes { prefixes } needs Read, Keys::Prefixes(prefixes), "the buckets";
         RetentionLimits { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
         Changes { request } needs Read, between(&request.from, &request.to), "the range";
+        Feeds { query } needs Read, if let FeedQuery::OfBucket(name) = query { bucket(name) } else { Keys::None }, "the bucket, if it names one";
+        AddFeed { prefix } needs Admin, Keys::Range(ScanRange::prefix(prefix)), "the range";
+        RemoveFeed { } needs Admin, Keys::None, "";
+        AdvanceFeed { } needs Read, Keys::None, "";
+        SetNotifications { bucket } needs Write, self::bucket(bucket), "the bucket";
     }
 }
 

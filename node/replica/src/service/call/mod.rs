@@ -130,9 +130,7 @@ impl ClientCall {
 
     /// Returns true if the caller's prefixes cover all keys with this one.
     pub(super) fn covers(&self, prefix: &[u8]) -> bool {
-        self.user().is_none_or(|user| {
-            user.prefixes.is_empty() || user.prefixes.iter().any(|own| prefix.starts_with(own))
-        })
+        self.user().is_none_or(|user| user.covers(prefix))
     }
 
     /// Returns false for a call of this node's gateway, or of a job.

@@ -1,0 +1,213 @@
+//! Feeds: named positions in the changes of a prefix. The first group has one record for each.
+//! `docs/dev/format/objects.md` has the bytes.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::KvError;
+use crate::kv::Revision;
+
+/// Maximum number of feeds, those of webhooks included.
+pub const FEEDS_MAX: usize = 1_000;
+/// Maximum length of the name of a feed or a webhook, in bytes.
+pub const NAME_BYTES_MAX: usize = 64;
+/// Maximum length of the prefix of a feed, and of each text in a rule, in bytes.
+pub const TEXT_BYTES_MAX: usize = 1_024;
+/// Maximum length of a position, in bytes.
+pub const POSITION_BYTES_MAX: usize = 1 << 20;
+/// Maximum length of all records together, in bytes. One message has them all.
+pub const ALL_BYTES_MAX: usize = 16 << 20;
+/// Length after which the text of a failure is cut, in bytes.
+pub const FAILURE_BYTES_MAX: usize = 500;
+/// Maximum number of notification rules of a bucket.
+pub const RULES_MAX: usize = 100;
+/// Maximum number of events in a rule.
+pub const EVENTS_MAX: usize = 32;
+/// Lag above which a feed counts as behind. The alert `KvnodeFeed` has the same one.
+pub const BEHIND_AFTER: Duration = Duration::from_secs(15 * 60);
+/// Time after which the leader writes a record although only its lag has changed.
+pub const IDLE_WRITE_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// First byte of a stored record.
+const FORMAT: u8 = 0;
+
+/// Random id of one run of a consumer.
+pub type ConsumerId = [u8; 16];
+
+/// State of the consumer of a feed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FeedState {
+    /// No failure is known. Only the lag shows whether the consumer lives.
+    #[default]
+    Running,
+    /// The consumer repeats a change, for this reason.
+    Failing(String),
+    /// The next changes are lost. The state stays until the position changes.
+    Gap,
+}
+
+impl fmt::Display for FeedState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Running => f.write_str("running"),
+            Self::Failing(why) => write!(f, "failing: {why}"),
+            Self::Gap => f.write_str("gap"),
+        }
+    }
+}
+
+/// Selects the events that a webhook gets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotificationRule {
+    /// Name of the rule; may be empty.
+    pub id: String,
+    /// The webhook, as the client has spelt it.
+    pub arn: String,
+    /// True for a `TopicConfiguration`, false for a `QueueConfiguration`.
+    pub is_topic: bool,
+    /// Names of events, such as `s3:ObjectCreated:*`.
+    pub events: Vec<String>,
+    /// Start of the names of the objects, without the bucket.
+    pub prefix: String,
+    /// End of these names.
+    pub suffix: String,
+}
+
+/// The rules of one bucket for one webhook.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebhookRules {
+    /// Name of the webhook in the setting `s3.webhooks`.
+    pub webhook: String,
+    /// At least one rule.
+    pub rules: Vec<NotificationRule>,
+}
+
+/// Stored form of a feed. Its name is in the key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedRecord {
+    /// Start of the keys whose changes the feed has.
+    pub prefix: Bytes,
+    /// User who may advance the feed, beside administrators.
+    pub user: Option<String>,
+    /// Text of the position up to which the consumer has finished.
+    pub position: String,
+    /// The consumer has finished all changes before this time of the leader, in seconds since 1970.
+    pub complete_at: u64,
+    /// State that the consumer has reported.
+    pub state: FeedState,
+    /// The consumer that has advanced the feed last.
+    pub consumer: Option<ConsumerId>,
+    /// `None`: the feed belongs to no webhook.
+    pub rules: Option<WebhookRules>,
+}
+
+impl FeedRecord {
+    /// Returns the stored bytes.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        // Texts and numbers can always be serialised.
+        postcard::to_stdvec(&(FORMAT, self)).unwrap_or_default().into()
+    }
+
+    /// Decodes the stored bytes; `None`: they have another format.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+    }
+}
+
+/// A feed at one time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedFeed {
+    /// Name of the feed; `s3:BUCKET:WEBHOOK` for that of a webhook.
+    pub name: String,
+    /// See [`FeedRecord::prefix`].
+    pub prefix: Bytes,
+    /// See [`FeedRecord::user`].
+    pub user: Option<String>,
+    /// See [`FeedRecord::position`].
+    pub position: String,
+    /// Revision of the record.
+    pub revision: Revision,
+    /// Time since [`FeedRecord::complete_at`].
+    pub behind: Duration,
+    /// State of the consumer.
+    pub state: FeedState,
+    /// See [`FeedRecord::rules`].
+    pub rules: Option<WebhookRules>,
+}
+
+/// Feeds that a call lists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FeedQuery {
+    /// All whose prefix the caller may read.
+    All,
+    /// The one of them with this name.
+    Named(String),
+    /// Those of the webhooks of this bucket.
+    OfBucket(String),
+}
+
+/// Report of a consumer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedProgress {
+    /// See [`FeedRecord::position`].
+    pub position: String,
+    /// All changes older than this are finished. The lag never grows by a report, so an unknown age is `Duration::MAX`.
+    pub age: Duration,
+    /// State of the consumer.
+    pub state: FeedState,
+}
+
+/// Answer to a [`FeedProgress`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AdvanceReply {
+    /// The record now has this revision.
+    Done(Revision),
+    /// Another consumer has written the record with this revision; `None`: there is no such feed.
+    Refused(Option<Revision>),
+}
+
+/// A feed whose events this node must send. If any field changes, the sender must start again at the stored position.
+#[derive(Clone, PartialEq, Eq)]
+pub struct WebhookFeed {
+    /// Name of the feed.
+    pub name: String,
+    /// Name of the bucket.
+    pub bucket: String,
+    /// The webhook and its rules.
+    pub rules: WebhookRules,
+    /// Token of the user who has set the rules; `None`: a client without a token has, and the store still needs none.
+    pub token: Option<String>,
+    /// Changes with each write of the record that is not the sender's, such as that of `kvadmin feed skip`.
+    pub edition: Revision,
+}
+
+impl fmt::Debug for WebhookFeed {
+    /// Prints no token.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WebhookFeed").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// Returns the name of the feed of a webhook. No other feed has a colon in its name.
+#[must_use]
+pub fn webhook_feed_name(bucket: &str, webhook: &str) -> String {
+    format!("s3:{bucket}:{webhook}")
+}
+
+/// Checks the name of a new feed, or of a webhook.
+///
+/// # Errors
+/// [`KvError::Invalid`], which says what is allowed.
+pub fn check_name(name: &str) -> Result<(), KvError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(KvError::Invalid(format!(
+        "the name of a feed or a webhook has 1 to {NAME_BYTES_MAX} letters, digits, or characters of ._-"
+    )))
+}

@@ -1,0 +1,186 @@
+//! The feeds of webhooks: stores their rules, and tells the gateway of the leader which ones it must serve.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kv_api::KvError;
+use kv_api::audit::AuditTopic;
+use kv_api::buckets::prefix_of;
+use kv_api::feeds::{
+    EVENTS_MAX, FeedRecord, FeedState, NotificationRule, RULES_MAX, TEXT_BYTES_MAX, WebhookFeed,
+    WebhookRules, check_name, webhook_feed_name,
+};
+use kv_api::transport::run_to_end;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use super::table::FeedTable;
+use super::{FeedWrite, check_position, now};
+use crate::raft::features::FEEDS;
+use crate::service::access::{known_s3_user, refuse_objects_only, requires_tokens};
+use crate::service::call::ClientCall;
+use crate::service::shared::Shared;
+
+const LOG: &str = "kvnode::service::feeds";
+
+/// Time between two looks at the leadership and the users.
+const ROUND_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The feeds whose events this node must send.
+#[derive(Debug, Default)]
+pub(in crate::service) struct ServedWebhooks {
+    feeds: watch::Sender<Vec<WebhookFeed>>,
+    changed: Notify,
+}
+
+impl ServedWebhooks {
+    pub(in crate::service) fn subscribe(&self) -> watch::Receiver<Vec<WebhookFeed>> {
+        self.feeds.subscribe()
+    }
+
+    pub(super) fn note_change(&self) {
+        self.changed.notify_one();
+    }
+}
+
+/// Keeps the served feeds current, until aborted. This also makes a new leader read the records, for its metrics.
+pub(in crate::service) async fn publish(shared: Arc<Shared>) {
+    let call = ClientCall::without_request(shared);
+    let webhooks = &call.feeds.webhooks;
+    let mut published_at = None;
+    loop {
+        let is_changed = timeout(ROUND_INTERVAL, webhooks.changed.notified()).await.is_ok();
+        let term = call.raft.core().leading_term().filter(|_| call.raft.has_feature(FEEDS));
+        let stamp = Some((term, call.raft.system_changes()));
+        if !is_changed && published_at == stamp && (term.is_none() || call.feeds.is_current(&call)) {
+            continue;
+        }
+        let found = if term.is_some() { served(&call).await } else { Ok(Vec::new()) };
+        published_at = stamp.filter(|_| found.is_ok());
+        let found = found.inspect_err(|error| tracing::debug!(target: LOG, %error, "cannot read the feeds"));
+        let found = found.unwrap_or_default();
+        webhooks.feeds.send_if_modified(|feeds| std::mem::replace(feeds, found) != *feeds);
+    }
+}
+
+/// Leaves out the feeds with a gap. So a restored copy calls no receiver, even with the settings of its original.
+async fn served(call: &ClientCall) -> Result<Vec<WebhookFeed>, KvError> {
+    call.feeds.lead(call).await?;
+    let mut served = Vec::new();
+    for (name, feed) in call.feeds.all() {
+        let FeedRecord { prefix, user, rules, .. } = &feed.record;
+        if let Some(rules) = rules.clone().filter(|_| !feed.has_gap())
+            && let Ok(token) = token_of(call, user.as_deref(), prefix).await?
+        {
+            let bucket = String::from_utf8_lossy(prefix.strip_suffix(b"/").unwrap_or(prefix)).into();
+            served.push(WebhookFeed { name, bucket, rules, token, edition: feed.edition });
+        }
+    }
+    Ok(served)
+}
+
+/// Returns the token with which the sender reads a bucket for this user, or the reason why it cannot.
+pub(super) async fn token_of(
+    call: &ClientCall,
+    user: Option<&str>,
+    prefix: &[u8],
+) -> Result<Result<Option<String>, String>, KvError> {
+    let why = match user {
+        None if !requires_tokens(call).await? => return Ok(Ok(None)),
+        None => "the rules were set without a token, and the store now requires one".into(),
+        Some(name) => match known_s3_user(call, name).await? {
+            Some(found) if found.user.covers(prefix) => return Ok(Ok(Some(found.token.clone()))),
+            Some(_) => format!("the user {name} may no longer read the bucket"),
+            None => format!("the user {name} was removed, or is no S3 user"),
+        },
+    };
+    Ok(Err(format!("{why}: set the notifications as an S3 user of the bucket")))
+}
+
+/// Returns the feeds of the webhooks of the bucket with this prefix.
+pub(super) fn of_bucket(shared: &Shared, prefix: &[u8]) -> FeedTable {
+    let mut table = shared.feeds.all();
+    table.retain(|_, feed| feed.record.rules.is_some() && feed.record.prefix == prefix);
+    table
+}
+
+/// Replaces the rules of a bucket. New feeds begin at `position`.
+pub(in crate::service) async fn set(
+    call: ClientCall,
+    bucket: String,
+    webhooks: Vec<WebhookRules>,
+    position: String,
+) -> Result<(), KvError> {
+    kv_api::buckets::check_name(&bucket)?;
+    check_rules(&webhooks)?;
+    let prefix = prefix_of(&bucket);
+    let names = Vec::from_iter(webhooks.iter().map(|rules| rules.webhook.as_str())).join(", ");
+    run_to_end(async move {
+        let _turn = call.feeds.lead_alone(&call).await?;
+        let user = call.user().map(|user| user.name.clone());
+        if !webhooks.is_empty() {
+            check_position(&position)?;
+            token_of(&call, user.as_deref(), &prefix).await?.map_err(KvError::Invalid)?;
+        }
+        let mut old = of_bucket(&call, &prefix);
+        let new = FeedRecord { prefix, position, complete_at: now(&call), ..FeedRecord::default() };
+        let mut writes = Vec::new();
+        for rules in webhooks {
+            let name = webhook_feed_name(&bucket, &rules.webhook);
+            let before = old.remove(&name);
+            let kept = before.as_ref().map_or(&new, |before| &before.record);
+            let mut after = FeedRecord { user: user.clone(), rules: Some(rules), ..kept.clone() };
+            if let Some(before) = before.as_ref().filter(|before| before.has_gap()) {
+                // The sender tries again: a node that has the changes may be back. Those of another history never are.
+                after.state = if before.is_inherited { FeedState::Gap } else { FeedState::Running };
+            }
+            if after != *kept {
+                writes.push(FeedWrite { name, before, after: Some(after) });
+            }
+        }
+        writes.extend(old.into_iter().map(|(name, feed)| FeedWrite {
+            name,
+            before: Some(feed),
+            after: None,
+        }));
+        if writes.is_empty() {
+            return Ok(());
+        }
+        refuse_objects_only(&call, "change the notifications of a bucket").await?;
+        let request = format!("notify the webhooks [{names}]");
+        let line = call.auditor().begin(AuditTopic::Setting, &request).of_bucket(&bucket);
+        let written = call.feeds.write(&call, writes, false).await;
+        if matches!(written, Ok(()) | Err(KvError::Unknown(_))) {
+            line.end_with(written.as_ref().err());
+        } else {
+            line.cancel();
+        }
+        written
+    })
+    .await
+}
+
+fn check_rules(webhooks: &[WebhookRules]) -> Result<(), KvError> {
+    let mut names = BTreeSet::new();
+    for WebhookRules { webhook, rules } in webhooks {
+        check_name(webhook)?;
+        if rules.is_empty() || !names.insert(webhook) {
+            return Err(KvError::Invalid(format!(
+                "the webhook {webhook} must occur once, with at least one rule"
+            )));
+        }
+    }
+    let fits = |NotificationRule { id, arn, events, prefix, suffix, .. }: &NotificationRule| {
+        events.len() <= EVENTS_MAX
+            && events.iter().chain([id, arn, prefix, suffix]).all(|text| text.len() <= TEXT_BYTES_MAX)
+    };
+    let mut rules = webhooks.iter().flat_map(|webhook| &webhook.rules);
+    if rules.clone().count() > RULES_MAX || !rules.all(fits) {
+        return Err(KvError::Invalid(format!(
+            "a bucket may have {RULES_MAX} notification rules, each with {EVENTS_MAX} events and texts of \
+             {TEXT_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
