@@ -21,8 +21,8 @@ fn errors_have_the_fields_of_aws() {
             assert_eq!(s3.send(request, &[header], "").await.fields(field), [text], "{request}");
         }
         s3.ask("GET /shop?object-lock").await.fails(404, "ObjectLockConfigurationNotFoundError");
-        let refused = s3.ask("PUT /shop?notification").await.fails(501, "NotImplemented");
-        assert!(refused.text().contains("notification\": watch the keys"), "{}", refused.text());
+        let refused = s3.ask("DELETE /shop?notification").await.fails(501, "NotImplemented");
+        assert!(refused.text().contains("notification\": get or put the rules"), "{}", refused.text());
     });
 }
 

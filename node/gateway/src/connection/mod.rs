@@ -58,7 +58,7 @@ pub(crate) async fn answer(gateway: Arc<Gateway>, Connection { io, stop, slot, p
     let io = TokioIo::new(PacedIo::new(Box::new(attended.clone()), replies.clone(), slot.clone()));
     let address = Arc::<str>::from(peer.as_str());
     let caller = Caller {
-        s3: S3Connection::new(gateway.s3.clone(), address.clone(), replies.clone()),
+        s3: S3Connection::new(gateway.s3.clone(), address.clone(), replies.clone(), slot.end_token().clone()),
         gateway,
         address,
         replies,

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::error::{S3Code, S3Error};
+use super::notifications::EventListeners;
 use super::request::{ObjectPath, S3Request, url_encoded};
 use super::signature::{ChunkSigner, RememberedKey, Signature, SignatureError};
 use super::spelling::HeaderSpelling;
@@ -54,6 +55,7 @@ pub(crate) struct S3Api {
     pub(super) options: GatewayOptions,
     pub(super) spelling: HeaderSpelling,
     pub(super) buckets: KnownBuckets,
+    pub(super) listeners: EventListeners,
     /// Number of requests so far.
     requests: AtomicU64,
 }
@@ -65,6 +67,7 @@ impl S3Api {
             options: options.clone(),
             spelling: HeaderSpelling::new(),
             buckets: KnownBuckets::default(),
+            listeners: EventListeners::new(options),
             requests: AtomicU64::new(0),
         }
     }

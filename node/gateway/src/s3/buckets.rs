@@ -20,6 +20,7 @@ use kv_client::{
 use super::call::{S3Call, empty_response};
 use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
+use super::notifications::rules;
 use super::request::url_encoded;
 use super::xml_reader::{XmlRecord, read_records, unknown_element};
 use super::{locks, public, settings, versioning};
@@ -183,7 +184,7 @@ async fn refuse_objects_only(call: &S3Call, action: &str) -> Result<(), S3Error>
     Ok(())
 }
 
-/// Also removes the settings of the bucket, and ends its unfinished uploads.
+/// Also removes the settings and notifications of the bucket, and ends its unfinished uploads.
 pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     call.check_may_write(&marker)?;
@@ -195,8 +196,9 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     let first =
         call.client.browse_stored(Browse::prefix(marker.clone()).limit(2)).try_collect::<Vec<_>>().await?;
     let settings = call.api.newest_settings().await?.get(bucket).cloned();
+    let has_rules = first.len() < 2 && !rules::stored(call).await?.is_empty();
     let newest = match &first[..] {
-        [] if settings.is_some() => None,
+        [] if settings.is_some() || has_rules => None,
         [] => return Err(no_such_bucket(bucket)),
         // A native client may have stored a value there.
         [only] if only.key == marker && only.value_bytes == 0 => Some(only.revision),
@@ -240,6 +242,9 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
                     if has_versioning { BucketChange::Delete } else { BucketChange::Reset },
                 )
                 .await?;
+            }
+            if has_rules {
+                rules::store(call, Vec::new()).await?;
             }
             if let Err(error) = stream::iter(uploads)
                 .map(Ok)

@@ -22,7 +22,7 @@ use crate::body::coding::BodyDigests;
 use crate::reply::{http_date, set};
 use crate::web_rules::content_type;
 
-const METADATA_PREFIX: &str = "x-amz-meta-";
+pub(super) const METADATA_PREFIX: &str = "x-amz-meta-";
 pub(super) const CHECKSUM_TYPE: &str = "x-amz-checksum-type";
 /// Maximum length of the names and texts of the user's metadata.
 const METADATA_BYTES_MAX: usize = 2 << 10;

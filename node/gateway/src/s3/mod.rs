@@ -6,7 +6,7 @@
 //! request        choose the operation; `refusals` has the parameters and headers that promise something else
 //! past           a name such as `shop--at-2027-01-05T0930Z` becomes the bucket `shop`, and a time
 //! handlers       buckets, bucket_list, settings, lists, version_list, read, write, tags, locks, delete, delete_objects, copy,
-//!                multipart: calls of a client with the token of the user, or with that of the public
+//!                multipart, notifications: calls of a client with the token of the user, or with that of the public
 //! ```
 //! Object `K` of bucket `B` is the key `B/K`.
 
@@ -34,6 +34,7 @@ mod lists;
 mod locks;
 mod metadata;
 mod multipart;
+pub(crate) mod notifications;
 mod past;
 mod public;
 mod read;
@@ -60,6 +61,7 @@ use futures::future::BoxFuture;
 use kv_api::audit::Auditor;
 use kv_api::host::RequestTimer;
 use kv_api::transport::budget::Account;
+use tokio_util::sync::CancellationToken;
 
 pub(super) use self::api::S3Api;
 use self::api::S3Identity;
@@ -84,11 +86,13 @@ pub(super) struct S3Connection {
     peer: Arc<str>,
     replies: Account,
     last_key: RememberedKey,
+    /// Cancelled when the connection must end.
+    stop: CancellationToken,
 }
 
 impl S3Connection {
-    pub(super) fn new(api: Arc<S3Api>, peer: Arc<str>, replies: Account) -> Self {
-        Self { api, peer, replies, last_key: RememberedKey::default() }
+    pub(super) fn new(api: Arc<S3Api>, peer: Arc<str>, replies: Account, stop: CancellationToken) -> Self {
+        Self { api, peer, replies, last_key: RememberedKey::default(), stop }
     }
 
     pub(super) async fn respond(
@@ -144,7 +148,7 @@ impl S3Connection {
             // A get shows only what the service has read with the token of its sender.
             let reader =
                 sender.filter(|_| call.request.is_read() && call.request.operation != S3Operation::GetObject);
-            let answer = Self::run(call, form, body, &mut timer, &audit).await;
+            let answer = self.run(call, form, body, &mut timer, &audit).await;
             if let Some(reader) = reader {
                 Box::pin(api.confirm(&reader)).await?;
             }
@@ -178,6 +182,7 @@ impl S3Connection {
     }
 
     async fn run(
+        &self,
         mut call: S3Call,
         form: Option<Box<ReceivedForm>>,
         body: &mut RequestBody,
@@ -205,6 +210,7 @@ impl S3Connection {
             GetSetting(ref setting) => Box::pin(call.answer.build(|| settings::get(&call, *setting))),
             PutSetting(setting) => Box::pin(audit.of_bucket(settings::put(&mut call, body, setting))),
             DeleteSetting(setting) => Box::pin(audit.of_bucket(settings::delete(&call, setting))),
+            ListenBucketNotification => Box::pin(notifications::listen(&call, self.stop.clone())),
             GetObjectAcl => Box::pin(public::get_object_acl(&call)),
             PutObjectAcl => Box::pin(public::put_object_acl(&mut call, body)),
             GetObjectTagging => Box::pin(tags::get_object_tagging(&call)),

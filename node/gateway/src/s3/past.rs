@@ -63,6 +63,7 @@ pub(super) async fn enter(call: &mut S3Call) -> Result<(), S3Error> {
         ),
         S3Operation::ListParts
         | S3Operation::ListMultipartUploads
+        | S3Operation::ListenBucketNotification
         | S3Operation::GetObjectRetention
         | S3Operation::GetObjectLegalHold => true,
         _ => !call.request.is_read(),

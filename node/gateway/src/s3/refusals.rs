@@ -20,7 +20,7 @@ const SUBRESOURCES: [(&str, &str); 11] = [
     ("versioning versionId versions object-lock retention legal-hold", FOR_KEEPING),
     ("encryption", FOR_ENCRYPTION),
     ("website", "put a proxy or a CDN before a public bucket, see docs/buckets.md"),
-    ("notification events", "watch the keys instead, see docs/http.md"),
+    ("notification events", "get or put the rules of one bucket, or listen to it; see docs/notifications.md"),
     ("replication", "each key is on all nodes of its group; for another site, see docs/backup.md"),
     ("restore intelligent-tiering", "cold files move and return automatically, see docs/cold.md"),
     ("logging metrics analytics inventory", "see the metrics of the node, and `kvadmin du`"),

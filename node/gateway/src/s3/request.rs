@@ -16,6 +16,7 @@ use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error};
 use super::locks::{BUCKET_LOCK, LOCK_HEADERS};
 use super::metadata::CHECKSUM_TYPE;
+use super::notifications::EVENTS;
 use super::public::ACL;
 use super::refusals::{check_header, check_parameter};
 use super::settings::BucketSetting;
@@ -43,6 +44,8 @@ pub(super) enum S3Operation {
     DeleteSetting(BucketSetting),
     ListObjects(ListForm),
     ListObjectVersions,
+    /// An operation of MinIO.
+    ListenBucketNotification,
     /// Also `HeadObject`.
     GetObject,
     GetObjectAttributes,
@@ -220,6 +223,8 @@ static ROUTES: &[S3Route] = {
         GetObjectLockConfiguration as GetSetting(ObjectLock), GET Bucket ["object-lock"], &[], [];
         PutObjectLockConfiguration as PutSetting(ObjectLock), PUT Bucket ["object-lock"], &[], [];
         GetBucketNotification as GetSetting(Notification), GET Bucket ["notification"], &[], [];
+        PutBucketNotification as PutSetting(Notification), PUT Bucket ["notification"], &[], [];
+        ListenBucketNotification, GET Bucket [EVENTS], &["prefix", "suffix", "ping"], [];
         GetBucketLogging as GetSetting(Logging), GET Bucket ["logging"], &[], [];
         GetBucketAccelerate as GetSetting(Accelerate), GET Bucket ["accelerate"], &[], [];
         GetBucketRequestPayment as GetSetting(RequestPayment), GET Bucket ["requestPayment"], &[], [];
@@ -299,12 +304,14 @@ impl S3Request {
             (route.level, &route.method) == (level, &head.method) && route.selectors.iter().all(has)
         };
         let route = ROUTES.iter().find(fits);
-        let mut parameters = BTreeMap::new();
+        let mut parameters = BTreeMap::<String, String>::new();
         for (name, value) in query {
             let is_known =
                 |route: &S3Route| route.parameters.contains(&&*name) || route.selectors.contains(&&*name);
             if !route.is_some_and(is_known) && !is_header_parameter(&name) {
                 check_parameter(&name, &value, head.method.is_safe())?;
+            } else if let Some(events) = parameters.get_mut(&name).filter(|_| name == EVENTS) {
+                events.extend([",", &value]);
             } else if parameters.insert(name.clone(), value).is_some() {
                 return Err(S3Code::InvalidArgument
                     .because(format!("the parameter {:?} is given twice", shortened(&name))));

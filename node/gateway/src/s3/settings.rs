@@ -8,6 +8,7 @@ use kv_client::{BucketCalls, UserRole};
 use super::buckets::{require_bucket, require_bucket_now};
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
+use super::notifications::rules;
 use super::xml_reader::read_records;
 use super::xml_writer::XmlWriter;
 use super::{cors, encryption, lifecycle, public, tags, versioning};
@@ -51,7 +52,7 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
         // A past moment has one version of each object.
         Versioning if call.request.view.time().is_some() => versioning::document(None),
         Versioning => versioning::document(versioning::newest(call, &call.request.bucket).await?),
-        Notification => XmlWriter::new("NotificationConfiguration"),
+        Notification => rules::document(&rules::stored(call).await?),
         Logging => XmlWriter::new("BucketLoggingStatus"),
         Accelerate => XmlWriter::new("AccelerateConfiguration"),
         RequestPayment => with_field("RequestPaymentConfiguration", "Payer", "BucketOwner"),
@@ -141,6 +142,10 @@ pub(super) async fn put(
         BucketSetting::Cors => change(call, BucketChange::Cors(cors::parse(&document)?)).await?,
         BucketSetting::Lifecycle => {
             change(call, BucketChange::Lifecycle(lifecycle::parse(&document)?)).await?
+        }
+        BucketSetting::Notification => {
+            let known: Vec<_> = call.api.options.webhooks.iter().map(|webhook| &*webhook.name).collect();
+            rules::store(call, rules::parse(&document, &known)?).await?;
         }
         BucketSetting::Acl => {
             public::check_is_canned(&document)?;

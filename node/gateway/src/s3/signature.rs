@@ -307,19 +307,27 @@ impl Version4 {
         self.check_time(now_seconds)?;
         let query = SignedQuery::new(head);
         let body_hash = self.body_hash(&head.headers, &query)?;
-        let after_path = self.text_after_path(&head.headers, &query, body_hash)?;
+        let mut parameters = self.signed_parameters(&query);
+        parameters.sort_unstable();
+        let after_path = self.text_after_path(&head.headers, parameters, body_hash)?;
         let key = SigningKey { key, timestamp: self.timestamp };
-        let matches = |path: &str| {
+        let matches = |path: &str, after_path: &[u8]| {
             let mut request = digest::Context::new(&digest::SHA256);
             [head.method.as_str(), "\n", path, "\n"].iter().for_each(|text| request.update(text.as_bytes()));
-            request.update(&after_path);
+            request.update(after_path);
             key.has_signed(ALGORITHM, &[&hex::encode(request.finish().as_ref())], &self.tag)
         };
         // Most clients sign the path that they send. Others, and proxies, escape it differently. Both name the same key.
         let path = head.uri.path();
         let escaped = || percent_encode(&Cow::from(percent_decode_str(path)), ENCODED_IN_PATH).to_string();
-        if !matches(path) && !matches(&escaped()) {
-            return Err(SignatureError::Mismatch);
+        let matches_any = |after_path: &[u8]| matches(path, after_path) || matches(&escaped(), after_path);
+        if !matches_any(&after_path) {
+            // minio-go signs the values of a repeated parameter in the order in which it sends them.
+            let mut parameters = self.signed_parameters(&query);
+            parameters.sort_by(|(left, _), (right, _)| left.cmp(right));
+            if !matches_any(&self.text_after_path(&head.headers, parameters, body_hash)?) {
+                return Err(SignatureError::Mismatch);
+            }
         }
         Ok(body_hash
             .starts_with(SIGNED_CHUNKS.as_bytes())
@@ -355,11 +363,20 @@ impl Version4 {
         Ok(body_hash)
     }
 
+    /// Returns the encoded names and values, in the order of the request.
+    fn signed_parameters(&self, query: &SignedQuery) -> Vec<(String, String)> {
+        let encoded = |bytes: &[u8]| percent_encode(bytes, ENCODED).to_string();
+        (query.0.iter())
+            .filter(|(name, _)| self.url_seconds.is_none() || name != b"X-Amz-Signature")
+            .map(|(name, value)| (encoded(name), encoded(value.as_deref().unwrap_or_default())))
+            .collect()
+    }
+
     /// Returns the canonical request from its third line on.
     fn text_after_path(
         &self,
         headers: &HeaderMap,
-        query: &SignedQuery,
+        parameters: Vec<(String, String)>,
         body_hash: &[u8],
     ) -> Result<Vec<u8>, SignatureError> {
         let signed: Vec<&str> = self.signed_headers.split(';').collect();
@@ -369,12 +386,6 @@ impl Version4 {
         if let Some(name) = amz_headers.chain(["host"]).find(|name| signed.binary_search(name).is_err()) {
             return Err(SignatureError::Unsigned(shortened(name).into()));
         }
-        let encoded = |bytes: &[u8]| percent_encode(bytes, ENCODED).to_string();
-        let mut parameters: Vec<(String, String)> = (query.0.iter())
-            .filter(|(name, _)| self.url_seconds.is_none() || name != b"X-Amz-Signature")
-            .map(|(name, value)| (encoded(name), encoded(value.as_deref().unwrap_or_default())))
-            .collect();
-        parameters.sort_unstable();
         let mut text = Vec::with_capacity(512);
         push_joined(&mut text, parameters, b'&', |text, (name, value)| {
             push_all(text, [name.as_bytes(), b"=", value.as_bytes()]);

@@ -132,6 +132,17 @@ fn examples_of_aws_are_accepted_with_their_secret_only() {
     }
 }
 
+/// Catches: `mc watch`, which is told that its secret key is wrong; a value that the signature does not cover.
+#[test]
+fn repeated_parameter_may_be_signed_in_the_order_of_the_request() {
+    let text = "GET /shop/?ping=1&events=b&events=a\nhost:h\nx-amz-date:20130524T000000Z\n\
+        x-amz-content-sha256:UNSIGNED-PAYLOAD\n\
+        authorization:AWS4-HMAC-SHA256 Credential=ann/20130524/r/s3/aws4_request,SignedHeaders=host;x-amz-date,\
+        Signature=84cdbc367fd9bb448dea71f2b404b657a220869f0df63e68dc65c838e1e6e655";
+    assert_eq!(refusal(text, NOW), None);
+    assert_eq!(refusal(&text.replace("events=a", "events=a&events=c"), NOW), Some("SignatureDoesNotMatch"));
+}
+
 /// Catches: a connection that keeps the key of a replaced secret, or of another day or region.
 #[test]
 fn remembered_key_serves_only_its_own_secret_and_scope() {
