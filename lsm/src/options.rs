@@ -183,6 +183,13 @@ pub struct Options {
     /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its
     /// key and 28 bytes. Default 0: none are kept.
     pub change_list_bytes: u64,
+    /// Disk space in bytes for older changes, at most 1/50 of the disk. They need a list of changes. Default 0: none are
+    /// kept, and their files are deleted.
+    #[doc(hidden)]
+    pub change_log_bytes: u64,
+    /// Time after which changes are deleted from the disk. Default 7 days.
+    #[doc(hidden)]
+    pub change_log_age: Duration,
     /// Maximum number of open table files. Others are opened when they are read. Default 512.
     pub open_tables_max: usize,
     /// Maximum number of segment files that are open for reading. Others are opened when they are read.
@@ -242,6 +249,8 @@ impl Default for Options {
             value_cache_bytes: 64 * MIB,
             direct_reads: true,
             change_list_bytes: 0,
+            change_log_bytes: 0,
+            change_log_age: Duration::from_secs(7 * 24 * 3600),
             open_tables_max: 512,
             open_segments_max: 512,
             read_threads: 4,
@@ -350,6 +359,7 @@ impl Options {
             ("batch_delay", self.batch_delay),
             ("erase_within", self.erase_within.unwrap_or_default()),
             ("manifest_history_age", self.manifest_history_age.unwrap_or_default()),
+            ("change_log_age", self.change_log_age),
             ("gc.age_min", self.gc.age_min),
             ("gc.interval", self.gc.interval),
         ];

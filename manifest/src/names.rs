@@ -54,6 +54,7 @@ const STUB_SUFFIX: &str = ".cold";
 const WARM_SUFFIX: &str = ".warm";
 const MANIFEST_PREFIX: &str = "MANIFEST-";
 const HISTORY_PREFIX: &str = "HISTORY-";
+const CHANGES_PREFIX: &str = "CHANGES-";
 const SPARE_PREFIX: &str = "RESERVE-INODE-";
 
 /// Meaning of a file name in a data directory.
@@ -175,6 +176,22 @@ pub fn is_history(name: &str) -> bool {
     name == HISTORY_JOBS || name == HISTORY_TEMPORARY || history_number(name).is_some()
 }
 
+/// Name of the file with the changes after this sequence number: `CHANGES-00000000000cffff`. It has no [`FileName`].
+#[doc(hidden)]
+#[must_use]
+pub fn changes_name(after: u64) -> String {
+    format!("{CHANGES_PREFIX}{after:016x}")
+}
+
+/// Returns the number in a [`changes_name`].
+#[doc(hidden)]
+#[must_use]
+pub fn changes_start(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(CHANGES_PREFIX)?, 16)
+        .ok()
+        .filter(|after| changes_name(*after) == name)
+}
+
 /// Name under which `name` is written before it is renamed into place.
 #[must_use]
 pub fn temporary_name(name: &str) -> String {
@@ -198,7 +215,12 @@ pub fn former_spare_name(number: u64) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn is_own(name: &str) -> bool {
-    name == FORK || is_admin_token(name) || is_disk_list(name) || is_history(name) || parse(name).is_some()
+    name == FORK
+        || is_admin_token(name)
+        || is_disk_list(name)
+        || is_history(name)
+        || changes_start(name).is_some()
+        || parse(name).is_some()
 }
 
 /// Returns true for [`ADMIN_TOKEN`], also while it is written.
@@ -222,8 +244,9 @@ pub fn is_foreign(entry: &DirEntry) -> bool {
     entry.is_dir || !is_own(&entry.name)
 }
 
-/// Returns the meaning of a name, or `None` for `FORK`, `DISKS`, `node-admin.token`, the history, and names that this
-/// program never uses. Other spellings of a number, such as `12.sst`, also give `None`: otherwise two names could mean
+/// Returns the meaning of a name, or `None` for `FORK`, `DISKS`, `node-admin.token`, the history, older changes, and
+/// names that this program never uses.
+/// Other spellings of a number, such as `12.sst`, also give `None`: otherwise two names could mean
 /// the same file.
 #[must_use]
 pub fn parse(name: &str) -> Option<FileName> {

@@ -261,7 +261,10 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             continue;
         }
         listing.has_ours |= entry.name != names::LOCK;
-        if names::is_history(&entry.name) || names::is_disk_list(&entry.name) {
+        if names::is_history(&entry.name)
+            || names::changes_start(&entry.name).is_some()
+            || names::is_disk_list(&entry.name)
+        {
             continue;
         }
         match names::parse(&entry.name) {

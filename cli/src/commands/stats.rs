@@ -71,6 +71,7 @@ fn parts(disk: &DiskOverview, held_bytes: u64, out: &mut Output) -> Result<(), F
             ("new", _) => "kvadmin flush shows what it is".into(),
             ("cold cache", _) => "lower cold.cache_bytes".into(),
             ("history", _) => "lower engine.manifest_history_days".into(),
+            ("changes", _) => "lower engine.change_log_bytes".into(),
             ("foreign", _) => "move them away: kvadmin manifest check names them".into(),
             ("garbage", _) => "kvadmin compact, then kvadmin vlog gc run".into(),
             _ => String::new(),

@@ -1,24 +1,58 @@
-//! Changes for watchers and feeds.
+//! Changes of keys, for watchers and feeds: a list in memory, and files that reach further back.
+//!
+//! ```text
+//! applied entry -> of_entry -> list (memory)
+//!                           -> unwritten -> block -> files (with each flush)
+//! ```
+//! Invariants
+//! 1. A flush syncs its changes before its change-set. So after a crash, the files and the replay have all changes.
+//! 2. Whatever no intact block covers is a hole. A torn end, damage and a received state need no recovery.
+//! 3. A start removes the blocks after the flushed position, so the files have only changes of this history.
 
-use kv_vlog::LogTime;
+mod block;
+mod files;
+pub(crate) mod list;
+pub(crate) mod log;
+pub(crate) mod of_entry;
+mod packed;
+mod unwritten;
+
+use bytes::Bytes;
+use kv_vlog::{Expiry, KEPT_PREFIX, LogTime, Op};
 
 use crate::error::StoreError;
 use crate::key::Seq;
-use crate::store::{Store, StoredChange};
+use crate::store::{LsmTree, Store};
+use of_entry::DoneEntry;
 
-/// Effect of a change on its object. The numbers are stored.
+/// Operation that reports the puts of its entry as [`StoredKind::Amendment`]. It follows the changes and checks, and the
+/// entry has fewer than 65,536 operations. It names no put, so it changes no data, and needs no feature.
+pub const AMENDMENT: Op = Op::Kept { op: u16::MAX, revision: 0, written_at: None };
+
+/// A put or a delete that has taken effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredChange {
+    /// The key.
+    pub key: Bytes,
+    /// Revision of the change.
+    pub revision: Seq,
+    /// Length and expiry of the new value; `None`: a delete.
+    pub put: Option<(u64, Expiry)>,
+}
+
+/// Effect of a change on its object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoredKind {
     /// A new value.
-    Put = 0,
+    Put,
     /// A delete without a keep rule.
-    Delete = 1,
+    Delete,
     /// A delete under a keep rule.
-    DeleteMarker = 2,
+    DeleteMarker,
     /// The removal of a version. The change has a value if an older version has become the current one.
-    VersionRemoved = 3,
-    /// New attributes, a new lock or expiry, or a put that keeps an earlier write time.
-    Amendment = 4,
+    VersionRemoved,
+    /// New attributes, a new lock or expiry, a mended value, or a put with [`AMENDMENT`].
+    Amendment,
 }
 
 /// Facts about a [`StoredChange`].
@@ -29,7 +63,7 @@ pub struct ChangeFacts {
     /// Id of the version as clients see it, which may be [`NULL_VERSION`](crate::keeping::NULL_VERSION). `None`: the key has no
     /// keep rule.
     pub version_id: Option<u64>,
-    /// True if the object's own key has not changed.
+    /// True if the object's own key has not changed. Length and expiry are then those of the old version.
     pub is_old_version: bool,
     /// Log time of the change.
     pub time: LogTime,
@@ -40,7 +74,7 @@ pub struct ChangeFacts {
 pub struct ChangeLogStats {
     /// Length of all files.
     pub bytes: u64,
-    /// Log time of their oldest change; `None`: there is none.
+    /// Log time of the first change in the oldest file; `None`: there is none.
     pub since: Option<LogTime>,
     /// Number of appends that have failed since the start.
     pub failed_appends: u64,
@@ -55,28 +89,59 @@ pub fn visit_recent(
     after: Seq,
     each: &mut dyn FnMut(&StoredChange, ChangeFacts) -> bool,
 ) -> Result<(), StoreError> {
-    store.visit_changes(after, |change| {
-        let kind = if change.put.is_some() { StoredKind::Put } else { StoredKind::Delete };
-        each(change, ChangeFacts { kind, version_id: None, is_old_version: false, time: 0 })
-    })
+    store
+        .shared
+        .tree
+        .visit_listed(after, &mut |change, facts| change.key.starts_with(KEPT_PREFIX) || each(change, facts))
 }
 
-/// [`visit_recent`] for one file. Blocks, but delays no write. Returns the sequence number up to which the changes are
-/// complete if `each` has never returned false; it is above `after`.
+/// [`visit_recent`] for one file, or for changes that wait for theirs. Blocks, but delays no write. Returns the sequence
+/// number up to which the changes are complete if `each` has never returned false. It is above `after`, unless that is
+/// the newest one.
 ///
 /// # Errors
-/// [`StoreError::Compacted`], with the end of the hole, if no file has the next changes.
+/// [`StoreError::Compacted`], with the end of the hole, if no file has the next changes. A failed read.
 pub fn visit_logged(
     store: &Store,
     after: Seq,
     each: &mut dyn FnMut(&StoredChange, ChangeFacts) -> bool,
 ) -> Result<Seq, StoreError> {
-    let newest = store.newest_revision();
-    visit_recent(store, after, each).map(|()| newest)
+    let tree = &store.shared.tree;
+    let visited = match tree.change_log.as_ref().filter(|log| log.is_on()) {
+        Some(log) => log.visit(after, store.newest_revision(), each),
+        None => Err(StoreError::Compacted { asked: after, oldest: Seq::MAX }),
+    };
+    let Err(StoreError::Compacted { asked, oldest }) = visited else { return visited };
+    let listed_after = tree.changes.lock().oldest;
+    Err(StoreError::Compacted {
+        asked,
+        oldest: if listed_after > after { oldest.min(listed_after) } else { oldest },
+    })
 }
 
 /// Returns the state of the files. Does not wait for the disk.
 #[must_use]
-pub fn log_stats(_store: &Store) -> ChangeLogStats {
-    ChangeLogStats::default()
+pub fn log_stats(store: &Store) -> ChangeLogStats {
+    store.shared.tree.change_log.as_ref().map(log::ChangeLog::stats).unwrap_or_default()
+}
+
+/// Adds the changes of an entry to the list and the log of a tree. Call it before the entry is visible: a watcher takes
+/// both for complete up to the newest read point.
+pub(crate) fn record(tree: &LsmTree, done: &DoneEntry<'_>) {
+    if tree.options.change_list_bytes == 0 {
+        return;
+    }
+    let mut list = tree.changes.lock();
+    let mut add_to = |logged: &mut dyn FnMut(packed::PackedChange<'_>)| {
+        done.visit(|change| {
+            list.push(change);
+            if !change.is_hidden() {
+                logged(change);
+            }
+        });
+    };
+    match tree.change_log.as_ref().filter(|log| log.is_on()) {
+        Some(log) => log.add(done.entry.at.index, add_to),
+        None => add_to(&mut |_| {}),
+    }
 }

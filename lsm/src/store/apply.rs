@@ -113,6 +113,9 @@ impl Store {
             self.shared.log.uncache(entry.at.index + 1);
         }
         let applied = self.shared.tree.apply(applier, entry, bytes, record_checksum, padding_bytes, known);
+        if self.shared.tree.change_log.as_ref().is_some_and(|log| log.is_due()) {
+            self.flusher.wake();
+        }
         applied.inspect_err(|error| self.shared.poison(error))
     }
 

@@ -7,8 +7,9 @@ use kv_manifest::names::CHANGES;
 use kv_vfs::{IoMode, Vfs};
 use kv_vlog::{KEPT_PREFIX, LogTime, Position};
 
-use super::change_list::{ChangeList, StoredChange};
 use super::{LsmTree, Store};
+use crate::changes::list::ChangeList;
+use crate::changes::{ChangeFacts, StoredChange};
 use crate::error::StoreError;
 use crate::key::Seq;
 
@@ -37,6 +38,21 @@ pub(crate) fn stopped_at(vfs: &dyn Vfs, dir: &Path, incarnation: u64) -> Option<
 }
 
 impl LsmTree {
+    /// Calls `each` with all that the list has after `after`, until it returns false.
+    pub(crate) fn visit_listed(
+        &self,
+        after: Seq,
+        each: &mut dyn FnMut(&StoredChange, ChangeFacts) -> bool,
+    ) -> Result<(), StoreError> {
+        let list = self.changes.lock();
+        let oldest = if list.bytes_max == 0 { Seq::MAX } else { list.oldest };
+        if after < oldest {
+            return Err(StoreError::Compacted { asked: after, oldest });
+        }
+        list.visit(after, each);
+        Ok(())
+    }
+
     /// Returns the start of the file, which says to which directory and entry the changes belong.
     fn changes_head(&self) -> Option<Vec<u8>> {
         let Position { term, index } = self.applied()?;
@@ -86,13 +102,7 @@ pub fn visit_changes_with_kept(
     after: Seq,
     mut each: impl FnMut(&StoredChange) -> bool,
 ) -> Result<(), StoreError> {
-    let list = store.shared.tree.changes.lock();
-    let oldest = if list.bytes_max == 0 { Seq::MAX } else { list.oldest };
-    if after < oldest {
-        return Err(StoreError::Compacted { asked: after, oldest });
-    }
-    list.visit(after, &mut each);
-    Ok(())
+    store.shared.tree.visit_listed(after, &mut |change, facts| facts.is_old_version || each(change))
 }
 
 impl Store {

@@ -79,6 +79,8 @@ pub struct DiskParts {
     parts: BTreeMap<DiskPart, u64>,
     /// Files of the manifest's history. They belong to no [`DiskPart`].
     history: u64,
+    /// Files of changes. They belong to no [`DiskPart`].
+    changes: u64,
 }
 
 impl DiskParts {
@@ -88,12 +90,15 @@ impl DiskParts {
         self.parts.get(&part).copied().unwrap_or_default()
     }
 
-    /// Returns the bytes of the parts that have any, by name. The history of the manifest is the part `history`.
+    /// Returns the bytes of the parts that have any, by name. There are two further parts: `history` and `changes`.
     #[must_use]
     pub fn by_name(&self) -> BTreeMap<String, u64> {
         let parts = self.parts.iter().map(|(part, bytes)| (part.name(), *bytes));
-        let history = (self.history > 0).then_some(("history", self.history));
-        parts.chain(history).map(|(name, bytes)| (name.to_owned(), bytes)).collect()
+        let others = [("history", self.history), ("changes", self.changes)];
+        parts
+            .chain(others.into_iter().filter(|(_, bytes)| *bytes > 0))
+            .map(|(name, bytes)| (name.to_owned(), bytes))
+            .collect()
     }
 
     fn add(&mut self, part: DiskPart, bytes: u64) {
@@ -240,6 +245,10 @@ impl DiskMap {
                 _ if names::is_foreign(entry) => (DiskPart::Foreign, 0),
                 _ if names::is_history(name) => {
                     map.parts.history += disk_bytes;
+                    continue;
+                }
+                _ if names::changes_start(name).is_some() => {
+                    map.parts.changes += disk_bytes;
                     continue;
                 }
                 Some(FileName::Segment(file)) => match named.get(&file).filter(|_| !is_cold(file)) {

@@ -12,6 +12,7 @@ use super::StoreInner;
 use super::progress::WorkProgress;
 use super::tree::LsmTree;
 use super::view::{ImmutableMemtable, TableAge};
+use crate::changes::log::ChangeLog;
 use crate::compaction::VersionFilter;
 use crate::compaction::hidden::{MERGE_PERIOD_MIN, memtable_hides_garbage};
 use crate::cursor::Cursor;
@@ -159,6 +160,12 @@ impl Flusher {
 impl Worker for Flusher {
     fn step(&mut self) -> Step {
         self.shared.tree.disposal.free();
+        if let Some(log) = &self.shared.tree.change_log
+            && self.shared.check().is_ok()
+            && let Err(error) = log.maintain()
+        {
+            self.shared.poison(&error);
+        }
         self.flush_oldest().unwrap_or_else(|| self.watch())
     }
 }
@@ -182,8 +189,10 @@ pub(crate) fn flush(
     commit: impl FnOnce(Vec<Edit>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let summary = write_table(tree, frozen, number, progress)?;
-    // Sync order: table (synced already), its name, change-set. A crash in between leaves an orphan, and
+    // Sync order: table (synced already), changes, their names, change-set. A crash in between leaves an orphan, and
     // recovery replays the log from the previous position.
+    let write_changes = || tree.change_log.as_ref().map_or(Ok(()), ChangeLog::write);
+    planted_bug::unless("flush ahead of its changes", write_changes)?;
     planted_bug::unless("name of a flushed table not synced", || tree.vfs.sync_dir(&tree.dir))
         .map_err(TableError::SyncFailed)?;
     let level = 0;

@@ -10,7 +10,6 @@
 //! their task.
 
 mod apply;
-mod change_list;
 mod changes;
 mod checkpoint;
 pub(crate) mod clock;
@@ -77,7 +76,7 @@ use crate::store::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallS
 use crate::store::tree::Applier;
 use crate::transfer::staging::Staging;
 
-pub use change_list::StoredChange;
+pub use crate::changes::StoredChange;
 pub(crate) use changes::stopped_at;
 pub use changes::{ChangeListStats, visit_changes_with_kept};
 pub use contents::RangeHash;

@@ -26,6 +26,7 @@ use super::manifest_history::HistoryWorker;
 use super::stalls::{Counters, FileWriteCounters, OutOfSpaceErrors, StallState};
 use super::tree::{Applier, LsmTree};
 use super::{RunState, Store, StoreInner, flush, purge};
+use crate::changes::log::ChangeLog;
 use crate::cold::files::ColdFiles;
 use crate::cold::on_disks;
 use crate::cold::state::ColdState;
@@ -128,9 +129,10 @@ impl Store {
         }
         let mut cold = ColdState::new(cold_files, &options.cold, state.epoch);
         let environment = &Environment { vfs: cold.files.as_vfs(), ..environment.clone() };
-        let (tree, mut applier) = LsmTree::open(environment.vfs.clone(), dir, options, &state)?;
+        let (mut tree, mut applier) = LsmTree::open(environment.vfs.clone(), dir, options, &state)?;
         if !is_read_only {
             tree.load_changes();
+            tree.change_log = Some(ChangeLog::new(&tree, environment.clock.clone()));
         }
         let clock = environment.clock.clone();
         let manifest = Arc::new(SharedManifest::new(vfs.clone(), clock, dir, tree.options.clone(), manifest));
@@ -161,6 +163,7 @@ impl Store {
             // before anything in it is acknowledged.
             remove_orphans(&**vfs, dir, &found)?;
             tree.delete_changes()?;
+            tree.change_log.as_ref().map_or(Ok(()), ChangeLog::recover)?;
             remove_unreadable_runs(&tree, &manifest)?;
             cold.adopt_objects()?;
             start_log(environment, &tree, &manifest, &state, pool, recovered)?

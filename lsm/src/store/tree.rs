@@ -12,7 +12,6 @@ use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
-use super::change_list::ChangeList;
 use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, insert};
 use super::join::{find_joined, pointers_of_joins};
 use super::log_checksum::{self, KeptChecksums};
@@ -22,6 +21,9 @@ use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTrack
 use super::sessions::{EntryEffect, Sessions, session_of};
 use super::taken_pointers::TakenPointers;
 use super::view::{ImmutableMemtable, Levels, Pin, Table, TableAge, TreeView};
+use crate::changes::list::ChangeList;
+use crate::changes::log::ChangeLog;
+use crate::changes::of_entry::{DoneEntry, DonePlan};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
@@ -104,7 +106,9 @@ pub(crate) struct LsmTree {
     /// Lock order: after all others but `view`.
     pub taken_pointers: TakenPointers,
     /// Lock order: after `progress`, `flushed` and `read_points`.
-    pub(super) changes: Mutex<ChangeList>,
+    pub changes: Mutex<ChangeList>,
+    /// `None` if the tree changes no file. Lock order: after `changes`.
+    pub change_log: Option<ChangeLog>,
     /// The last flushed entry.
     pub flushed: Mutex<Option<Position>>,
     /// Lock order: after `progress` and `flushed`.
@@ -157,6 +161,7 @@ impl LsmTree {
             caches: TableCaches::new(options.block_cache_bytes, options.open_tables_max),
             log_flush_bytes: options.log_flush_bytes_max.into(),
             changes: Mutex::new(ChangeList::new(applied, options.change_list_bytes)),
+            change_log: None,
             options,
             identity,
             view: RwLock::new(Arc::new(TreeView {
@@ -321,6 +326,9 @@ impl LsmTree {
         // snapshot waits for the `read_points` lock, so it sees both changes.
         read_points.replaced(self.view(), at.index, time);
         self.changes.lock().clear(at);
+        if let Some(log) = &self.change_log {
+            log.end_block(progress.applied.map(|applied| applied.index), at.index);
+        }
         let (time, changed) = (time.max(progress.time), Some(at.index));
         let applied = Some(at);
         *progress =
@@ -477,6 +485,9 @@ impl LsmTree {
         if progress.log_bytes == 0 {
             return;
         }
+        if let Some(log) = &self.change_log {
+            log.end_block(Some(last_entry.index), last_entry.index);
+        }
         let log_bytes = std::mem::take(&mut progress.log_bytes);
         progress.previous_padding_bytes = std::mem::take(&mut progress.padding_bytes);
         let since = std::mem::replace(&mut progress.since, now);
@@ -576,10 +587,6 @@ impl LsmTree {
         if let Payload::Membership(blob) = &entry.payload {
             progress.membership = Some((entry.at, blob.clone()));
         }
-        // Before the entry is visible: a watcher takes the list for complete up to the newest read point.
-        if self.options.change_list_bytes > 0 && !is_ruled {
-            self.changes.lock().add(entry, &effect, time);
-        }
         // Make the entry visible before the `progress` lock is released. A read that waits until the entry is
         // applied must see it.
         self.read_points.lock().applied(entry.at.index, time);
@@ -623,6 +630,10 @@ impl LsmTree {
                 self.sessions.lock().mark_changed();
             }
         }
+        let is_done = matches!(evaluation.outcome, WriteOutcome::Done { .. });
+        if !is_ruled && (is_done || planted_bug::is("refused write reported as a change")) {
+            crate::changes::record(self, &DoneEntry { entry, sums: &evaluation.sums, time, plan: None });
+        }
         if let Some((id, number)) = session {
             self.sessions.lock().record(id, number, time, &evaluation);
         }
@@ -648,13 +659,14 @@ impl LsmTree {
             )?,
         };
         if matches!(evaluation.outcome, WriteOutcome::Done { .. }) {
+            let shift = Ownership::shift_of(ownership, entry.at.index);
+            let rules = self.keeper.rules();
+            let plan = Some(DonePlan { rules: &rules, rows: &rows, shift });
+            crate::changes::record(self, &DoneEntry { entry, sums: &evaluation.sums, time, plan });
             if self.keeper.insert(view, entry, &rows) {
                 self.sessions.lock().mark_changed();
             }
             self.journals.note(view, entry, time, Some(&rows));
-        }
-        if self.options.change_list_bytes > 0 {
-            self.changes.lock().add_rows(entry, &rows, time);
         }
         self.keeper.remember(entry, &evaluation, &rows);
         Ok(evaluation)

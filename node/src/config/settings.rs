@@ -318,8 +318,13 @@ section! {
     /// always uses the page cache.
     direct_reads: bool = true, SettingKind::Switch;
     /// Memory for the newest changes, from which watchers read. A change takes its key and 28 bytes. A watcher that is
-    /// further behind gets a gap. 0: watching is off.
+    /// further behind reads from the disk. 0: watching is off.
     change_list_bytes: u64 = 32 * MIB, SettingKind::bytes(0, 16 * GIB);
+    /// Disk space for older changes, at most 1/50 of the disk. A watcher or feed that is further behind gets a gap.
+    /// 0: none are kept, so a crash causes a gap, too.
+    change_log_bytes: u64 = GIB, SettingKind::bytes(0, 64 * GIB);
+    /// Time for which changes stay on the disk, and with them the names of deleted keys.
+    change_log_age_ms: u64 = 7 * 86_400_000, SettingKind::millis(1_000, 365 * 86_400_000);
     /// Maximum number of open table files.
     open_tables_max: u64 = 512, SettingKind::count(1, 1 << 20);
     /// Maximum number of segment files that are open for reading. A file with direct reads counts twice.

@@ -43,6 +43,8 @@ pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal
         value_cache_bytes: engine.value_cache_bytes,
         direct_reads: engine.direct_reads,
         change_list_bytes: engine.change_list_bytes,
+        change_log_bytes: engine.change_log_bytes,
+        change_log_age: Duration::from_millis(engine.change_log_age_ms),
         open_tables_max: usize::try_from(engine.open_tables_max).unwrap_or(usize::MAX),
         open_segments_max: usize::try_from(engine.open_segments_max).unwrap_or(usize::MAX),
         keep_versions: engine.keep_versions,

@@ -5,74 +5,17 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kv_vfs::planted_bug;
-use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, Position, with_seqs};
+use kv_vlog::{LogTime, Position};
 
-use super::entry::{Evaluation, WriteOutcome};
-use super::ownership::Ownership;
-use super::read_points::visible_after;
-use super::sessions::EntryEffect;
-use crate::keeping::plan::PlannedRows;
-use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
+use super::packed::{PackedChange, visit_packed};
+use super::{ChangeFacts, StoredChange};
+use crate::key::Seq;
+use crate::store::visible_after;
 
-/// Length of an encoded change without its key.
-const CHANGE_BYTES: usize = 28;
 /// Size of a block of changes, unless one change is longer. The list grows by blocks, so it has little unused memory.
 const BLOCK_BYTES: usize = 16 << 10;
 /// A block is compressed if it took so many seconds of log time to fill. So compression costs a busy store nothing.
 const SLOW_BLOCK_SECONDS: LogTime = 2;
-/// Encoded length of the value of a delete.
-const DELETED: u64 = u64::MAX;
-
-/// A put or a delete that has taken effect.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredChange {
-    /// The key.
-    pub key: Bytes,
-    /// Revision of the change.
-    pub revision: Seq,
-    /// Length and expiry of the new value; `None`: a delete.
-    pub put: Option<(u64, Expiry)>,
-}
-
-/// A change as the list and its file store it. `docs/dev/format/manifest.md` has the bytes.
-#[derive(Clone, Copy)]
-struct PackedChange<'a> {
-    key: &'a [u8],
-    revision: Seq,
-    put: Option<(u64, Expiry)>,
-    time: LogTime,
-}
-
-impl<'a> PackedChange<'a> {
-    /// Removes the first change from `bytes`. Returns `None` if they have no whole one.
-    fn take(bytes: &mut &'a [u8]) -> Option<Self> {
-        let revision = bytes.try_get_u64_le().ok()?;
-        let value_bytes = bytes.try_get_u64_le().ok()?;
-        let expires = Expiry::from_stored(bytes.try_get_u32_le().ok()?);
-        let time = bytes.try_get_u32_le().ok()?;
-        let key_bytes = bytes.try_get_u32_le().ok()? as usize;
-        let put = (value_bytes != DELETED).then_some((value_bytes, expires));
-        Some(Self { key: bytes.split_off(..key_bytes)?, revision, put, time })
-    }
-
-    fn first_of(mut bytes: &'a [u8]) -> Option<Self> {
-        Self::take(&mut bytes)
-    }
-
-    fn append_to(self, block: &mut BytesMut) {
-        let (value_bytes, expires) = self.put.unwrap_or((DELETED, Expiry::NEVER));
-        block.put_u64_le(self.revision);
-        block.put_u64_le(value_bytes);
-        block.put_u32_le(expires.stored());
-        block.put_u32_le(self.time);
-        block.put_u32_le(self.key.len() as u32);
-        block.put_slice(self.key);
-    }
-
-    fn bytes(self) -> usize {
-        CHANGE_BYTES + self.key.len()
-    }
-}
 
 /// One or more whole [`PackedChange`]s. The list of a quiet store grows for hours, and is rarely read: it is compressed.
 #[derive(Debug)]
@@ -85,7 +28,9 @@ impl ChangeBlock {
     /// Returns revision and time of the first change.
     fn first(&self) -> Option<(Seq, LogTime)> {
         match self {
-            Self::Plain(changes) => PackedChange::first_of(changes).map(|first| (first.revision, first.time)),
+            Self::Plain(changes) => {
+                PackedChange::first_of(changes).map(|first| (first.revision, first.facts.time))
+            }
             Self::Compressed { first_revision, first_time, .. } => Some((*first_revision, *first_time)),
         }
     }
@@ -128,80 +73,36 @@ impl ChangeBlock {
 
 /// Invariant: has all changes after the revision `oldest`, in order.
 #[derive(Debug, Default)]
-pub(super) struct ChangeList {
+pub(crate) struct ChangeList {
     blocks: VecDeque<ChangeBlock>,
-    pub(super) oldest: Seq,
+    pub(crate) oldest: Seq,
     /// Length of the changes without compression.
-    pub(super) bytes: u64,
-    pub(super) bytes_max: u64,
+    pub(crate) bytes: u64,
+    pub(crate) bytes_max: u64,
 }
 
 impl ChangeList {
     /// Returns an empty list for the changes after the entry `applied`.
-    pub(super) fn new(applied: Option<Position>, bytes_max: u64) -> Self {
+    pub(crate) fn new(applied: Option<Position>, bytes_max: u64) -> Self {
         Self { oldest: applied.map_or(0, |at| visible_after(at.index)), bytes_max, ..Self::default() }
     }
 
     /// Forgets all changes, because a received state replaces the entries up to `at`.
-    pub(super) fn clear(&mut self, at: Position) {
+    pub(crate) fn clear(&mut self, at: Position) {
         if !planted_bug::is("changes kept over a snapshot") {
             *self = Self::new(Some(at), self.bytes_max);
         }
     }
 
-    /// Adds the changes of an entry, except those of reserved keys and of moves.
-    pub(super) fn add(&mut self, entry: &Entry, effect: &EntryEffect, time: LogTime) {
-        let mut sums = match effect {
-            _ if Ownership::is_move(entry.payload.ops()) => return,
-            EntryEffect::New(Evaluation { outcome: WriteOutcome::Done { .. }, sums }) => sums.iter(),
-            _ if planted_bug::is("refused write reported as a change") => [].iter(),
-            _ => return,
-        };
-        for (revision, op) in with_seqs(entry.at.index, entry.payload.ops()) {
-            let put = match op {
-                Op::Put { value: OpValue::Full(value), .. } => Some((value.value_bytes, value.expires)),
-                Op::Put { value: OpValue::At { value_bytes, expires, .. }, .. } => {
-                    Some((*value_bytes, *expires))
-                }
-                Op::Put { value: OpValue::Parts { list, expires, .. }, .. } => {
-                    Some((list.value_bytes(), *expires))
-                }
-                Op::Add { .. } => sums.next().map(|sum| (sum.value.to_string().len() as u64, sum.expires)),
-                Op::Delete { .. } => None,
-                Op::Check { .. } | Op::CheckRange(_) | Op::Session { .. } => continue,
-                Op::Attributes { .. } | Op::WriteTime { .. } | Op::Owned { .. } | Op::Kept { .. } => continue,
-                Op::EditVersion { .. } | Op::Keeping { .. } | Op::PartsOf { .. } => continue,
-            };
-            if !op.key().starts_with(RESERVED_PREFIX) {
-                self.push(PackedChange { key: op.key(), revision, put, time });
-            }
-        }
-    }
-
-    /// [`ChangeList::add`] for an entry under a keep rule. Includes the hidden keys, which moves need.
-    pub(super) fn add_rows(&mut self, entry: &Entry, rows: &PlannedRows, time: LogTime) {
-        if Ownership::is_move(entry.payload.ops()) {
-            return;
-        }
-        let is_listed = |key: &[u8]| !key.starts_with(RESERVED_PREFIX) || key.starts_with(KEPT_PREFIX);
-        let mut rows: Vec<_> = rows.iter().filter(|(key, _)| is_listed(key)).collect();
-        rows.sort_by_key(|(_, row)| row.seq);
-        for (key, row) in rows {
-            let put = (row.value != InternalValue::Tombstone)
-                .then(|| (row.value.value_bytes(), row.value.expires()));
-            self.push(PackedChange { key, revision: row.seq, put, time });
-        }
-    }
-
     /// Adds a change, and removes the oldest ones if the list is full.
-    fn push(&mut self, change: PackedChange<'_>) {
+    pub(super) fn push(&mut self, change: PackedChange<'_>) {
         match self.blocks.back_mut() {
             Some(ChangeBlock::Plain(block)) if block.capacity() - block.len() >= change.bytes() => {
                 change.append_to(block);
             }
             last => {
                 if let Some(full) = last {
-                    full.seal(change.time);
+                    full.seal(change.facts.time);
                 }
                 let mut block = BytesMut::with_capacity(BLOCK_BYTES.max(change.bytes()));
                 change.append_to(&mut block);
@@ -222,7 +123,7 @@ impl ChangeList {
     }
 
     /// Calls `each` with the changes after the revision `after`, in order, until it returns false.
-    pub(super) fn visit(&self, after: Seq, each: &mut dyn FnMut(&StoredChange) -> bool) {
+    pub(crate) fn visit(&self, after: Seq, each: &mut dyn FnMut(&StoredChange, ChangeFacts) -> bool) {
         let is_old =
             |bytes: &[u8]| PackedChange::first_of(bytes).is_some_and(|change| change.revision <= after);
         let begins_before =
@@ -234,23 +135,19 @@ impl ChangeList {
                 PackedChange::take(&mut rest);
             }
             // One copy for all keys: the block may still grow.
-            let copy = Bytes::copy_from_slice(rest);
-            let mut rest = &copy[..];
-            while let Some(PackedChange { key, revision, put, .. }) = PackedChange::take(&mut rest) {
-                if !each(&StoredChange { key: copy.slice_ref(key), revision, put }) {
-                    return;
-                }
+            if !visit_packed(&Bytes::copy_from_slice(rest), after, each) {
+                return;
             }
         }
     }
 
     /// Returns the log time of the oldest change.
-    pub(super) fn since(&self) -> Option<LogTime> {
+    pub(crate) fn since(&self) -> Option<LogTime> {
         self.blocks.front()?.first().map(|(_, time)| time)
     }
 
-    /// Returns the contents of the file, as `docs/dev/format/manifest.md` describes them.
-    pub(super) fn encode(&self, head: &[u8]) -> Vec<u8> {
+    /// Returns the contents of the file, as `docs/dev/format/changes.md` describes them.
+    pub(crate) fn encode(&self, head: &[u8]) -> Vec<u8> {
         let mut out = head.to_vec();
         out.put_u64_le(self.oldest);
         for block in &self.blocks {
@@ -262,7 +159,7 @@ impl ChangeList {
     }
 
     /// Returns `None` if the bytes are damaged, or have another head.
-    pub(super) fn decode(bytes: &[u8], head: &[u8], bytes_max: u64) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8], head: &[u8], bytes_max: u64) -> Option<Self> {
         let (covered, crc) = bytes.split_last_chunk()?;
         let mut rest =
             covered.strip_prefix(head).filter(|_| crc32fast::hash(covered).to_le_bytes() == *crc)?;
@@ -276,18 +173,21 @@ impl ChangeList {
 
 #[cfg(test)]
 mod tests {
+    use kv_vlog::Expiry;
+
     use super::*;
+    use crate::changes::packed::CHANGE_BYTES;
 
     fn list(bytes_max: u64) -> ChangeList {
         let mut list = ChangeList::new(None, bytes_max);
-        list.push(PackedChange { key: b"a", revision: 5, put: Some((3, Expiry::at(9))), time: 7 });
-        list.push(PackedChange { key: b"bb", revision: 6, put: None, time: 8 });
+        list.push(PackedChange::plain(b"a", 5, Some((3, Expiry::at(9))), 7));
+        list.push(PackedChange::plain(b"bb", 6, None, 8));
         list
     }
 
     fn changes_after(list: &ChangeList, after: Seq) -> Vec<StoredChange> {
         let mut changes = Vec::new();
-        list.visit(after, &mut |change| {
+        list.visit(after, &mut |change, _| {
             changes.push(change.clone());
             true
         });
@@ -311,7 +211,7 @@ mod tests {
             let key = vec![number as u8; if number == 800 { BLOCK_BYTES } else { number % 400 }];
             let revision = 1 + number as u64 / 3;
             // The first half of the blocks is compressed.
-            list.push(PackedChange { key: &key, revision, put: None, time: number.min(700) as LogTime });
+            list.push(PackedChange::plain(&key, revision, None, number.min(700) as LogTime));
             all.push(StoredChange { key: key.into(), revision, put: None });
         }
         assert!(list.oldest > 0 && list.blocks.len() > 4);
@@ -326,7 +226,7 @@ mod tests {
         let bytes_max = 20 * BLOCK_BYTES;
         let mut list = ChangeList::new(None, bytes_max as u64);
         for revision in 1..50_000 {
-            list.push(PackedChange { key: b"a/b/c/d", revision, put: None, time: 0 });
+            list.push(PackedChange::plain(b"a/b/c/d", revision, None, 0));
             assert!(list.blocks.len() <= 22, "{} blocks", list.blocks.len());
         }
     }
@@ -340,12 +240,7 @@ mod tests {
                 let key = format!("shop/photos/{number}");
                 let revision = u64::from(number + 1) << 16;
                 let put = Some((u64::from(number), Expiry::NEVER));
-                list.push(PackedChange {
-                    key: key.as_bytes(),
-                    revision,
-                    put,
-                    time: number / changes_per_second,
-                });
+                list.push(PackedChange::plain(key.as_bytes(), revision, put, number / changes_per_second));
             }
             let copy = ChangeList::decode(&list.encode(b""), b"", 1 << 20).unwrap();
             assert_eq!(changes_after(&copy, 0), changes_after(&list, 0));
