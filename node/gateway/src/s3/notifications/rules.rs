@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kv_api::feeds::{NotificationRule, WebhookRules};
-use kv_client::FeedCalls;
+use kv_client::{FeedCalls, UserRole};
 
 use super::event::{CREATED, covers, is_sent};
 use crate::reply::shortened;
@@ -22,8 +22,11 @@ fn element_names(is_topic: bool) -> (&'static str, &'static str) {
     if is_topic { ("TopicConfiguration", "Topic") } else { ("QueueConfiguration", "Queue") }
 }
 
-/// Returns the rules of the request's bucket.
+/// Returns the rules of the request's bucket. As in a list of feeds, a user who may not read the whole bucket sees none.
 pub(in crate::s3) async fn stored(call: &S3Call) -> Result<Vec<WebhookRules>, S3Error> {
+    if !call.may(UserRole::Read, &call.request.key()) {
+        return Ok(Vec::new());
+    }
     Ok(FeedCalls::new(&call.client).notifications(&call.request.bucket).await?)
 }
 

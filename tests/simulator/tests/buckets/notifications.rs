@@ -1,0 +1,201 @@
+//! The notification rules of a bucket, and listeners.
+
+use kv_api::buckets::BucketChange;
+use kv_client::UserRole;
+use kv_simulator::{SimulatedCluster, World, simulate};
+use kv_tests::http::HttpConnection;
+use kv_tests::s3::S3Client;
+use kv_tests::wait;
+use serde_json::{Value, json};
+
+use super::{change, tagging, writer};
+use crate::s3::node_with_bucket;
+use crate::users::user;
+
+const LISTEN: &str = "GET /shop?events=s3%3AObjectCreated%3A%2A&events=s3%3AObjectRemoved%3A%2A&events=s3%3AObjectAccessed%3A%2A";
+const PUT: &str = "PUT /shop?notification";
+const GET: &str = "GET /shop?notification";
+const ARN: &str = "arn:minio:sqs::thumbs:webhook";
+const CREATED: &str = "<Event>s3:ObjectCreated:*</Event>";
+
+fn with_webhooks(world: &World, nodes: usize) -> SimulatedCluster {
+    world.nodes(nodes).setting("s3.webhooks", "thumbs=http://127.0.0.1:1/,index=http://127.0.0.1:1/")
+}
+
+fn queue(arn: &str, elements: &str) -> String {
+    format!("<QueueConfiguration><Queue>{arn}</Queue>{elements}</QueueConfiguration>")
+}
+
+fn configuration(rules: &str) -> String {
+    format!("<NotificationConfiguration>{rules}</NotificationConfiguration>")
+}
+
+fn filter(rules: &[(&str, &str)]) -> String {
+    let rule = |(name, text): &(&str, &str)| {
+        format!("<FilterRule><Name>{name}</Name><Value>{text}</Value></FilterRule>")
+    };
+    format!("<Filter><S3Key>{}</S3Key></Filter>", rules.iter().map(rule).collect::<String>())
+}
+
+async fn queues(s3: &S3Client) -> usize {
+    s3.ask(GET).await.ok().fields("Queue").len()
+}
+
+async fn listen(s3: &S3Client, parameters: &str) -> HttpConnection {
+    let mut listener = s3.begin(&format!("{LISTEN}{parameters}"), 0).await;
+    assert_eq!(listener.status().await, Some(200));
+    listener
+}
+
+async fn next_record(listener: &mut HttpConnection) -> Value {
+    serde_json::from_str(listener.field("{\"Records\":[").await.unwrap().strip_suffix("]}").unwrap()).unwrap()
+}
+
+/// Catches: `mc event add`, which writes back what it has read, and so loses a part of another rule; a new bucket that
+/// inherits the rules of a deleted one.
+#[test]
+fn rules_come_back_as_they_were_put_until_their_bucket_is_deleted() {
+    simulate(async |world| {
+        let (cluster, s3) = node_with_bucket(with_webhooks(&world, 3)).await;
+        let rules = format!(
+            "<TopicConfiguration><Id>a &amp; b</Id><Topic>arn:aws:sns:here:1:index</Topic><Event>s3:ObjectCreated:Put</Event>\
+             <Event>s3:ObjectCreated:Copy</Event></TopicConfiguration>{}",
+            queue(ARN, &format!("{CREATED}{}", filter(&[("prefix", "&lt;a b/"), ("suffix", ".jpg")])))
+        );
+        s3.send("PUT /other?notification", &[], configuration(&rules)).await.fails(404, "NoSuchBucket");
+        s3.send(PUT, &[], configuration(&rules)).await.ok();
+        let stored = cluster.s3(2).ask(GET).await.ok();
+        assert!(
+            stored.text().ends_with(&format!("\">{rules}</NotificationConfiguration>")),
+            "{}",
+            stored.text()
+        );
+        s3.send(PUT, &[], configuration("")).await.ok();
+        assert_eq!(queues(&s3).await, 0);
+        for has_marker in [true, false] {
+            s3.send(PUT, &[], configuration(&rules)).await.ok();
+            s3.ask("PUT /shop/a").await.ok();
+            s3.ask("DELETE /shop").await.fails(409, "BucketNotEmpty");
+            assert_eq!(queues(&s3).await, 1);
+            s3.ask("DELETE /shop/a").await.ok();
+            // As after a `DeleteBucket` that has failed halfway.
+            if !has_marker {
+                cluster.client().delete("shop/").await.unwrap();
+            }
+            cluster.s3(3).ask("DELETE /shop").await.ok();
+            s3.ask("PUT /shop").await.ok();
+            assert_eq!(queues(&s3).await, 0);
+        }
+    });
+}
+
+/// Catches: a rule that is accepted, and never has an event; a request that chooses an address.
+#[test]
+fn rule_that_would_not_work_is_refused() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(with_webhooks(&world, 1)).await;
+        let good = queue(ARN, CREATED);
+        let filtered = |rules| queue(ARN, &format!("{CREATED}{}", filter(rules)));
+        s3.send(PUT, &[], configuration(&good.repeat(100))).await.ok();
+        for (rules, status, hint) in [
+            (queue("http://127.0.0.1:1/", CREATED), 400, "s3.webhooks"),
+            (queue("arn:minio:sqs::other:webhook", CREATED), 400, "s3.webhooks"),
+            (queue("arn:minio:sqs::thumbs:kafka", CREATED), 400, "s3.webhooks"),
+            (queue(ARN, ""), 400, "needs an Event"),
+            (queue(ARN, &format!("{CREATED}<Event>s3:ObjectAccessed:*</Event>")), 501, "--event put,delete"),
+            (queue(ARN, "<Event>s3:ObjectCreated:Copy</Event>"), 501, "without s3:ObjectCreated:Put"),
+            (filtered(&[("Prefix", "a"), ("prefix", "b")]), 400, "one prefix"),
+            (filtered(&[("suffix", "*.jpg")]), 501, "wildcards"),
+            ("<EventBridgeConfiguration/>".into(), 501, "EventBridge"),
+            (good.repeat(101), 400, "100"),
+        ] {
+            let refused = s3.send(PUT, &[], configuration(&rules)).await;
+            assert!(refused.status == status && refused.text().contains(hint), "{rules}: {}", refused.text());
+        }
+        let images = writer(&node, 1, "images", "shop/img/").await;
+        let app = user("app", UserRole::Write, "shop/");
+        let secret = node.client().admin().add_objects_only_user(&app, true).await.unwrap();
+        for limited in [&images, &s3.as_user("app", &secret.reveal())] {
+            limited.send(PUT, &[], configuration("")).await.fails(403, "AccessDenied");
+        }
+        assert_eq!(queues(&images).await, 0);
+        let owner = writer(&node, 1, "owner", "shop/").await;
+        assert_eq!(queues(&owner).await, 100);
+        owner.send(PUT, &[], configuration(&good)).await.ok();
+        owner.ask("DELETE /shop").await.ok();
+    });
+}
+
+/// Catches: requests of today that fail during a rolling upgrade.
+#[test]
+fn bucket_has_no_rules_beside_an_older_node() {
+    simulate(async |world| {
+        let (_cluster, s3) = node_with_bucket(with_webhooks(&world, 3).outdated(3)).await;
+        s3.send(PUT, &[], configuration(&queue(ARN, CREATED))).await.fails(503, "ServiceUnavailable");
+        assert_eq!(queues(&s3).await, 0);
+        s3.ask("DELETE /shop").await.ok();
+    });
+}
+
+/// Catches: an event for new tags; the ETag of a later write; a mirror that deletes an object along with an old version.
+#[test]
+fn listener_gets_the_events_of_its_objects() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let mut listener = listen(&s3, "&prefix=img%2F&suffix=.jpg&ping=1").await;
+        let path = "/shop/img/a%20%22b.jpg";
+        let put =
+            async || s3.send(&format!("PUT {path}"), &[("x-amz-meta-taken-by", "ann")], "hello").await.ok();
+        s3.ask("PUT /shop/other.jpg").await.ok();
+        s3.ask("PUT /shop/img/other.png").await.ok();
+        let revision: u64 = put().await.header("kvnode-revision").unwrap().parse().unwrap();
+        let record = next_record(&mut listener).await;
+        assert_eq!(record["eventName"], "s3:ObjectCreated:Put");
+        assert_eq!(record["s3"]["bucket"]["name"], "shop");
+        let object = json!({
+            "key": "img/a \"b.jpg", "size": 5, "eTag": "5d41402abc4b2a76b9719d911017c592", "contentType": "image/jpeg",
+            "userMetadata": { "X-Amz-Meta-Taken-By": "ann" }, "sequencer": format!("{revision:016X}"),
+        });
+        assert_eq!(record["s3"]["object"], object);
+        s3.send(&format!("PUT {path}?tagging"), &[], tagging("seen", "yes")).await.ok();
+        s3.ask(&format!("DELETE {path}")).await.ok();
+        assert_eq!(next_record(&mut listener).await["eventName"], "s3:ObjectRemoved:Delete");
+
+        change(&node.client(), BucketChange::Versioning(true)).await;
+        let id = put().await.header("x-amz-version-id").unwrap().to_owned();
+        let marker = s3.ask(&format!("DELETE {path}")).await.ok();
+        let object = next_record(&mut listener).await["s3"]["object"].take();
+        assert_eq!((&object["versionId"], &object["eTag"]), (&json!(id), &record["s3"]["object"]["eTag"]));
+        let record = next_record(&mut listener).await;
+        assert_eq!(record["eventName"], "s3:ObjectRemoved:DeleteMarkerCreated");
+        assert_eq!(record["s3"]["object"]["versionId"].as_str(), marker.header("x-amz-version-id"));
+        s3.ask(&format!("DELETE {path}?versionId={id}")).await.ok();
+        node.client().put("shop/img/native.jpg", "").await.unwrap();
+        assert_eq!(next_record(&mut listener).await["s3"]["object"]["key"], "img/native.jpg");
+        assert_eq!(listener.field("{\"Records\":").await.unwrap(), "null}");
+    });
+}
+
+/// Catches: a user who sees the names of other objects; listeners that take all connections, or keep their place after
+/// they have left; an end that a client takes for a regular one.
+#[test]
+fn listeners_are_limited_by_rights_and_number() {
+    simulate(async |world| {
+        let (mut node, s3) = node_with_bucket(world.nodes(1).setting("limits.connections_max", 8)).await;
+        let images = writer(&node, 1, "images", "shop/img/").await;
+        images.ask(LISTEN).await.fails(403, "AccessDenied");
+        s3.ask(&LISTEN.replace("shop", "other")).await.fails(404, "NoSuchBucket");
+        s3.ask("GET /shop?events=s3%3AObjectAccessed%3A%2A").await.fails(501, "NotImplemented");
+        let mut of_user = listen(&images, "&prefix=img%2F").await;
+        let leaving = listen(&s3, "&ping=1").await;
+        s3.ask(LISTEN).await.fails(503, "SlowDown");
+        drop(leaving);
+        wait().until(async || s3.begin(LISTEN, 0).await.status().await, |status| *status == Some(200)).await;
+        node.client().admin().remove_user("images").await.unwrap();
+        s3.ask("PUT /shop/img/secret").await.ok();
+        assert_eq!(of_user.field("{\"Records\":[").await, None);
+        let mut last = listen(&s3, "").await;
+        node.terminate(1).await;
+        assert!(!last.rest().await.ends_with(b"0\r\n\r\n"));
+    });
+}
