@@ -26,8 +26,8 @@ use kv_api::kv::{Expect, Item, Revision, WriteReply};
 use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
 use crate::{
-    Batch, Builder, CasOutcome, Error, IntoBytes, IntoEndpoints, PutOptions, Scan, Transaction, Ttl, Value,
-    ValueStream, upload::READ_BYTES, write::transaction::Conflicts,
+    Batch, Builder, CasOutcome, Error, Feed, FeedChange, IntoBytes, IntoEndpoints, PutOptions, Scan,
+    Transaction, Ttl, Value, ValueStream, upload::READ_BYTES, write::transaction::Conflicts,
 };
 
 /// A client whose calls block until they are done. Cheap to clone. Panics if it is used by a thread that runs
@@ -238,6 +238,11 @@ impl Client {
         Items { items: self.client.scan(scan), runtime: Arc::clone(&self.runtime) }
     }
 
+    /// See [`Client::feed`](crate::Client::feed). The first error ends the iterator.
+    pub fn feed(&self, name: &str) -> BlockingFeed {
+        BlockingFeed { feed: self.client.feed(name), runtime: Arc::clone(&self.runtime) }
+    }
+
     /// Returns an iterator over a stream of the async client, such as a [`watch`](crate::Client::watch) or a
     /// [`mirror`](crate::Client::mirror).
     pub fn iter<S: futures::Stream + Unpin>(&self, mut stream: S) -> impl Iterator<Item = S::Item> + use<S> {
@@ -312,6 +317,37 @@ impl Read for BlockingValue {
             Some(error) => Err(io::Error::other(error.clone())),
             None => (&mut self.piece).reader().read(buffer),
         }
+    }
+}
+
+/// Changes of a [`Client::feed`].
+#[derive(Debug)]
+pub struct BlockingFeed {
+    feed: Feed,
+    runtime: Arc<OwnRuntime>,
+}
+
+impl BlockingFeed {
+    /// See [`Feed::commit`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn commit(&mut self) -> Result<(), Error> {
+        self.runtime.handle.block_on(self.feed.commit())
+    }
+
+    /// See [`Feed::has_next`].
+    #[must_use]
+    pub fn has_next(&self) -> bool {
+        self.feed.has_next()
+    }
+}
+
+impl Iterator for BlockingFeed {
+    type Item = Result<FeedChange, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.runtime.handle.block_on(self.feed.next())
     }
 }
 

@@ -65,6 +65,7 @@ mod admin;
 pub mod blocking;
 mod buckets;
 mod client;
+mod consumer;
 mod details;
 mod download;
 mod error;
@@ -88,6 +89,12 @@ pub use admin::Admin;
 pub use buckets::{BucketCalls, BucketStatus};
 pub use bytes::Bytes;
 pub use client::{Builder, Client};
+pub use consumer::Feed;
+#[doc(hidden)]
+pub use consumer::{
+    backlog::FeedBacklog,
+    reporter::{FeedMark, FeedReporter},
+};
 #[doc(hidden)]
 pub use details::{KeyDetails, RuleExpiry, own_user};
 #[doc(hidden)]

@@ -55,6 +55,11 @@ impl DetailedWatch {
         Ok(feeds.position())
     }
 
+    /// [`store_position`](Self::store_position) without waiting; `None` if the watch has not begun.
+    pub(crate) fn known_position(&self) -> Option<StorePosition> {
+        self.feeds.as_ref().ok().filter(|feeds| feeds.has_begun()).map(FeedSet::position)
+    }
+
     /// Returns true if the next change is here already.
     #[must_use]
     pub fn has_next(&self) -> bool {

@@ -152,6 +152,15 @@ impl ChangeFeed {
         })
     }
 
+    /// Returns true if the group has owned all keys of the feed since this revision, or if their changes are lost anyway.
+    pub(crate) async fn is_after_arrival(&self, after: Revision) -> Result<bool, Error> {
+        match self.locate(&self.group, after).await {
+            Err(Error::Compacted { .. }) => Ok(true),
+            Err(error) if error.is_moved() => Ok(false),
+            parts => Ok(parts?.iter().all(|(_, id)| *id == self.group.id())),
+        }
+    }
+
     async fn locate(&self, group: &PlacedRange, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, Error> {
         let (span, until) = (self.span(), self.client.until());
         let take = |response| match response {

@@ -1,7 +1,7 @@
 //! Follows the changes of a range of keys.
 
 pub(crate) mod detailed;
-mod feed;
+pub(crate) mod feed;
 mod feed_set;
 pub(crate) mod mirror;
 pub(crate) mod position;
