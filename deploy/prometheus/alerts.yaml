@@ -182,9 +182,9 @@ groups:
       # the request.
       - alert: KvnodeErrors
         expr: >-
-          sum without (method, outcome) (rate(kvnode_request_seconds_count{service="kv",method!="watch",
+          sum without (method, outcome) (rate(kvnode_request_seconds_count{service="kv",method!~"watch|changes",
           outcome=~"corrupt|deadline_exceeded|failed|panicked|unavailable|unknown"}[5m]))
-          / sum without (method, outcome) (rate(kvnode_request_seconds_count{service="kv",method!="watch"}[5m])) > 0.05
+          / sum without (method, outcome) (rate(kvnode_request_seconds_count{service="kv",method!~"watch|changes"}[5m])) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -58,11 +58,11 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
 fn failure(error: Error, position: Option<&StorePosition>, has_begun: bool) -> Failure {
     match (error, position) {
         (Error::Compacted { .. }, Some(position)) if position.single().is_none() => Failure::error(
-            "changes are missing: a group no longer has them (after a crash, or beyond engine.change_list_bytes); watch \
+            "changes are missing: a group no longer has them (see engine.change_log_bytes and engine.change_log_age_ms); watch \
              without --after, and read the keys again",
         ),
         (Error::Compacted { oldest }, _) => Failure::error(format!(
-            "changes are missing: the nodes have only those after {oldest} (after a crash, or beyond engine.change_list_bytes); read the keys again, \
+            "changes are missing: the nodes have only those after {oldest} (see engine.change_log_bytes and engine.change_log_age_ms); read the keys again, \
              and continue with --after {oldest}"
         )),
         (error @ Error::ForeignCluster { .. }, _) => {

@@ -95,7 +95,7 @@ pub enum ChangeKind {
     DeleteMarker,
     /// The removal of a version. [`Change::put`] has the older version that has become the current one, if any.
     VersionRemoved,
-    /// New tags, a new lock or a new expiry of a value that stays.
+    /// New tags or a new lock of a value that stays, or a touch of a value in parts.
     Amendment,
 }
 

@@ -215,7 +215,12 @@ fn client_that_has_closed_only_its_sending_side_gets_all_answers() {
 #[test]
 fn lists_batches_and_events_continue_where_they_ended() {
     simulate(async |world| {
-        let node = world.nodes(1).setting("engine.change_list_bytes", "1KiB").start().await;
+        let node = world
+            .nodes(1)
+            .setting("engine.change_list_bytes", "1KiB")
+            .setting("engine.change_log_bytes", 0)
+            .start()
+            .await;
         let http = node.http(1);
         let first = http.send("PUT /q", &[], "").await.json();
         let ops = json!([

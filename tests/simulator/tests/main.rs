@@ -12,6 +12,7 @@ mod audit;
 mod backup_records;
 mod behind;
 mod buckets;
+mod changes;
 mod combined;
 mod damaged_keys;
 mod downloads;

@@ -132,7 +132,7 @@ fn watchers_get_each_change_once_while_nodes_fail() {
     simulate(async |world| {
         const FAULTS: u64 = 6;
         let total = number_from_env("KV_CHANGES", 2_400);
-        let cluster = world.nodes(3);
+        let cluster = world.nodes(3).setting("engine.change_log_bytes", 0);
         // Enough for half of the changes.
         let mut cluster = cluster.setting("engine.change_list_bytes", total * 18).start().await;
         let client = || cluster.client().with_deadline(Duration::from_secs(60));

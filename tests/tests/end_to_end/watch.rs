@@ -46,7 +46,11 @@ async fn kvadmin_watches_through_restarts_and_reports_a_gap() {
     let address = Cluster::new(dir.path(), Path::new("")).addresses[&1].clone();
     let start = || {
         block_in_place(|| {
-            Launch::new(dir.path()).listen(&address).setting("engine.change_list_bytes", "1KiB").start()
+            Launch::new(dir.path())
+                .listen(&address)
+                .setting("engine.change_list_bytes", "1KiB")
+                .setting("engine.change_log_bytes", "0")
+                .start()
         })
     };
     let mut node = start();

@@ -1,7 +1,7 @@
 //! Fetches the changes of one range from one group, for watches and mirrors.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     pin::pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use crate::{
     Client, Error, Scan,
     error::{AttemptFailure, mismatch},
-    group::call::GroupCall,
+    group::call::{GroupCall, reply_of},
     group::connection::{KvRpc, NodeConnection},
     group::endpoints::{Endpoint, Route, Size},
     group::in_background,
@@ -259,18 +259,39 @@ impl ChangeFeed {
         stream::iter(reads).buffer_unordered(MOVED_READS_MAX).try_collect().await
     }
 
-    /// Asks each node once for changes that one of them no longer has.
+    /// Asks each node once for changes that one of them no longer has. A detailed feed gets a gap only if all members lack
+    /// them, because its operator then gives them up.
     async fn ask_all(&self, mut oldest: Revision) -> Result<(FeedPage, Option<BootstrapId>), Error> {
-        let until = self.client.until().min(Instant::now() + SILENCE_MAX);
-        let ask = |address| async move { self.ask(&Route::Only(address), Duration::ZERO, until).await };
-        let mut answers: FuturesUnordered<_> = self.group.all_addresses().into_iter().map(ask).collect();
-        while let Some(answer) = answers.next().await {
+        let until = || self.client.until().min(Instant::now() + SILENCE_MAX);
+        // A new client has not learnt the members yet.
+        let call = GroupCall::read(self.client.read_route(&self.group), Size::Small, until());
+        let members = match call.send(&self.group, &|_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await {
+            Err(error) if self.is_detailed => return Err(error),
+            members => members.unwrap_or_default(),
+        };
+        let addresses = BTreeSet::from_iter([self.group.all_addresses(), members.clone()].concat());
+        let ask = |address: String| async move {
+            let answer = self.ask(&Route::Only(address.clone()), Duration::ZERO, until()).await;
+            (address, answer)
+        };
+        let mut answers: FuturesUnordered<_> = addresses.into_iter().map(ask).collect();
+        let mut silent = members.clone();
+        let mut other_names = 0;
+        while let Some((address, answer)) = answers.next().await {
             match answer {
-                // A node that is behind may know nothing about the gap.
                 Ok((page, cluster)) if Some(page.through) > self.after => return Ok((page, cluster)),
                 Err(Error::Compacted { oldest: other }) => oldest = oldest.min(other),
-                _ => {}
+                // A node that is behind may know nothing about the gap.
+                _ => continue,
             }
+            silent.retain(|member| *member != address);
+            other_names += usize::from(!members.contains(&address));
+        }
+        // Behind a port mapping, all members answer under other addresses than their own.
+        let is_mapped = silent == members && other_names >= members.len();
+        if self.is_detailed && !silent.is_empty() && !is_mapped {
+            let last = "no other node has the next changes; start this one, or remove it from the cluster";
+            return Err(Error::Unreachable { endpoints: silent, last: last.into() });
         }
         Err(Error::Compacted { oldest })
     }

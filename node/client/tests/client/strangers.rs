@@ -7,7 +7,7 @@ use kv_api::{
     kv::KvRequest,
     transport::{ListenOptions, ServeOptions, Service, Welcome, listen, preamble::greet, serve},
 };
-use kv_client::Error;
+use kv_client::{DetailedWatch, Error, Scan};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -219,6 +219,15 @@ async fn a_frame_above_the_limit_ends_only_its_own_connection() {
     assert_eq!(raw.read(&mut [0; 10]).await.unwrap(), 0, "closed");
     client.put("k", "v").await.unwrap();
     assert_eq!(node.server.connections(), 2, "the client still uses its first connection");
+}
+
+/// Catches: a feed that falls back to the older call, and so takes new tags for a put.
+#[tokio::test]
+async fn detailed_watch_names_a_node_that_is_too_old() {
+    let node = Node::start(Fake::default()).await;
+    let error = DetailedWatch::new(&node.client(), Scan::all(), None).store_position().await.unwrap_err();
+    assert!(matches!(&error, Error::Protocol { what, .. } if what.contains("too old")), "{error:?}");
+    node.client().watch(Scan::all(), None).position().await.unwrap();
 }
 
 #[test]

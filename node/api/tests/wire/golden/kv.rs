@@ -1,7 +1,9 @@
 //! Messages of the `Kv` service: each method and variant, with each option set and not set.
 
 use bytes::Bytes;
-use kv_api::watch::{Change, ChangedValue, KeysPage, WatchPage, WatchRequest};
+use kv_api::watch::{
+    Change, ChangeKind, ChangedValue, FeedChange, FeedPage, KeysPage, WatchPage, WatchRequest,
+};
 use kv_api::{KvError, kv::*, once::*, uploads::*};
 
 use super::{Sample, errors, reply_of, request_of};
@@ -243,7 +245,27 @@ fn watching() -> Vec<Sample> {
         let changes = vec![Change { key: "b".into(), revision: 70_001, put: Some(put) }];
         WatchPage { changes, ..WatchPage::default() }
     };
+    let detailed = |kind| {
+        let mut change = FeedChange::from(Change { key: "c".into(), revision: 7, put: None });
+        change.kind = kind;
+        change.version_id = Some(5);
+        change.is_old_version = true;
+        change.changed_at = 301;
+        change.log_time = 300;
+        change
+    };
+    let kinds = [
+        ChangeKind::Put,
+        ChangeKind::Delete,
+        ChangeKind::DeleteMarker,
+        ChangeKind::VersionRemoved,
+        ChangeKind::Amendment,
+    ];
+    let feed_page =
+        FeedPage { changes: kinds.map(detailed).into(), through_time: Some(9), ..page.clone().into() };
     vec![
+        request_of("changes", &KvRequest::Changes { request: WatchRequest::default() }),
+        reply_of("changes", &KvResponse::Changes(Ok(feed_page))),
         request_of("watch", &KvRequest::Watch { request: request.clone() }),
         reply_of("watch", &KvResponse::Watch(Ok(page))),
         request_of("watched keys", &KvRequest::WatchedKeys { request }),

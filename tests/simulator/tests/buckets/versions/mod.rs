@@ -4,6 +4,7 @@ mod bounds;
 mod expiry;
 mod faults;
 mod groups;
+mod kinds;
 mod locks;
 mod native;
 mod past;
