@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, PartSource, seq_of, with_seqs};
+use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, seq_of, with_seqs};
 
 use super::packed::PackedChange;
 use super::{AMENDMENT, StoredKind};
@@ -11,7 +11,6 @@ use crate::extras::StoredVersion;
 use crate::keeping::plan::PlannedRows;
 use crate::keeping::{KEPT_KEY_BYTES_MAX, KeepOrder, KeepRules, NULL_VERSION, VersionStamp};
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
-use crate::store::join::named_version;
 use crate::store::{Ownership, Sum};
 
 /// An entry that has taken effect.
@@ -44,14 +43,12 @@ impl DoneEntry<'_> {
         let versions = self.plan.as_ref().map(|plan| VersionChanges::new(self.entry, plan));
         let mut sums = self.sums.iter();
         for (seq, op) in with_seqs(self.entry.at.index, ops).filter(|(_, op)| op.is_change()) {
-            let mut is_touch = false;
             let put = match op {
                 Op::Put { value: OpValue::Full(value), .. } => Some((value.value_bytes, value.expires)),
                 Op::Put { value: OpValue::At { value_bytes, expires, .. }, .. } => {
                     Some((*value_bytes, *expires))
                 }
                 Op::Put { value: OpValue::Parts { list, expires, .. }, .. } => {
-                    is_touch = list.source != PartSource::Upload && named_version(ops, seq).is_none();
                     Some((list.value_bytes(), *expires))
                 }
                 Op::Add { .. } => sums.next().map(|sum| (sum.value.to_string().len() as u64, sum.expires)),
@@ -61,7 +58,7 @@ impl DoneEntry<'_> {
                 continue;
             }
             let mut change = PackedChange::plain(op.key(), seq, put, self.time);
-            if put.is_some() && (is_touch || is_amendment) {
+            if put.is_some() && is_amendment {
                 change.facts.kind = StoredKind::Amendment;
             }
             match &versions {

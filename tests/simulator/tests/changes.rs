@@ -38,7 +38,8 @@ async fn overflow_lists(cluster: &SimulatedCluster, writes: u32) {
     }
 }
 
-/// Catches: new tags that look like a put; an amendment whose revision is not that of its key, above all after a move.
+/// Catches: new tags that look like a put; a copy of an object onto itself that does not; an amendment whose revision is not
+/// that of its key, above all after a move.
 #[test]
 fn each_kind_is_reported_with_the_revision_of_its_key() {
     simulate(async |world| {
@@ -46,6 +47,7 @@ fn each_kind_is_reported_with_the_revision_of_its_key() {
         let client = store.client();
         store.change(RangeCommand::Pause(true)).await;
         store.change(RangeCommand::AllowAll).await;
+        store.s3(1).ask("PUT /shop").await.ok();
         BucketCalls::new(&client).prepare().await.unwrap();
         let (mut watch, _) = watch_from_now(&client, "shop/").await;
         for is_moved in [false, true] {
@@ -70,6 +72,15 @@ fn each_kind_is_reported_with_the_revision_of_its_key() {
                 let tagged = next_change(&mut watch).await;
                 assert_eq!((tagged.kind, tagged.change.revision), (ChangeKind::Amendment, info.revision));
                 assert_eq!(info.written_at, Some(written_at));
+
+                if bytes > 10 {
+                    client.touch(key, Duration::from_secs(3600)).await.unwrap();
+                    assert_eq!(next_change(&mut watch).await.kind, ChangeKind::Amendment);
+                }
+                let path = format!("/{key}");
+                let copy = [("x-amz-copy-source", &*path), ("x-amz-metadata-directive", "REPLACE")];
+                store.s3(1).send(&format!("PUT {path}"), &copy, "").await.ok();
+                assert_eq!(next_change(&mut watch).await.kind, ChangeKind::Put);
 
                 client.delete(key).await.unwrap();
                 assert_eq!(next_change(&mut watch).await.kind, ChangeKind::Delete);

@@ -52,10 +52,9 @@ impl FoundChanges {
     ) -> Result<Self, KvError> {
         let mut found = Self { through: newest.max(after), ..Self::default() };
         let listed = visit_recent(&call.store, after, &mut found.collector(request, scope, after, newest));
-        let oldest_listed = match listed {
-            Err(StoreError::Compacted { oldest, .. }) => oldest,
-            listed => return listed.map(|()| found).map_err(|error| to_wire(&error)),
-        };
+        if !matches!(listed, Err(StoreError::Compacted { .. })) {
+            return listed.map(|()| found).map_err(|error| to_wire(&error));
+        }
         let request = request.clone();
         let reading = call.read(Threads::Page, move |node, _| {
             let mut found = Self { is_from_file: true, ..found.clone() };
@@ -67,10 +66,7 @@ impl FoundChanges {
             }
             Ok(found)
         });
-        reading.await.map_err(|error| match error {
-            KvError::Compacted { oldest } => KvError::Compacted { oldest: oldest.min(oldest_listed) },
-            other => other,
-        })
+        reading.await
     }
 
     /// Returns a visitor that adds the wanted changes until the page is full.

@@ -33,6 +33,8 @@ use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, Pu
 use kv_api::ranges::{KeySpan, NOT_OWNED};
 use kv_api::transport::run_to_end;
 use kv_api::{Cause, KvError, Limit, Limits};
+use kv_lsm::changes::AMENDMENT;
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
@@ -52,7 +54,9 @@ use super::hidden_keys::check_keys;
 use super::lost_keys;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
-use crate::raft::features::{ATTRIBUTES, NUMBERED_PARTS, PARTS, SESSIONS, SHARED_PARTS, VERSIONS};
+use crate::raft::features::{
+    ATTRIBUTES, BUCKETS, NUMBERED_PARTS, PARTS, SESSIONS, SHARED_PARTS, TRANSFER, VERSIONS,
+};
 use crate::ranges::WriteScope;
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
@@ -280,6 +284,9 @@ async fn propose(
         }
     }
     let described = take_attributes(&mut write);
+    if matches!(write_time, WriteTime::Kept(_)) || described.is_empty() && is_plain_touch(&call, &write) {
+        orders.extend(amendment_mark(&call));
+    }
     let buckets = call.buckets.for_write(&call).await;
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
     let keeps_ttl = write.changes.iter().any(|change| change.ttl() == Some(PutTtl::Keep));
@@ -350,6 +357,17 @@ async fn propose(
         result.inspect(|_| call.requests.count_writes(changes))
     })
     .await
+}
+
+/// Returns true for a touch that makes no new version. With other attributes, a touch is a copy of S3, which counts as a put.
+fn is_plain_touch(call: &ClientCall, write: &AtomicWrite) -> bool {
+    matches!(&*write.changes, [KeyChange::Touch { key, .. }] if KeepRules::of(&call.store).rule_of(key).is_none())
+}
+
+/// Returns the operation by which feeds tell a put of the same value from a new one. All members can decode it once
+/// one of these features is on.
+fn amendment_mark(call: &ClientCall) -> Option<Op> {
+    (call.raft.has_feature(TRANSFER) || call.raft.has_feature(BUCKETS)).then_some(AMENDMENT)
 }
 
 /// Admits a write that concerns uploads or joined values, and reads the names of the parts that it joins.
@@ -461,7 +479,8 @@ async fn read_ahead(call: &ClientCall, write: &mut AtomicWrite) -> Result<BTreeM
         Ok((kept_expiries(store, &named)?, counters_in_segments(store, &counters)?))
     };
     let (kept, rewrites) = call.read_store(read).await?;
-    for ops in rewrites {
+    for mut ops in rewrites {
+        ops.extend(amendment_mark(call));
         call.disk.check_put()?;
         call.raft.write(ops).await.map_err(not_started)?;
     }
