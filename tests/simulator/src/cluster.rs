@@ -21,7 +21,7 @@ use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
 use kvnode::process::Code;
 use kvnode::raft::features::FEATURES;
-use kvnode::server::{NodeEnvironment, RunningNode, Webhook, WebhookTransport};
+use kvnode::server::{NodeEnvironment, RunningNode};
 use kvnode::{FixedLimits, datadir};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -32,6 +32,7 @@ use crate::clocks::MachineClock;
 use crate::disk::{Backup, Disk};
 use crate::exec::{StepTime, TaskExecutor};
 use crate::net::{Host, Net, NetDialer};
+use crate::receiver::SimulatedReceiver;
 use crate::rng::Rng;
 use crate::settings::{DATA_DIR, MembersFlag, NodeSettings, address, addresses, objects};
 use crate::trace::note;
@@ -89,6 +90,8 @@ pub struct Cluster {
     pub outdated: BTreeSet<Host>,
     /// Size of each disk after its next repair; `None`: more than a run writes.
     pub disk_bytes: Option<u64>,
+    /// Receiver of the webhooks of the nodes that start from now on.
+    pub receiver: SimulatedReceiver,
 }
 
 struct Machine {
@@ -159,6 +162,7 @@ impl Cluster {
             settings: NodeSettings::default(),
             outdated: BTreeSet::new(),
             disk_bytes: None,
+            receiver: SimulatedReceiver::new(seed),
         }
     }
 
@@ -337,10 +341,12 @@ impl Cluster {
         let limits = self.limits.clone();
         let objects = objects().filter(|_| self.has_objects);
         let exits = self.expects_damage.then(|| self.exits.clone());
+        let receiver = self.receiver.clone();
         let machine = self.machine(id);
         let vfs = machine.files();
         let executor = Arc::new(TaskExecutor::new(rng.clone(), machine.step_time.clone()));
         let dialer = net.start_machine(id);
+        let webhooks = receiver.transport(dialer.clone());
         let world = NodeEnvironment {
             environment: Environment { vfs: vfs.clone(), clock: Arc::new(machine.clock.clone()), executor },
             on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone(), exits),
@@ -349,7 +355,7 @@ impl Cluster {
             features,
             limits,
             objects,
-            webhooks: Arc::new(NoReceivers),
+            webhooks,
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {
@@ -628,17 +634,4 @@ fn on_fatal(id: Host, dialer: NetDialer, disk: Disk, rng: Rng, exits: Option<Dam
             dialer.kill();
         });
     })
-}
-
-/// A network in which no webhook answers.
-struct NoReceivers;
-
-impl WebhookTransport for NoReceivers {
-    fn post<'a>(
-        &'a self,
-        _: &'a Webhook,
-        _: bytes::Bytes,
-    ) -> futures::future::BoxFuture<'a, Result<u16, String>> {
-        Box::pin(std::future::pending())
-    }
 }

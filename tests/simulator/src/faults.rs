@@ -71,6 +71,13 @@ pub enum Fault {
     Leave { leader: bool },
 }
 
+impl Fault {
+    /// Returns true if a node may lose the changes that it has applied: with its disk, or for lack of space.
+    pub(crate) fn loses_changes(self) -> bool {
+        matches!(self, Self::Empty { .. } | Self::OldCopy { .. } | Self::Leave { .. } | Self::FullDisk { .. })
+    }
+}
+
 /// Faults of one round: one or two.
 pub type Round = Vec<Fault>;
 

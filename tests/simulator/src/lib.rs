@@ -6,7 +6,8 @@
 //!
 //! Modules in reading order:
 //! - The process: `simulation`, and `machine` (the true time).
-//! - The machines: `clocks`, `net`, `disk`, `value_disks`, `exec` (engine workers), `pool`, `settings`, `cluster`.
+//! - The machines: `clocks`, `net`, `disk`, `value_disks`, `exec` (engine workers), `pool`, `receiver` (of webhooks),
+//!   `settings`, `cluster`.
 //! - The checks: `check` and `checksums` (invariants), `workload` (clients), `history` (their answers).
 //! - The events: `faults`, `operator` (repairs after faults), `scenario` (what a test uses).
 
@@ -22,6 +23,7 @@ mod machine;
 mod net;
 mod operator;
 mod pool;
+mod receiver;
 mod rng;
 mod runs;
 mod scenario;
@@ -35,6 +37,7 @@ mod workload;
 pub use disk::Backup;
 pub use faults::Fault;
 pub use pool::{HeldWork, SlowPool};
+pub use receiver::{ReceiverMood, SimulatedReceiver};
 pub use runs::run_program;
 pub use scenario::{SimulatedCluster, World, simulate};
 pub use value_disks::DiskOperator;

@@ -305,13 +305,21 @@ fn callers_are_told_the_true_outcome_of_each_write() {
     }
 }
 
-/// Catches: a change that a watcher misses without a gap, or gets twice; a mirror that differs; two holders of a lock.
+/// Catches: a change that a watcher misses without a gap, or gets twice; a mirror that differs; two holders of a lock; changes
+/// that a crash loses.
 #[test]
 #[ignore = "simulates minutes of random faults: `.ci/long` runs it"]
 fn watchers_and_locks_stay_exact_under_faults() {
-    for seed in seeds_or(1..3) {
-        let output = simulate(&[&seed.to_string(), "--watch"]);
-        assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
+    count_events(seeds_or(1..4), "--watch");
+}
+
+/// Catches: a change or an event that a crash, a transfer, a move or a failing receiver loses; a position that passes an open
+/// event; a gap although a node has the changes; an event of a refused write.
+#[test]
+fn feeds_and_webhooks_miss_no_change() {
+    let totals = count_events(seeds_or(1..3), "--feeds");
+    for event in ["transfers", "repeated_changes", "repeated_events", "failed_events"] {
+        assert!(totals.get(event).is_some_and(|count| *count > 0), "no seed has {event}: {totals:?}");
     }
 }
 

@@ -247,9 +247,14 @@ pub struct NetDialer {
 }
 
 impl NetDialer {
+    /// Returns true until the machine is killed or restarted.
+    pub fn is_up(&self) -> bool {
+        self.net.is_up(self.host, self.generation)
+    }
+
     /// Kills the machine, unless it has been started again meanwhile.
     pub fn kill(&self) {
-        if self.net.is_up(self.host, self.generation) {
+        if self.is_up() {
             let silent = false;
             self.net.kill(self.host, silent);
         }
@@ -258,7 +263,7 @@ impl NetDialer {
     async fn connect(&self, address: &str) -> io::Result<BoxIo> {
         loop {
             sleep(self.net.latency()).await;
-            if !self.net.is_up(self.host, self.generation) {
+            if !self.is_up() {
                 return Err(io::ErrorKind::NetworkDown.into());
             }
             let Some(listener) = self.listener(address)? else {

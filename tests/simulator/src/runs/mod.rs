@@ -5,6 +5,7 @@ mod bootstrap;
 mod cold;
 mod damage;
 mod disks;
+mod feeds;
 mod lease;
 mod once;
 mod outcomes;
@@ -31,7 +32,7 @@ use crate::{check, clocks, settings, trace};
 type Run = fn(u64) -> LocalBoxFuture<'static, ()>;
 
 /// Flags that choose another scenario than [`random_faults`].
-const RUNS: [(&str, Run); 22] = [
+const RUNS: [(&str, Run); 23] = [
     ("--kill-leader", |seed| compare_after_kill(seed).boxed_local()),
     ("--cut-off-leader", |seed| lease::cut_off_a_leader(seed).boxed_local()),
     ("--hold-lock", |seed| clocks::hold_a_lock(seed).boxed_local()),
@@ -55,6 +56,7 @@ const RUNS: [(&str, Run); 22] = [
     ("--upload", |seed| uploads::upload(seed).boxed_local()),
     ("--outcomes", |seed| outcomes::compare_with_effects(seed).boxed_local()),
     ("--watch", |seed| watchers::follow(seed).boxed_local()),
+    ("--feeds", |seed| feeds::follow_under_faults(seed).boxed_local()),
     ("--flip-bits", |seed| bit_rot::flip_bits(seed).map(|files| println!("damaged={files}")).boxed_local()),
     ("--damage", |seed| damage::flip_bits_under_entries(seed).map(|tally| println!("{tally}")).boxed_local()),
     ("--cold", |seed| cold::use_object_store(seed).boxed_local()),

@@ -1,4 +1,10 @@
-//! Watchers, mirrors and holders of a lock under random faults. With an odd seed, the list of changes is short.
+//! Watchers, mirrors and holders of a lock under random faults.
+//!
+//! | `seed % 4` | changes in memory | changes on disk |
+//! |---|---|---|
+//! | 0, 1 | many, few | no fault loses them, and all nodes crash once. A watcher that begins after the faults must get all |
+//! | 2 | many | some are lost with their disks |
+//! | 3 | few | none |
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::faults::Fault;
 use crate::rng::Rng;
 use crate::runs::once::start;
 use crate::{check, faults, operator, settings};
@@ -26,6 +33,9 @@ const PREFIX: &str = "watched/";
 const LAST: &str = "watched/last";
 const VALUE_BYTES_MAX: u64 = 100_000;
 const TTL: Duration = Duration::from_secs(2);
+const SHORT_LIST: (&str, &str) = ("KVNODE_ENGINE_CHANGE_LIST_BYTES", "2KiB");
+/// With this setting, a watcher meets a gap where the list in memory ends.
+pub const NO_FILES_OF_CHANGES: (&str, &str) = ("KVNODE_ENGINE_CHANGE_LOG_BYTES", "0");
 
 /// Key and length of the value of each change.
 pub type Changes = BTreeMap<Revision, (Bytes, Option<u64>)>;
@@ -42,17 +52,24 @@ struct Told {
 
 #[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn follow(seed: u64) {
-    if seed % 2 == 1 {
-        settings::OF_SCENARIO.get_or_init(|| &[("KVNODE_ENGINE_CHANGE_LIST_BYTES", "2KiB")]);
-    }
+    settings::OF_SCENARIO.get_or_init(|| match seed % 4 {
+        1 => &[SHORT_LIST],
+        3 => &[SHORT_LIST, NO_FILES_OF_CHANGES],
+        _ => &[],
+    });
+    let keeps_changes = seed % 4 < 2;
     let (mut cluster, clients, checking) = start(seed).await;
     let client = clients.first().expect("a client");
     let end = CancellationToken::new();
     let mut watched = WatchedKeys::begin(seed, &clients, "", VALUE_BYTES_MAX, 0..WATCHERS, &end).await;
     let (rng, is_alone) = (Rng::new(seed, "faults"), false);
-    for round in
-        faults::plan(&rng, ROUNDS + 2, is_alone).iter().skip(rng.range(0..3) as usize).take(ROUNDS as usize)
-    {
+    let plan = faults::plan(&rng, ROUNDS + 2, is_alone);
+    let mut rounds = Vec::from_iter(plan.into_iter().skip(rng.range(0..3) as usize).take(ROUNDS as usize));
+    if keeps_changes {
+        rounds.iter_mut().for_each(|round| round.retain(|fault| !fault.loses_changes()));
+        rounds.push(vec![Fault::Blackout]);
+    }
+    for round in &rounds {
         faults::strike(&mut cluster, &rng, round).await;
         operator::bring_back_nodes(&mut cluster, &rng).await;
     }
@@ -60,7 +77,16 @@ pub async fn follow(seed: u64) {
     watched.join_writers().await;
     // Until all keys with a time to live have expired.
     sleep(TTL * 3).await;
+    let first = watched.first;
     let WatchedChanges { changes, gaps, locked_writes } = watched.check(client).await;
+    if keeps_changes {
+        let is_slow = false;
+        let (seen, missed) = watch_all(client.clone(), "", first, rng, is_slow).await;
+        assert_eq!(missed, [], "a late watcher meets gaps");
+        for (revision, change) in &changes {
+            assert_eq!(seen.get(revision), Some(change), "a late watcher lacks revision {revision}");
+        }
+    }
     check::converge(cluster.running()).await;
     checking.abort();
     check::assert_same_contents(cluster.stop().await);
@@ -71,6 +97,8 @@ pub async fn follow(seed: u64) {
 pub struct WatchedKeys {
     /// Prefix of all keys.
     unit: &'static str,
+    /// Revision after which the changes begin.
+    first: Revision,
     told: Arc<Mutex<Told>>,
     writers: JoinSet<()>,
     watchers: JoinSet<(Changes, Vec<RangeInclusive<Revision>>)>,
@@ -121,7 +149,7 @@ impl WatchedKeys {
                 writers.spawn(hold_lock(client.clone(), unit, rng("holder"), told.clone(), end.clone()));
             }
         }
-        Self { unit, told, writers, watchers, mirrors, last_revision }
+        Self { unit, first, told, writers, watchers, mirrors, last_revision }
     }
 
     /// Waits until the writers have noticed the end.

@@ -25,6 +25,7 @@ use crate::cluster::Cluster;
 use crate::disk::{Backup, Disk};
 use crate::faults::{self, Fault};
 use crate::net::Host;
+use crate::receiver::SimulatedReceiver;
 use crate::rng::Rng;
 use crate::settings::{NodeSettings, OBJECTS};
 use crate::value_disks::{DiskOperator, objects_with};
@@ -217,6 +218,12 @@ impl SimulatedCluster {
     #[must_use]
     pub fn objects(&self) -> &MemObjects {
         OBJECTS.get().expect("an object store")
+    }
+
+    /// Returns the receiver of all webhooks of `s3.webhooks`.
+    #[must_use]
+    pub fn receiver(&self) -> &SimulatedReceiver {
+        &self.machines.receiver
     }
 
     /// Makes a node purge its log, and move all complete files. Returns the names of its objects, oldest first.

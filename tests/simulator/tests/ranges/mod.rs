@@ -1,5 +1,6 @@
 //! Stores that consist of several groups.
 
+mod feeds;
 mod growth;
 mod outages;
 mod recovery;

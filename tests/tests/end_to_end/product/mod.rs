@@ -27,7 +27,7 @@ use std::time::Instant;
 
 use self::machines::{Shape, has_disks};
 use self::script::{Step, WRITER, script};
-use self::steps::KINDS;
+use self::steps::{KINDS, check_feed};
 use self::world::{Journal, World};
 
 /// Selects the seeds, as in `1..201`.
@@ -144,5 +144,6 @@ fn play(world: &mut World, shape: Shape, steps: Vec<Step>, tally: &mut Tally) {
     }
     world.journal.begin_step("end");
     world.site.check_everything();
+    check_feed(&mut world.site);
     world.site.machines.kill_all();
 }

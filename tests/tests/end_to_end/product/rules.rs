@@ -16,6 +16,7 @@ pub enum Rule {
     Revision,
     Locks,
     Jobs,
+    Feeds,
 }
 
 impl fmt::Display for Rule {
@@ -28,6 +29,7 @@ impl fmt::Display for Rule {
             Self::Revision => "a revision names one value",
             Self::Locks => "no lock ends early or unreported",
             Self::Jobs => "each job ends, and sends and stores each part once",
+            Self::Feeds => "a feed has each change in order, or shows a gap that has a cause",
         })
     }
 }

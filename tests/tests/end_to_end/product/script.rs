@@ -50,6 +50,9 @@ const STORIES: &[Story] = &[
     Story(ALL, &BUCKETS, "put put-separated backup repair-value restore|undo|prune"),
     Story(ONE_GROUP, &[VAULT], "put-locked put-locked delete|- backup repair-table|repair-settings restore"),
     Story(&[Replicated], &BUCKETS, "put-separated heal kill|rebuild recover join"),
+    // Feeds.
+    Story(ALL, &BUCKETS, "add-feed put|put-long relabel|delete kill|join|move|rebuild put|remove-latest|expire read-feed remove-feed|-"),
+    Story(ALL, &BUCKETS, "add-feed put backup put restore-whole|restore-group|repair|recover put read-feed put|delete"),
     // Lost machines.
     Story(ALL, &BUCKETS, "put-long|put compact|- backup|backup-encrypted put kill|restore-whole|restore-whole put-if"),
     Story(&[Sharded], &BUCKETS, "put move backup|backup-encrypted move|put restore-group|restore-group|restore-whole"),
@@ -141,6 +144,10 @@ pub fn script(seed: u64, shape: Shape, left_out: &[&str]) -> Vec<Step> {
             steps.extend(step(dice, EVERYDAY, bucket, name));
         }
     }
+    // Half of the scripts have a feed from their start, so that it meets each story.
+    let bucket = steps.last().unwrap().bucket;
+    let name = pick(dice, &NAMES);
+    steps.splice(0..0, step(dice, "add-feed|-", bucket, name));
     steps.retain(|step| !left_out.contains(&step.kind.name));
     steps.iter_mut().for_each(|step| step.has_writer &= !left_out.contains(&WRITER));
     steps

@@ -8,6 +8,7 @@ use kv_client::Attributes;
 
 use super::content::Content;
 use super::rules::KeyChange;
+use super::steps::ModelledFeed;
 
 /// Begins without versions.
 pub const PLAIN: &str = "plain";
@@ -211,6 +212,8 @@ pub struct Model {
     pub restores: BTreeMap<String, u64>,
     /// Name and token of the objects-only user that was added last, unless a repair may have lost it.
     pub application: Option<(String, String)>,
+    /// The feed that was added last, unless a repair may have lost it.
+    pub feed: Option<ModelledFeed>,
     /// For the key and id of a version that shares its parts, a number that all versions with these parts have.
     uploads: BTreeMap<(String, u64), u64>,
 }
@@ -223,6 +226,7 @@ impl Default for Model {
             doubted: BTreeSet::new(),
             restores: BTreeMap::new(),
             application: None,
+            feed: None,
             uploads: BTreeMap::new(),
         }
     }

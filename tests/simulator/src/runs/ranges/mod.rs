@@ -26,6 +26,7 @@ use self::races::MoveRaces;
 use crate::net::{Echoes, Net};
 use crate::pool::SlowPool;
 use crate::rng::Rng;
+use crate::runs::watchers::NO_FILES_OF_CHANGES;
 use crate::settings::{OBJECTS, OF_SCENARIO};
 use crate::trace::note;
 
@@ -80,7 +81,9 @@ impl Flavour {
         match self {
             Self::LongValues => &[],
             Self::Cold => &crate::runs::cold::SETTINGS,
-            Self::ShortChangeList => &[SHORT_VALUES, ("KVNODE_ENGINE_CHANGE_LIST_BYTES", "1KiB")],
+            Self::ShortChangeList => {
+                &[SHORT_VALUES, ("KVNODE_ENGINE_CHANGE_LIST_BYTES", "1KiB"), NO_FILES_OF_CHANGES]
+            }
             _ => &[SHORT_VALUES],
         }
     }

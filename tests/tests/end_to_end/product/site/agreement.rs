@@ -1,6 +1,6 @@
 //! Compares what the doors show with the model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv_client::BucketCalls;
 use kv_tests::wait;
@@ -73,6 +73,11 @@ impl Site {
     /// Allows revisions to go back once, as they do with the data of an earlier time.
     pub fn allow_earlier_revisions(&mut self, is_affected: impl Fn(&str) -> bool) {
         self.revisions.last.retain(|key, _| !is_affected(key));
+    }
+
+    /// Returns the keys and revisions of all values with a prefix that clients have seen.
+    pub fn seen_revisions(&self, prefix: &str) -> BTreeSet<(String, u64)> {
+        self.revisions.values.keys().filter(|(key, _)| key.starts_with(prefix)).cloned().collect()
     }
 
     /// Returns a revision that a key had before its present one.

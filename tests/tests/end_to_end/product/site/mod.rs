@@ -21,6 +21,8 @@ pub struct Site {
     pub journal: Journal,
     /// The key that a client has written during the present step.
     pub busy_key: Option<String>,
+    /// Number of the data directories whose changes are lost: by a transfer, a restore, a repair or a recovery.
+    pub lost_directories: usize,
     revisions: SeenRevisions,
     runtime: Handle,
     doors: Option<Doors>,
@@ -33,6 +35,7 @@ impl Site {
             model: Model::default(),
             journal,
             busy_key: None,
+            lost_directories: 0,
             revisions: SeenRevisions::default(),
             runtime: runtime.clone(),
             doors: None,

@@ -146,6 +146,7 @@ fn replace_group(site: &mut Site, backup: &Backup, group: usize) {
     let into = format!("--data-dir {} {}", dir.display(), value_dir_options(&disks));
     let restored = site.must(&format!("restore {} {into} {option}", backup.source));
     site.machines.groups[group] = vec![Machine::alone(restored["node_id"].as_u64().unwrap(), dir, disks)];
+    site.lost_directories += 1;
 }
 
 /// Reunites the groups, if there are several, after one has become a new cluster.

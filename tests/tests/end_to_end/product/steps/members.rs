@@ -54,6 +54,7 @@ pub fn join(world: &mut World, step: &mut Step) -> Option<()> {
     site.wait_until_healthy();
     site.must(&format!("cluster remove-node {}", site.machines.groups[0][0].id));
     site.machines.groups[0].remove(0).kill();
+    site.lost_directories += 1;
     site.start_machines();
     site.wait_until_healthy();
     site.check_everything();
@@ -74,6 +75,7 @@ pub fn rebuild(world: &mut World, step: &mut Step) -> Option<()> {
     let line = format!("cluster rebuild-node {}", member.id);
     let long_bytes = site.model.long_bytes("");
     meanwhile(site, step, &long_or_busy_key(site, step), |site| site.must(&line));
+    site.lost_directories += 1;
     ensure_parts_once(
         "the rebuild",
         site.written_bytes(&site.machines.groups[0][follower]) - before,

@@ -9,6 +9,7 @@ mod backups;
 mod buckets;
 mod damage;
 mod disks;
+mod feeds;
 mod lifecycle;
 mod locks;
 mod members;
@@ -20,6 +21,7 @@ mod rights;
 mod undo;
 
 pub use self::backups::Backup;
+pub use self::feeds::{ModelledFeed, check_feed};
 pub use self::undo::Moment;
 use super::script::Step;
 use super::world::World;
@@ -89,6 +91,9 @@ pub static KINDS: &[StepKind] = &[
     kind("join", members::join),
     kind("rebuild", members::rebuild),
     kind("move", members::move_range),
+    kind("add-feed", feeds::add),
+    kind("read-feed", feeds::read),
+    kind("remove-feed", feeds::remove),
     kind("add-disk", disks::add),
     kind("retire-disk", disks::retire),
     kind("unmount-disk", disks::unmount),

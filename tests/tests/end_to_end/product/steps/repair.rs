@@ -134,6 +134,7 @@ fn repair_tables(world: &mut World, step: &Step, damage: impl Fn(&[PathBuf])) ->
     });
     site.model.doubted.extend(named);
     site.model.application = None;
+    site.model.feed = None;
     check_keep_rules(world, step);
     world.site.check_everything();
     Some(())
@@ -220,6 +221,7 @@ fn replace_group(site: &mut Site, group: usize, id: u64, line: &str) -> ProcessR
     }
     old_homes.iter().for_each(|home| files::remove_dir(home));
     site.machines.groups[group] = vec![Machine::alone(id, dir, disks)];
+    site.lost_directories += 1;
     site.start_machines();
     attach(site);
     let stats = site.doors().call(site.admin_of(&site.machines.groups[group][0]).stats()).unwrap();

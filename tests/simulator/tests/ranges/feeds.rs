@@ -1,0 +1,115 @@
+//! Feeds and webhooks whose changes are lost, or only out of reach.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use kv_api::feeds::FeedState;
+use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
+use kv_client::{Client, Error, FeedCalls, Scan};
+use kv_simulator::{ReceiverMood, SimulatedCluster, SimulatedReceiver, World, simulate};
+use kv_tests::{noise, wait};
+use tokio::time::timeout;
+
+use super::Groups;
+
+const RULES: &str = "<NotificationConfiguration><QueueConfiguration><Queue>arn:minio:sqs::thumbs:webhook</Queue>\
+    <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>";
+
+fn with_webhook(cluster: SimulatedCluster) -> SimulatedCluster {
+    cluster.setting("s3.webhooks", format!("thumbs={}", SimulatedReceiver::URL))
+}
+
+/// Gives the bucket `shop` the feed `search`, and a webhook.
+async fn add_feeds(cluster: &SimulatedCluster) {
+    let client = cluster.client();
+    let position = client.watch(Scan::prefix("shop/"), None).store_position().await.unwrap();
+    FeedCalls::new(&client).add("search", b"shop/", None, &position).await.unwrap();
+    cluster.s3(1).send("PUT /shop?notification", &[], RULES).await.ok();
+}
+
+async fn states(client: &Client) -> Vec<FeedState> {
+    FeedCalls::new(client).list().await.unwrap().into_iter().map(|feed| feed.state).collect()
+}
+
+/// Restores a group from a backup that lacks its last change, and checks that both feeds stop.
+async fn restore_under_feeds(world: &World, group: GroupId) {
+    let mut store = Groups::start([1, 1].map(|nodes| with_webhook(world.nodes(nodes)))).await;
+    store.put("shop/", "").await.unwrap();
+    store.change(RangeCommand::Pause(true)).await;
+    store.allow("shop/", 1).await;
+    store.move_to(KeySpan::prefix(b"shop/2/"), 2).await;
+    add_feeds(store.group(1)).await;
+
+    let node = store.group(group).ids()[0];
+    let cluster = store.cluster(group);
+    cluster.terminate(node).await;
+    let copy = cluster.disk(node).backup();
+    cluster.launch(node).await;
+    store.put(format!("shop/{group}/lost"), "").await.unwrap();
+    wait().until(async || store.group(1).receiver().accepted(), |events| !events.is_empty()).await;
+    store.cluster(group).restore_as_new(&copy).await;
+    store.reconnect();
+    let addresses = [(2, store.group(2).addresses().remove(0))].into();
+    let attach = RangeCommand::Attach { addresses, lost: BTreeSet::new(), accepts_loss: false };
+    store.admin().attach_groups(attach).await.unwrap();
+    store.put(format!("shop/{group}/new"), "").await.unwrap();
+
+    let client = store.client();
+    let mut feed = client.feed("search");
+    let next = feed.try_next().await;
+    assert!(matches!(next, Err(Error::Compacted { .. } | Error::ForeignCluster { .. })), "{next:?}");
+    wait().until(async || states(&client).await, |states| *states == [FeedState::Gap, FeedState::Gap]).await;
+    let events = store.group(1).receiver().accepted();
+    assert!(events.iter().all(|event| event["Key"] == format!("shop/{group}/lost")), "{events:?}");
+}
+
+/// Catches: a feed that goes on in another history, although its consumer has a key that the store has lost.
+#[test]
+fn restored_first_group_gives_a_gap() {
+    simulate(async |world| restore_under_feeds(&world, 1).await);
+}
+
+/// Catches: the same if the group with the record of the feed stays as it is.
+#[test]
+fn restored_second_group_gives_a_gap() {
+    simulate(async |world| restore_under_feeds(&world, 2).await);
+}
+
+/// Catches: a gap because the only node with the changes is down. An operator would skip changes that are not lost.
+#[test]
+fn feeds_wait_for_the_only_node_with_their_changes() {
+    simulate(async |world| {
+        let mut cluster =
+            with_webhook(world.nodes(3)).setting("raft.retained_log_bytes", "64KiB").start().await;
+        let client = cluster.client().with_deadline(Duration::from_secs(60));
+        client.put("shop/", "").await.unwrap();
+        add_feeds(&cluster).await;
+        cluster.receiver().set_mood(ReceiverMood::Away);
+        let revision = client.put("shop/a", "").await.unwrap();
+        let index = cluster.status_of(cluster.leader().await).applied;
+        for seed in 0..3 {
+            client.put("filler", noise(seed, 100_000)).await.unwrap();
+        }
+        for id in cluster.ids() {
+            cluster.store(id).flush().unwrap();
+        }
+        for id in cluster.ids() {
+            cluster.wait_for_purge(id, index + 1).await;
+        }
+        cluster.replace_disk(1).await;
+        cluster.replace_disk(2).await;
+        cluster.kill(3);
+        cluster.receiver().set_mood(ReceiverMood::Works);
+
+        let mut feed = client.feed("search");
+        let early = timeout(Duration::from_secs(15), feed.try_next()).await;
+        assert!(early.is_err(), "{early:?}");
+        let early = states(&client).await;
+        assert!(!early.contains(&FeedState::Gap), "{early:?}");
+        cluster.launch(3).await;
+        assert_eq!(feed.try_next().await.unwrap().unwrap().change.revision, revision);
+        let events = wait().until(async || cluster.receiver().accepted(), |events| !events.is_empty()).await;
+        assert_eq!(events[0]["Key"], "shop/a");
+    });
+}
