@@ -9,7 +9,6 @@ use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::{Client, Error, FeedCalls, Scan};
 use kv_simulator::{ReceiverMood, SimulatedCluster, SimulatedReceiver, World, simulate};
 use kv_tests::{noise, wait};
-use tokio::time::timeout;
 
 use super::Groups;
 
@@ -102,13 +101,16 @@ fn feeds_wait_for_the_only_node_with_their_changes() {
         cluster.kill(3);
         cluster.receiver().set_mood(ReceiverMood::Works);
 
-        let mut feed = client.feed("search");
-        let early = timeout(Duration::from_secs(15), feed.try_next()).await;
-        assert!(early.is_err(), "{early:?}");
+        let early = client.feed("search").try_next().await;
+        let missing = [cluster.address(3)];
+        assert!(
+            matches!(&early, Err(Error::Unreachable { endpoints, .. }) if *endpoints == missing),
+            "{early:?}"
+        );
         let early = states(&client).await;
         assert!(!early.contains(&FeedState::Gap), "{early:?}");
         cluster.launch(3).await;
-        assert_eq!(feed.try_next().await.unwrap().unwrap().change.revision, revision);
+        assert_eq!(client.feed("search").try_next().await.unwrap().unwrap().change.revision, revision);
         let events = wait().until(async || cluster.receiver().accepted(), |events| !events.is_empty()).await;
         assert_eq!(events[0]["Key"], "shop/a");
     });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
-use kv_client::{Client, FeedCalls, Scan};
+use kv_client::{Client, Error, FeedCalls, Scan};
 use tokio::time::sleep;
 
 use super::writes::{Arrival, LAST};
@@ -36,7 +36,11 @@ impl SimulatedConsumer {
             let mut feed = self.client.feed(self.name);
             let mut returned = committed.clone();
             loop {
-                let next = feed.try_next().await.expect("a feed waits through all faults").expect("no end");
+                let next = match feed.try_next().await {
+                    // The node that has answered lacks the changes, and the others are down.
+                    Err(Error::Unreachable { .. } | Error::Deadline { .. }) => break,
+                    next => next.expect("no gap").expect("no end"),
+                };
                 let key = next.change.key;
                 let revision = next.change.revision;
                 let last = returned.insert(key.clone(), revision);
