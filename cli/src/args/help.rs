@@ -11,8 +11,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Key",
         &[
-            "put", "get", "stat", "share", "delete", "scan", "add", "touch", "watch", "history", "undo",
-            "uploads", "import", "export",
+            "put", "get", "stat", "share", "delete", "scan", "add", "touch", "watch", "feed", "history",
+            "undo", "uploads", "import", "export",
         ],
     ),
     ("Cluster", &["top", "stats", "du", "cluster", "group", "range", "bench", "support-bundle"]),

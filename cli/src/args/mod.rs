@@ -6,6 +6,7 @@ mod cluster;
 mod cold;
 mod disks;
 mod encryption;
+mod feeds;
 mod files;
 mod help;
 mod keys;
@@ -31,6 +32,7 @@ pub use cluster::{
 pub use cold::{Cold, ColdLocation, ColdUrl, CopiedValues};
 pub use disks::DiskAction;
 pub use encryption::KeyFileAction;
+pub use feeds::{FeedAction, RunFeed};
 pub use files::{
     Check, Find, Gc, InspectFilter, Inspected, NamedFile, NumberOrFile, OptionalDataDir, Recover, Repair,
     Report, Sst, VersionSelection, Vlog,
@@ -196,6 +198,9 @@ pub enum Command {
     Top(Top),
     /// Print each put and delete as it happens.
     Watch(WatchChanges),
+    /// Give each change to a command, also after days of its absence.
+    #[command(subcommand)]
+    Feed(FeedAction),
     /// List or abort the uploads of long values that are not finished.
     Uploads(Uploads),
     /// Store the files of a directory tree, with their paths as keys.

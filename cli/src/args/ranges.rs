@@ -41,6 +41,8 @@ pub enum GroupAction {
         no_wait: bool,
     },
     /// Remove a group that owns no keys.
+    ///
+    /// Its changes are lost with it. So this first waits for up to 60s (--timeout), until all feeds have passed the drain.
     Remove {
         /// Number of the group.
         #[arg(value_name = "N", value_parser = group)]

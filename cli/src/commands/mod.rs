@@ -13,6 +13,7 @@ mod cold;
 mod deleted;
 mod disks;
 mod export;
+mod feeds;
 mod find;
 mod get;
 mod histogram;
@@ -156,6 +157,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Top(args) => boxed(top::run(&args, context)).await,
         Command::Report(args) => report::run(&args, context),
         Command::Watch(args) => boxed(watch::run(args, context)).await,
+        Command::Feed(action) => boxed(feeds::run(action, context)).await,
         Command::Uploads(args) => boxed(uploads::run(&args, context)).await,
         Command::Import(args) => boxed(import::run(args, context)).await,
         Command::Export(args) => boxed(export::run(args, context)).await,

@@ -83,7 +83,7 @@ fn text_line(Change { key, revision, put }: &Change) -> String {
 }
 
 #[derive(Serialize)]
-struct JsonChange<'a> {
+pub(super) struct JsonChange<'a> {
     change: &'static str,
     key: Base64<'a>,
     revision: u64,
@@ -96,16 +96,22 @@ struct JsonChange<'a> {
     expires_at: Option<u64>,
 }
 
-fn json_line(Change { key, revision, put }: &Change, position: StorePosition) -> Result<String, Failure> {
-    let put = put.as_ref();
-    let line = serde_json::to_string(&JsonChange {
-        change: if put.is_some() { "put" } else { "delete" },
-        key: Base64(key),
-        revision: *revision,
-        position: position.to_string(),
-        value_bytes: put.map(|put| put.value_bytes),
-        value: put.and_then(|put| put.value.as_deref()).map(Base64),
-        expires_at: put.and_then(|put| put.expires_at),
-    });
+impl<'a> JsonChange<'a> {
+    pub(super) fn new(Change { key, revision, put }: &'a Change, position: String) -> Self {
+        let put = put.as_ref();
+        Self {
+            change: if put.is_some() { "put" } else { "delete" },
+            key: Base64(key),
+            revision: *revision,
+            position,
+            value_bytes: put.map(|put| put.value_bytes),
+            value: put.and_then(|put| put.value.as_deref()).map(Base64),
+            expires_at: put.and_then(|put| put.expires_at),
+        }
+    }
+}
+
+fn json_line(change: &Change, position: StorePosition) -> Result<String, Failure> {
+    let line = serde_json::to_string(&JsonChange::new(change, position.to_string()));
     line.map_err(|error| Failure::error(format!("cannot write a change as JSON: {error}")))
 }

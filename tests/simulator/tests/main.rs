@@ -18,6 +18,7 @@ mod damaged_keys;
 mod downloads;
 mod elections;
 mod expiry;
+mod feed_consumers;
 mod first_start;
 mod follower_reads;
 mod full_disk;

@@ -24,6 +24,7 @@ mod downloads;
 mod encryption;
 mod expiry;
 mod features;
+mod feeds;
 mod few_files;
 mod first_start;
 mod health;

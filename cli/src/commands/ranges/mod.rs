@@ -40,11 +40,14 @@ pub async fn group(action: GroupAction, context: &mut Context) -> Result<Exit, F
             format!("group {number} takes keys again"),
         ),
         GroupAction::Add { number, address, spread } => return add(number, address, spread, context).await,
-        GroupAction::Remove { number } => (
-            RangeCommand::RemoveGroup(number),
-            json!({ "removed": number }),
-            format!("removed group {number}: you can stop its nodes, and delete their data directories"),
-        ),
+        GroupAction::Remove { number } => {
+            super::feeds::wait_until_past(number, context).await?;
+            (
+                RangeCommand::RemoveGroup(number),
+                json!({ "removed": number }),
+                format!("removed group {number}: you can stop its nodes, and delete their data directories"),
+            )
+        }
     };
     change(command, &json, &text, context).await
 }

@@ -139,6 +139,12 @@ const NODE: &[&str] = &[
     "undo photos/2024/ --to 2023-11-14",
     "bucket set photos --keep-versions forever --object-lock",
     "bucket set photos --keep-versions 30d",
+    "feed add search --prefix fruit/ --user ann",
+    "feed list",
+    "feed run missing -- true",
+    "feed skip search",
+    "feed skip far --all",
+    "feed remove search",
     "completions bash",
 ];
 

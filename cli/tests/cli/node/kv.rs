@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket};
+use kv_api::feeds::{AdvanceReply, FeedQuery, FeedState, ListedFeed};
 use kv_api::kv::{KvRequest, KvResponse, ScanRequest, WriteReply, WriteRequest};
 use kv_api::listing::ListedKey;
 use kv_api::once::{KeyChange, OnceReply};
@@ -27,6 +28,12 @@ impl State {
             KvRequest::Versions { request } if request.list.prefix == "photos/" => {
                 return Some(KvResponse::Versions(Ok(two_versions_of_1970())));
             }
+            KvRequest::Feeds { query } if self.stores.is_empty() => {
+                return Some(KvResponse::Feeds(Ok(two_feeds(query))));
+            }
+            KvRequest::AddFeed { .. } => return Some(KvResponse::AddFeed(Ok(()))),
+            KvRequest::RemoveFeed { .. } => return Some(KvResponse::RemoveFeed(Ok(true))),
+            KvRequest::AdvanceFeed { .. } => return Some(KvResponse::AdvanceFeed(Ok(AdvanceReply::Done(9)))),
             KvRequest::OwnUser {} => return Some(KvResponse::OwnUser(Ok(None))),
             KvRequest::Buckets { name } => {
                 return Some(KvResponse::Buckets(Ok(self.list_buckets(name.as_ref()))));
@@ -167,6 +174,22 @@ fn two_changes(request: &WatchRequest) -> WatchPage {
     let change = |(revision, put)| Change { key: "fruit/apple".into(), revision, put };
     let changes = (after + 1..).zip(puts).map(change).collect();
     WatchPage { changes, through: after + 2, newest: after + 2, ..WatchPage::default() }
+}
+
+fn two_feeds(query: &FeedQuery) -> Vec<ListedFeed> {
+    let feed = |name: &str, seconds, state| ListedFeed {
+        name: name.into(),
+        prefix: "fruit/".into(),
+        user: Some("ann".into()),
+        position: "5".into(),
+        revision: 8,
+        behind: std::time::Duration::from_secs(seconds),
+        state,
+        rules: None,
+    };
+    let mut feeds = vec![feed("far", 10_800, FeedState::Gap), feed("search", 2, FeedState::Running)];
+    feeds.retain(|feed| !matches!(query, FeedQuery::Named(name) if *name != feed.name));
+    feeds
 }
 
 fn two_versions_of_1970() -> ObjectVersionsPage {

@@ -53,7 +53,10 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     use_keys_of_all_groups(third, &dir);
     assert_eq!(files::tree(&groups.dir.path().join("exported")), files::tree(&tree));
 
+    json(third, "feed add search --prefix photos/");
     json(third, "group drain 2");
+    run(third, "group remove 2 --timeout 1").fails_with_code(1, &["changes of group 2: search"]);
+    json(third, "feed skip search --all");
     json(third, "group remove 2");
     groups.cluster(2).kill_all();
     assert_eq!(json(groups.node(1), "ls photos/ --count")["keys"], 4);

@@ -1,0 +1,76 @@
+//! One run of the command of `feed run`.
+
+use std::io::{self, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
+
+use crate::args::RunFeed;
+use crate::exit::Failure;
+
+/// Time between SIGTERM and SIGKILL.
+const GRACE: Duration = Duration::from_secs(5);
+const GRACE_STEP: Duration = Duration::from_millis(10);
+
+/// A command in its own process group. If it still runs when this is dropped, the whole group is ended.
+struct RunningCommand(Child);
+
+/// Runs the command with this input. The inner error says how it has failed; the outer one, that it cannot run.
+pub(super) async fn run(args: &RunFeed, input: Vec<u8>) -> Result<Result<(), String>, Failure> {
+    let mut words = args.command.iter();
+    let program = words.next().cloned().unwrap_or_default();
+    let mut command = Command::new(&program);
+    command.args(words).stdin(Stdio::piped()).process_group(0);
+    match timeout(args.time_limit, run_to_end(command, input)).await {
+        Ok(Ok(status)) if status.success() => Ok(Ok(())),
+        Ok(Ok(status)) => Ok(Err(match status.code() {
+            Some(code) => format!("the command has ended with exit code {code}"),
+            None => format!("the command has ended with {status}"),
+        })),
+        Ok(Err(error)) => Err(Failure::error(format!("cannot run {}: {error}", program.display()))),
+        Err(_) => Ok(Err(format!(
+            "the command has not ended within {} (--time-limit)",
+            humantime::format_duration(args.time_limit)
+        ))),
+    }
+}
+
+async fn run_to_end(mut command: Command, input: Vec<u8>) -> io::Result<ExitStatus> {
+    let mut ended_children = signal(SignalKind::child())?;
+    let mut running = RunningCommand(command.spawn()?);
+    if let Some(mut pipe) = running.0.stdin.take() {
+        // The write fails or waits if the command does not read. Only the exit code counts.
+        std::thread::Builder::new().spawn(move || pipe.write_all(&input))?;
+    }
+    loop {
+        if let Some(status) = running.0.try_wait()? {
+            return Ok(status);
+        }
+        ended_children.recv().await;
+    }
+}
+
+impl Drop for RunningCommand {
+    /// Blocks only the thread of the command line. The feed reports from another one.
+    fn drop(&mut self) {
+        if !matches!(self.0.try_wait(), Ok(None)) {
+            return;
+        }
+        let group = Pid::from_child(&self.0);
+        let until = Instant::now() + GRACE;
+        // Signals fail if the group has ended meanwhile.
+        let _ = kill_process_group(group, Signal::TERM);
+        while matches!(self.0.try_wait(), Ok(None)) || test_kill_process_group(group).is_ok() {
+            if Instant::now() >= until {
+                let _ = kill_process_group(group, Signal::KILL);
+                break;
+            }
+            std::thread::sleep(GRACE_STEP);
+        }
+        let _ = self.0.wait();
+    }
+}

@@ -1,0 +1,178 @@
+//! `feed`: adds, lists, runs, skips and removes feeds.
+
+mod child;
+mod input;
+mod run;
+
+use std::time::Duration;
+
+use kv_api::disks::short_time;
+use kv_api::feeds::{FeedState, ListedFeed};
+use kv_api::ranges::GroupId;
+use kv_client::{Client, Error, FeedBacklog, FeedCalls, Scan};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::args::{FeedAction, Key};
+use crate::context::Context;
+use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::output::{Align, Base64, TextTable};
+use crate::progress::message;
+use crate::{groups, keys};
+
+/// Default time for which `group remove` waits for feeds.
+const REMOVAL_WAIT: Duration = Duration::from_secs(60);
+/// Pause between two of its looks at them.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
+
+/// Runs the command.
+///
+/// # Errors
+/// There is no such feed, the store refuses, or no node answers.
+pub async fn run(action: FeedAction, context: &mut Context) -> Result<Exit, Failure> {
+    let (json, text) = match action {
+        FeedAction::Add { name, prefix: Key(prefix), user } => {
+            add(&context.client()?, &name, &prefix, user.as_deref()).await?
+        }
+        FeedAction::List => return list(context).await,
+        FeedAction::Run(args) => return run::run(&args, context).await,
+        FeedAction::Skip { name, all } => skip(&context.client()?, &name, all).await?,
+        FeedAction::Remove { name } => {
+            if !FeedCalls::new(&context.client()?).remove(&name).await.map_err(failure_of_change)? {
+                return Err(no_such_feed(&name));
+            }
+            (json!({ "removed": name }), format!("removed the feed {name}"))
+        }
+    };
+    context.out.result(&json, &text)?;
+    Ok(Exit::Ok)
+}
+
+/// Waits until no feed can need the changes of a drained group.
+///
+/// # Errors
+/// A feed is still behind after `--timeout`, or no node answers.
+pub(super) async fn wait_until_past(group: GroupId, context: &Context) -> Result<(), Failure> {
+    let client = context.client()?;
+    let limit = context.global.timeout.unwrap_or(REMOVAL_WAIT);
+    let until = Instant::now() + limit;
+    let mut is_announced = false;
+    loop {
+        let mut behind = Vec::new();
+        for feed in FeedCalls::new(&client).list().await? {
+            let name = feed.name.clone();
+            if feed.state != FeedState::Gap && FeedBacklog::new(&client, feed).needs_former_owner().await? {
+                behind.push(name);
+            }
+        }
+        if behind.is_empty() {
+            return Ok(());
+        }
+        // The store itself refuses to remove a group with keys, or an unknown one.
+        let status = groups::status(&client).await?;
+        if status.groups.get(&group).is_none_or(|it| it.as_ref().is_ok_and(|it| !it.owned.is_empty())) {
+            return Ok(());
+        }
+        let why = format!("these feeds may still need the changes of group {group}: {}", behind.join(", "));
+        if Instant::now() >= until {
+            return Err(Failure::error(format!(
+                "{why}. Let their consumers catch up, or give the changes up with `kvadmin feed skip NAME --all`"
+            )));
+        }
+        if !std::mem::replace(&mut is_announced, true) {
+            message(&format!("{why}; waiting for up to {} s (--timeout)", limit.as_secs()));
+        }
+        sleep(REMOVAL_PAUSE).await;
+    }
+}
+
+async fn add(
+    client: &Client,
+    name: &str,
+    prefix: &[u8],
+    user: Option<&str>,
+) -> Result<(Value, String), Failure> {
+    let position = client.watch(Scan::prefix(prefix.to_vec()), None).store_position().await?;
+    FeedCalls::new(client).add(name, prefix, user, &position).await.map_err(failure_of_change)?;
+    let text = format!("added the feed {name}{}", keys::wildcard_hint(prefix));
+    Ok((json!({ "added": name, "position": position.to_string() }), text))
+}
+
+async fn list(context: &mut Context) -> Result<Exit, Failure> {
+    let feeds = FeedCalls::new(&context.client()?).list().await?;
+    if context.out.is_json() {
+        context.out.json(&json!({ "feeds": Vec::from_iter(feeds.iter().map(feed_json)) }))?;
+    } else if feeds.is_empty() {
+        message("there are no feeds: `kvadmin feed add` adds one");
+    } else {
+        let row = |feed: &ListedFeed| {
+            let user = feed.user.clone().unwrap_or("-".into());
+            let behind = short_time(feed.behind.as_secs());
+            vec![feed.name.clone(), keys::format(&feed.prefix), user, behind, feed.state.to_string()]
+        };
+        let columns = ["FEED", "PREFIX", "USER", "BEHIND", "STATE"].map(|heading| (heading, Align::Left));
+        let width = context.out.width().unwrap_or(usize::MAX);
+        context.out.line(&TextTable::lines(&columns, feeds.iter().map(row).collect(), width).join("\n"))?;
+    }
+    Ok(Exit::Ok)
+}
+
+fn feed_json(feed: &ListedFeed) -> Value {
+    let (state, failure) = match &feed.state {
+        FeedState::Running => ("running", None),
+        FeedState::Failing(why) => ("failing", Some(why)),
+        FeedState::Gap => ("gap", None),
+    };
+    json!({
+        "name": feed.name,
+        "prefix": Base64(&feed.prefix),
+        "user": feed.user,
+        "webhook": feed.rules.as_ref().map(|rules| &rules.webhook),
+        "position": feed.position,
+        "behind_seconds": feed.behind.as_secs(),
+        "state": state,
+        "failure": failure,
+    })
+}
+
+async fn skip(client: &Client, name: &str, skips_all: bool) -> Result<(Value, String), Failure> {
+    let feed = find(client, name).await?;
+    let state = feed.state.clone();
+    let backlog = FeedBacklog::new(client, feed);
+    if skips_all {
+        backlog.skip_all().await.map_err(failure_of_change)?;
+        return Ok((
+            json!({ "feed": name, "skipped": "all" }),
+            format!("the feed {name} continues from now"),
+        ));
+    }
+    let Some(change) = backlog.skip_failing().await.map_err(failure_of_change)? else {
+        return Err(Failure::error(format!(
+            "no single change of the feed {name} fails, so nothing was skipped; --all skips all its changes. Its state is {state}"
+        )));
+    };
+    let json =
+        json!({ "feed": name, "skipped": "one", "key": Base64(&change.key), "revision": change.revision });
+    Ok((json, format!("skipped revision {} of '{}'", change.revision, keys::format(&change.key))))
+}
+
+async fn find(client: &Client, name: &str) -> Result<ListedFeed, Failure> {
+    FeedCalls::new(client).get(name).await?.ok_or_else(|| no_such_feed(name))
+}
+
+fn no_such_feed(name: &str) -> Failure {
+    Failure::new(Exit::NotFound, format!("there is no feed {name}: see `kvadmin feed list`"))
+}
+
+fn failure_of_change(error: Error) -> Failure {
+    match error {
+        Error::Protocol { .. } => failure_of_new_call(error),
+        Error::Refused { .. } => {
+            Failure::error("the feed has changed meanwhile, so nothing was done: see `kvadmin feed list`")
+        }
+        Error::Compacted { .. } => {
+            Failure::error("the feed has a gap: only `kvadmin feed skip --all` passes it")
+        }
+        error => failure_with_advice(error, "see `kvadmin feed list`"),
+    }
+}
