@@ -232,7 +232,8 @@ pub fn fit_open_files(settings: &mut Settings, limit: u64) -> bool {
         0 => 0,
         disks => OPEN_OBJECTS + disks * FILES_PER_VALUE_DISK,
     };
-    let free = limit.saturating_sub(engine_files + cold_files);
+    let webhook_files = (settings.s3.webhooks.0.len() * kv_gateway::WEBHOOK_REQUESTS_MAX) as u64;
+    let free = limit.saturating_sub(engine_files + cold_files + webhook_files);
     let files_for = |clients: u32| {
         ConnectionLimits::of(clients as usize).sum() as u64 + u64::from(http_connections_max(clients))
     };

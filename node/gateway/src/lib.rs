@@ -7,6 +7,7 @@
 //! connection   accepts a request, limits its time and memory, and chooses the API
 //! native, s3   parse it, make the calls with a client from `clients`, and write the answer
 //! body, get    stream a value in and out, for both APIs
+//! webhooks     sends the events of buckets to their receivers
 //! ```
 
 mod body;
@@ -36,7 +37,7 @@ use self::s3::S3Api;
 #[cfg(fuzzing)]
 pub use self::s3::fuzzing;
 pub use self::web_rules::BrowserRules;
-pub use self::webhooks::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
+pub use self::webhooks::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookCounts, WebhookSender, WebhookTransport};
 
 /// State that all HTTP connections of a node share.
 pub struct Gateway {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use kv_api::feeds::{NAME_BYTES_MAX, check_name};
 use reqwest::Url;
 
 use super::settings::S3Settings;
@@ -11,7 +12,6 @@ use super::value::{Raw, SettingKind, SettingValue};
 
 /// Maximum number of webhooks. Each has connections of its own.
 const WEBHOOKS_MAX: usize = 32;
-const NAME_BYTES_MAX: usize = 64;
 
 /// A secret text for each webhook, by its name.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -21,14 +21,11 @@ impl std::str::FromStr for WebhookSecrets {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let is_name = |name: &str| {
-            let is_allowed = |c: char| c.is_ascii_alphanumeric() || ['-', '_', '.'].contains(&c);
-            (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed)
-        };
         let mut secrets = BTreeMap::new();
         let entries = text.split(|c: char| c == ',' || c.is_whitespace()).filter(|entry| !entry.is_empty());
         for (number, entry) in (1..).zip(entries) {
-            let parts = entry.split_once('=').filter(|(name, value)| is_name(name) && !value.is_empty());
+            let parts =
+                entry.split_once('=').filter(|(name, value)| check_name(name).is_ok() && !value.is_empty());
             let Some((name, value)) = parts else {
                 return Err(format!(
                     "entry {number} is not NAME=VALUE: a name has up to {NAME_BYTES_MAX} letters, digits, `-`, `_` \

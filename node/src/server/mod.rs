@@ -20,7 +20,7 @@ use kv_api::erased::spawn;
 use kv_api::transport::io::raise_backlog;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
-use kv_gateway::BrowserRules;
+use kv_gateway::{BrowserRules, WebhookSender};
 #[doc(hidden)]
 pub use kv_gateway::{Webhook, WebhookTransport};
 use kv_manifest::names::LOCK;
@@ -108,6 +108,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let health = NodeHealth {
         shared: node.shared.clone(),
         first_start: node.first_start.clone(),
+        webhooks: node.webhooks.clone(),
         connections: node.connections.clone(),
         http: http_slots.clone(),
         is_page_exempt,
@@ -274,6 +275,7 @@ pub fn announce(line: &str) {
 struct NodeHealth {
     shared: Arc<Shared>,
     first_start: FirstStart,
+    webhooks: Arc<WebhookSender>,
     /// Slots for connections of clients, operators and other nodes.
     connections: ListenerSlots,
     /// Slots for connections to the HTTP server.
@@ -352,6 +354,13 @@ impl HealthSource for NodeHealth {
             let help = "Expiry of the certificate for browsers, as a Unix timestamp in seconds.";
             metrics.gauge("kvnode_public_certificate_expiry_timestamp_seconds", help, expiry);
         }
+        let counts = self.webhooks.counts();
+        let accepted = Vec::from_iter(counts.iter().map(|(name, counts)| (name, counts.accepted)));
+        let help = "Events that a webhook has accepted from this node since start.";
+        metrics.by_label("kvnode_webhook_events_total", help, "counter", "webhook", &accepted);
+        let failed = Vec::from_iter(counts.iter().map(|(name, counts)| (name, counts.failed)));
+        let help = "Failed requests of this node to a webhook since start.";
+        metrics.by_label("kvnode_webhook_failures_total", help, "counter", "webhook", &failed);
         add_node_metrics(&self.shared, &mut metrics);
     }
 }

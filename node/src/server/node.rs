@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kv_api::blocking::run_blocking;
 use kv_api::erased::spawn;
 use kv_api::limits::REPLY_BYTES_MAX;
 use kv_api::transport::{
     Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
 };
-use kv_gateway::{Gateway, WebhookTransport};
+use kv_gateway::{Gateway, WebhookSender, WebhookTransport};
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
@@ -92,9 +93,10 @@ pub struct RunningNode {
     pub(super) shared: Arc<Shared>,
     pub(super) connections: ListenerSlots,
     pub(super) first_start: FirstStart,
+    pub(super) webhooks: Arc<WebhookSender>,
     stop: CancellationToken,
     serving: JoinHandle<()>,
-    /// Housekeeping, the verification of files, and the jobs for watchers, uploads, ranges and the first start.
+    /// Housekeeping, the verification of files, and the jobs for watchers, uploads, ranges, webhooks and the first start.
     background: Vec<JoinHandle<()>>,
     /// File system whose writes use the reserve when the disk is full.
     files: Arc<dyn Vfs>,
@@ -206,19 +208,35 @@ impl RunningNode {
         let shared = Shared::with_options(raft, store, limits, disk, rules, uploads, buckets);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
+        let ended = CancellationToken::new();
+        let host = service::gateway_host(shared.clone(), ended.clone());
+        let options = gateway_options(settings);
+        let gateway = Gateway::new(&options, host, address, world.dialer);
+        let webhooks = WebhookSender::new(&gateway, &options.webhooks, &world.webhooks);
         let serving = spawn(serve(
             acceptor,
             settings,
             shared.clone(),
             connections.clone(),
             stop.clone(),
-            address,
-            world.dialer,
+            gateway,
+            ended,
         ));
         let days = u32::try_from(settings.engine.scrub_days).unwrap_or(u32::MAX);
         let mut background = service::spawn_jobs(&shared, world.environment.clock, days, &world.on_fatal);
         background.push(spawn(first_start.clone().run(shared.clone())));
-        Ok(Self { shared, connections, first_start, stop, serving, background, files, dir: Arc::new(dir) })
+        background.push(spawn(stop.clone().run_until_cancelled_owned(webhooks.clone().run()).map(drop)));
+        Ok(Self {
+            shared,
+            connections,
+            first_start,
+            webhooks,
+            stop,
+            serving,
+            background,
+            files,
+            dir: Arc::new(dir),
+        })
     }
 
     /// Returns the Raft member and its engine.
@@ -323,15 +341,15 @@ fn members(settings: &Settings, address: &str) -> BTreeMap<u64, String> {
 }
 
 /// Accepts connections and answers requests until `stop` is cancelled. Then finishes the requests in
-/// progress. `address`: that of this node.
+/// progress. At its end, it cancels `ended`, and so the calls of the gateway.
 fn serve<A: Acceptor>(
     acceptor: A,
     settings: &Settings,
     shared: Arc<Shared>,
     connections: ListenerSlots,
     stop: CancellationToken,
-    address: String,
-    dialer: Arc<dyn Dialer>,
+    gateway: Arc<Gateway>,
+    ended: CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<A> {
     let mut listening = ListenOptions::new(shared.welcome(), service::offered_services(&shared));
     listening.services.extend(settings.web.enabled.then_some(Service::HTTP));
@@ -340,9 +358,7 @@ fn serve<A: Acceptor>(
     let mut clients = ServeOptions::new(settings.limits.request_bytes_max(), budget);
     clients.reply_bytes_max = REPLY_BYTES_MAX;
     let serving = Serving { clients, peers: peer::serve_options() };
-    let (ended, node) = (CancellationToken::new(), shared.clone());
-    let host = service::gateway_host(shared.clone(), ended.clone());
-    let gateway = Gateway::new(&gateway_options(settings), host, address, dialer);
+    let node = shared.clone();
     let answer = move |connection: Connection| match connection.service {
         Service::HTTP => gateway.clone().answer(connection),
         _ => service::answer(connection, serving.clone(), shared.clone()),

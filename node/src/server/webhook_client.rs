@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::blocking::run_blocking;
+use kv_api::transport::resolve;
 use kv_gateway::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
@@ -53,6 +55,18 @@ impl WebhookTransport for WebhookClient {
     }
 }
 
+/// The resolver of reqwest takes a thread for each lookup, from the pool that also serves reads and writes.
+struct RememberedNames;
+
+impl Resolve for RememberedNames {
+    fn resolve(&self, name: Name) -> Resolving {
+        // The port of the URL replaces the port 0.
+        Box::pin(
+            async move { Ok(Box::new(resolve(&format!("{}:0", name.as_str())).await?.into_iter()) as Addrs) },
+        )
+    }
+}
+
 /// Blocks while it reads the certificates of the system.
 fn build(is_secure: bool) -> Result<Client, String> {
     // Sets the cryptography for TLS. Fails only if it is already set.
@@ -62,6 +76,7 @@ fn build(is_secure: bool) -> Result<Client, String> {
     let builder = Client::builder()
         .redirect(Policy::none())
         .no_proxy()
+        .dns_resolver(RememberedNames)
         .http1_only()
         .pool_max_idle_per_host(WEBHOOK_REQUESTS_MAX)
         .pool_idle_timeout(IDLE_MAX)

@@ -40,6 +40,8 @@ pub use budget::{ByteBudget, ConnectionWatch, Permit};
 pub use client::{ClientTransport, ConnectionEnd, context};
 pub use io::{Acceptor, BoxIo, Dialer, Io, TcpDialer, TransferProgress};
 pub use listener::{ConnectionLimits, ListenOptions, ListenerSlots, listen, listen_as};
+#[doc(hidden)]
+pub use names::resolve;
 pub use preamble::{ConnectionRefusal, Hello, PreambleError, Service, Welcome};
 pub use reply::{ReplyMemory, StreamedValue};
 pub use server::{Connection, RefusedRequests, ServeOptions, release_request_memory, run_to_end, serve};

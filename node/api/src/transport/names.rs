@@ -23,14 +23,7 @@ static NAMES: LazyLock<Names> = LazyLock::new(Names::default);
 /// Connects to `address` (`host:port`). Tries the addresses of the host one after the other. The caller sets the time
 /// limit.
 pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
-    let found = match address.parse::<SocketAddr>() {
-        Ok(address) => vec![address],
-        Err(_) => {
-            let name = address.to_owned();
-            let look_up = async move { lookup_host(name).await.map(Iterator::collect) };
-            NAMES.find(address, look_up).await?
-        }
-    };
+    let found = resolve(address).await?;
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for (left, address) in (0..found.len()).rev().zip(found) {
         let connecting = TcpStream::connect(address);
@@ -44,6 +37,18 @@ pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
         }
     }
     Err(failure)
+}
+
+/// Returns the addresses of `address` (`host:port`). A name has one lookup at a time, so silent name servers hold few threads.
+///
+/// # Errors
+/// The name has never had an address.
+pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = address.parse() {
+        return Ok(vec![address]);
+    }
+    let name = address.to_owned();
+    NAMES.find(address, async move { lookup_host(name).await.map(Iterator::collect) }).await
 }
 
 /// Addresses, or the reason why there are none. `None`: the name servers have not answered yet.

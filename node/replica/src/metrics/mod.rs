@@ -77,7 +77,8 @@ impl<'a> Metrics<'a> {
     }
 
     /// Adds one metric with one line for each value of `label`.
-    pub(crate) fn by_label(
+    #[doc(hidden)]
+    pub fn by_label(
         &mut self,
         name: &str,
         help: &str,

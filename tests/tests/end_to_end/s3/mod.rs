@@ -2,6 +2,7 @@
 
 mod multipart;
 mod upload_faults;
+mod webhooks;
 
 use kv_client::{Batch, Ttl};
 use kv_tests::{Launch, NO_NODE, Node, Process, kvadmin_command};

@@ -43,7 +43,6 @@ pub(crate) struct ObjectEvent {
     time: u64,
 }
 
-#[expect(dead_code, reason = "the sender of webhooks follows")]
 impl ObjectEvent {
     /// Returns `None` for a change that has no event.
     pub(crate) fn of(changed: &FeedChange) -> Option<Self> {

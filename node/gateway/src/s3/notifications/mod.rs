@@ -10,6 +10,5 @@ mod event;
 mod listener;
 pub(super) mod rules;
 
-#[expect(unused_imports, reason = "the sender of webhooks follows")]
 pub(crate) use self::event::ObjectEvent;
 pub(super) use self::listener::{EVENTS, EventListeners, listen};
