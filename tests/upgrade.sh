@@ -16,6 +16,9 @@
 #
 # If the old programs keep versions, the clients also overwrite an object in such a bucket, and change the metadata of a
 # long one. Its versions share their parts.
+#
+# If the old programs lack feeds, `feed add` must fail while a node runs them. After the upgrade, a feed gets each put, although
+# a node loses its disk, and the old `kvadmin` can still watch.
 set -euo pipefail
 
 old=$(realpath "$1")
@@ -256,6 +259,31 @@ heal_chunked() {
     check_chunked "$1"
 }
 
+# check_no_feed LEADER: a cluster with an old node accepts no feed, and says why.
+check_no_feed() {
+    transfer "$1"
+    if "$new/kvadmin" feed add early --prefix new/ 2>"$dir/refusal"; then fail "leader $1 has added a feed beside an old node"; fi
+    grep -qi 'upgrade' "$dir/refusal" || fail "leader $1 refuses a feed without advice: $(cat "$dir/refusal")"
+}
+
+# check_feed FIRST REVISION: the feed has each put of new/FIRST and later keys, and so has the old watch after REVISION.
+check_feed() {
+    seq "$1" $(($(cat "$dir/new") - 1)) >"$dir/expected"
+    touch "$dir/fed"
+    "$new/kvadmin" feed run numbers --keys -- sh -c 'cat >>"$0"' "$dir/fed" 2>>"$dir/load.log" &
+    writers=($!)
+    wait_for has_fed_all
+    kill "${writers[0]}"
+    wait "${writers[0]}" || true
+    writers=()
+    if "$old/kvadmin" watch --help >/dev/null 2>&1; then
+        timeout 60 "$old/kvadmin" watch new/ --after "$2" --limit "$(wc -l <"$dir/expected")" | cut -f 3 | cut -d / -f 2 |
+            cmp - "$dir/expected" || fail "the old kvadmin has not watched each put"
+    fi
+    echo "a feed has all $(wc -l <"$dir/expected") puts: done after $SECONDS s"
+}
+has_fed_all() { sort -nu "$dir/fed" | cmp - "$dir/expected"; }
+
 # under_load COMMAND NODE ...: runs the command while clients of both versions write. The clients name this node last:
 # nodes of commit 9768bfed drop requests that arrive while they stop, and a client begins with the first address.
 under_load() {
@@ -302,6 +330,8 @@ for node in 1 2 3; do start "$node" "$old"; done
 wait_for is_healthy
 can_heal=false
 if "$old/kvadmin" scrub --help >/dev/null 2>&1; then can_heal=true; fi
+adds_feeds=true
+if "$old/kvadmin" feed --help >/dev/null 2>&1; then adds_feeds=false; fi
 has_versions=false
 if [[ $("$old/kvadmin" bucket set --help 2>&1) == *--keep-versions* ]]; then
     has_versions=true
@@ -317,6 +347,10 @@ for step in "1 $new" "2 $new" "2 $old" "1 $old" "3 $new" "1 $new" "2 $new"; do
     under_load replace "$node" "$to"
     check_members "node $node with $to"
     if [ "$node" = 3 ]; then
+        if $adds_feeds; then
+            check_no_feed 1
+            check_no_feed 3
+        fi
         put_chunked 3
         serve_chunked 1 3
         if $can_heal; then heal_chunked 1; fi
@@ -332,7 +366,11 @@ for step in "1 $new" "2 $new" "2 $old" "1 $old" "3 $new" "1 $new" "2 $new"; do
         check_members "hand-overs and transfers between the versions"
     fi
 done
+wait_for "$new/kvadmin" feed add numbers --prefix new/
+first_fed=$(cat "$dir/new")
+revision=$("$new/kvadmin" -o json put before-feed yes | jq -r .revision)
 under_load lose_disk 1 2
+check_feed "$first_fed" "$revision"
 
 # Each acknowledged write is there, on each node.
 for node in 1 2 3; do
