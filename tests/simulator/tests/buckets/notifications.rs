@@ -1,5 +1,8 @@
 //! The notification rules of a bucket, and listeners.
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use kv_api::buckets::BucketChange;
 use kv_client::UserRole;
 use kv_simulator::{SimulatedCluster, World, simulate};
@@ -7,6 +10,7 @@ use kv_tests::http::HttpConnection;
 use kv_tests::s3::S3Client;
 use kv_tests::wait;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::{change, tagging, writer};
 use crate::s3::node_with_bucket;
@@ -133,11 +137,10 @@ fn bucket_has_no_rules_beside_an_older_node() {
         let (_cluster, s3) = node_with_bucket(with_webhooks(&world, 3).outdated(3)).await;
         s3.send(PUT, &[], configuration(&queue(ARN, CREATED))).await.fails(503, "ServiceUnavailable");
         assert_eq!(queues(&s3).await, 0);
-        s3.ask("DELETE /shop").await.ok();
     });
 }
 
-/// Catches: an event for new tags; the ETag of a later write; a mirror that deletes an object along with an old version.
+/// Catches: an event for new tags; a mirror that deletes an object along with an old version.
 #[test]
 fn listener_gets_the_events_of_its_objects() {
     simulate(async |world| {
@@ -176,8 +179,29 @@ fn listener_gets_the_events_of_its_objects() {
     });
 }
 
+/// Catches: an event with the ETag of a later write.
+#[test]
+fn event_of_a_replaced_object_has_no_etag() {
+    simulate(async |world| {
+        let (_node, s3) = node_with_bucket(world.nodes(1)).await;
+        let mut listener = listen(&s3, "").await;
+        let puts = join_all((0..20).map(|bytes| s3.send("PUT /shop/a", &[], vec![0; bytes]))).await;
+        let mut replaced = 0;
+        for _ in &puts {
+            let object = next_record(&mut listener).await["s3"]["object"].take();
+            let put = &puts[object["size"].as_u64().unwrap() as usize];
+            if object["eTag"] == "" {
+                replaced += 1;
+            } else {
+                assert_eq!(Some(&*object["eTag"].to_string()), put.header("etag"));
+            }
+        }
+        assert!((1..20).contains(&replaced), "{replaced}");
+    });
+}
+
 /// Catches: a user who sees the names of other objects; listeners that take all connections, or keep their place after
-/// they have left; an end that a client takes for a regular one.
+/// they have left; an end that a client takes for a regular one; a listener that delays a stop.
 #[test]
 fn listeners_are_limited_by_rights_and_number() {
     simulate(async |world| {
@@ -193,9 +217,9 @@ fn listeners_are_limited_by_rights_and_number() {
         wait().until(async || s3.begin(LISTEN, 0).await.status().await, |status| *status == Some(200)).await;
         node.client().admin().remove_user("images").await.unwrap();
         s3.ask("PUT /shop/img/secret").await.ok();
-        assert_eq!(of_user.field("{\"Records\":[").await, None);
-        let mut last = listen(&s3, "").await;
-        node.terminate(1).await;
-        assert!(!last.rest().await.ends_with(b"0\r\n\r\n"));
+        let rest = String::from_utf8(of_user.rest().await).unwrap();
+        assert!(!rest.contains("secret") && !rest.ends_with("0\r\n\r\n"), "{rest:?}");
+        let _open = listen(&s3, "").await;
+        timeout(Duration::from_secs(4), node.terminate(1)).await.unwrap();
     });
 }
