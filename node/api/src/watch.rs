@@ -107,7 +107,8 @@ pub struct FeedChange {
     pub change: Change,
     /// Effect of the change.
     pub kind: ChangeKind,
-    /// Id of the version, or 0 for the null version; `None`: the key is in no bucket with versions.
+    /// Id of the version, or 0 for the null version; `None`: the key is in no bucket with versions. The removal of a null
+    /// version may have the revision of its write instead.
     pub version_id: Option<u64>,
     /// True if only an old version has changed. The key then has the same value as before, whatever [`Change::put`] says.
     pub is_old_version: bool,

@@ -9,6 +9,7 @@ use kv_client::{
     UserRole,
 };
 use kv_simulator::{SimulatedCluster, simulate};
+use kv_tests::wait;
 use tokio::time::sleep;
 
 use crate::ranges::Groups;
@@ -105,7 +106,9 @@ fn changes_come_from_files_after_a_crash() {
         node.kill(1);
         node.launch(1).await;
         assert!(node.metric(1, "kvnode_change_log_bytes") > 15_000.0 * 28.0);
-        assert!(node.metric(1, "kvnode_change_list_seconds") >= ABSENCE.as_secs_f64() - 1.0);
+        // The flusher reads the oldest file after the start.
+        let reach = async || node.metric(1, "kvnode_change_list_seconds");
+        wait().until(reach, |seconds| *seconds >= ABSENCE.as_secs_f64() - 1.0).await;
 
         let plain = client.resume_at(Scan::prefix("k/").limit(2), &position);
         assert_eq!(plain.map_ok(|change| change.revision).try_collect().await, Ok(vec![first, second]));

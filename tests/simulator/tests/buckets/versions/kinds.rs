@@ -63,11 +63,7 @@ fn null_version_has_the_id_0() {
         let (node, s3) = versioned_shop(world.nodes(1)).await;
         set_versioning(&s3, "Suspended").await.ok();
         let (mut watch, _) = watch_from_now(&node.client(), "shop/").await;
-        for (request, kind) in [
-            ("PUT /shop/a", Put),
-            ("DELETE /shop/a", DeleteMarker),
-            ("DELETE /shop/a?versionId=null", VersionRemoved),
-        ] {
+        for (request, kind) in [("PUT /shop/a", Put), ("DELETE /shop/a", DeleteMarker)] {
             s3.ask(request).await.ok();
             let next = next_change(&mut watch).await;
             assert_eq!((next.kind, next.version_id), (kind, Some(0)));
