@@ -292,6 +292,36 @@ tests:
               summary: "kvnode: no backup to target 5d1c0e7a has succeeded for 1d 12h 6m 0s."
               runbook_url: docs/runbook.md#kvnodebackuplate
 
+  # Instance b is a deposed leader, which still has the feed "idle".
+  - name: KvnodeFeed fires for a gap, and after 15 minutes of lag
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_feed_lag_seconds{job="kvnode",instance="a",feed="dead"}', values: '0+60x20'}
+      - {series: 'kvnode_feed_gap{job="kvnode",instance="a",feed="dead"}', values: '0x20'}
+      - {series: 'kvnode_feed_lag_seconds{job="kvnode",instance="a",feed="lost"}', values: '0+60x20'}
+      - {series: 'kvnode_feed_gap{job="kvnode",instance="a",feed="lost"}', values: '1x20'}
+      - {series: 'kvnode_feed_lag_seconds{job="kvnode",instance="a",feed="idle"}', values: '5x20'}
+      - {series: 'kvnode_feed_lag_seconds{job="kvnode",instance="b",feed="idle"}', values: '0+60x20'}
+    alert_rule_test:
+      - alertname: KvnodeFeed
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvnode, feed: lost}
+            exp_annotations:
+              summary: "kvnode: the feed lost is over 15 minutes behind, or has lost changes."
+              runbook_url: docs/runbook.md#kvnodefeed
+      - alertname: KvnodeFeed
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvnode, feed: dead}
+            exp_annotations:
+              summary: "kvnode: the feed dead is over 15 minutes behind, or has lost changes."
+              runbook_url: docs/runbook.md#kvnodefeed
+          - exp_labels: {severity: critical, job: kvnode, feed: lost}
+            exp_annotations:
+              summary: "kvnode: the feed lost is over 15 minutes behind, or has lost changes."
+              runbook_url: docs/runbook.md#kvnodefeed
+
   - name: KvnodeRestarts fires on the third restart within an hour
     interval: 1m
     input_series:

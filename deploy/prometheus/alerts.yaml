@@ -257,6 +257,15 @@ groups:
           summary: "{{ $labels.job }}: no backup to target {{ $labels.target }} has succeeded for {{ $value | humanizeDuration }}."
           runbook_url: docs/runbook.md#kvnodebackuplate
 
+      # Only the leader of group 1 has these series. The lowest value counts, because a deposed leader has old ones.
+      - alert: KvnodeFeed
+        expr: min by (job, feed) (kvnode_feed_lag_seconds) > 900 or min by (job, feed) (kvnode_feed_gap) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the feed {{ $labels.feed }} is over 15 minutes behind, or has lost changes."
+          runbook_url: docs/runbook.md#kvnodefeed
+
       - alert: KvnodeTokensDiffer
         expr: kvnode_tokens_required < on (job) group_left () max by (job) (kvnode_tokens_required)
         for: 15m

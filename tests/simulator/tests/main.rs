@@ -19,6 +19,7 @@ mod downloads;
 mod elections;
 mod expiry;
 mod feed_consumers;
+mod feed_records;
 mod first_start;
 mod follower_reads;
 mod full_disk;

@@ -354,6 +354,19 @@ fn stopped_backups(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeBackupLate", nodes: vec![], minutes: 5, seen: vec![before, now] }]
 }
 
+/// A feed has had no consumer for 16 minutes.
+fn dead_consumer(dir: &Path) -> Vec<Case> {
+    let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("feed"));
+    let node = launch().start();
+    node.kvadmin(["feed", "add", "search", "--prefix", "shop/"]).expect_code(0);
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    node.terminate().expect_code(0);
+    let node = launch().env("KV_TESTS_BOOT", "2").env("KV_TESTS_CLOCK", "960").start();
+    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_feed_lag_seconds") > 900.0);
+    node.terminate().expect_code(0);
+    vec![Case { alert: "KvnodeFeed", nodes: vec![], minutes: 1, seen: vec![before, now] }]
+}
+
 /// The machine of a node was off for 40 days, or its clock is wrong.
 fn clock(dir: &Path) -> Vec<Case> {
     let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("clock"));
@@ -624,6 +637,11 @@ fn alerts_about_disks_fire() {
 #[test]
 fn alerts_about_backups_fire() {
     assert_alerts_fire(stopped_backups);
+}
+
+#[test]
+fn alerts_about_feeds_fire() {
+    assert_alerts_fire(dead_consumer);
 }
 
 #[test]

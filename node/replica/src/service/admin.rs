@@ -167,8 +167,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         if !call.covers(b"") {
             withhold_from_problems(&mut of_members);
         }
-        // The other notes matter most while the disk cannot be read.
-        let of_feeds = Box::pin(super::feeds::notices(&call)).await.unwrap_or_default();
+        let of_feeds = Box::pin(super::feeds::notices(&call)).await;
         Ok([of_members, call.buckets.notices(&call).await, of_backups, of_feeds].concat())
     }
 

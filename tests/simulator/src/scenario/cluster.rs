@@ -251,6 +251,13 @@ impl SimulatedCluster {
         page
     }
 
+    /// Returns the feeds whose events a running node must send.
+    #[must_use]
+    pub fn webhook_feeds(&self, id: Host) -> Vec<kv_api::feeds::WebhookFeed> {
+        let node = self.machines.running().lock().get(&id).cloned().expect("a running node");
+        kvnode::service::gateway_host(node, Default::default()).webhook_feeds().borrow().clone()
+    }
+
     /// Returns the disk of a node, to fill, copy or damage it.
     pub fn disk(&mut self, id: Host) -> &Disk {
         self.machines.disk(id)

@@ -9,6 +9,7 @@ use kv_api::backups::{BackupEvent, BackupOutcome, CreatedBackup};
 use kv_api::buckets::{BucketChange, BucketEdit, LifecycleRule, ObjectLabels};
 use kv_api::disks::DiskChange;
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
+use kv_api::feeds::{FeedProgress, FeedQuery, FeedState, NotificationRule, WebhookRules};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
     PreviewRequest, ScanRequest, WriteOp, WriteRequest,
@@ -68,7 +69,7 @@ impl AnyCall for KvRequest {
             p.upload_of(key)
         };
         let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
-        match p.below(63) {
+        match p.below(68) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
@@ -152,6 +153,7 @@ impl AnyCall for KvRequest {
             }
             36 => Self::OwnUser {},
             37..45 => super::versions::request(p),
+            63..68 => feed_request(p),
             _ => Self::WriteOnce { request: once(p) },
         }
     }
@@ -198,6 +200,9 @@ impl AnyCall for KvRequest {
             KvResponse::WriteOnce(Ok(OnceReply::Refused { op: 1, .. })) if changes.len() == 1 => {
                 p.uploads.remove(changes[0].key());
             }
+            KvResponse::Feeds(Ok(feeds)) => {
+                p.revisions.extend(feeds.iter().map(|feed| (feed.name.clone().into(), feed.revision)));
+            }
             KvResponse::WriteOnce(Ok(OnceReply::Dead(grant))) => p.grant = *grant,
             KvResponse::Scan(Ok(page)) | KvResponse::Preview(Ok(page)) | KvResponse::Reverse(Ok(page)) => {
                 page.next.iter().for_each(|cursor| p.cursor = cursor.clone());
@@ -205,6 +210,39 @@ impl AnyCall for KvRequest {
             _ => {}
         }
         true
+    }
+}
+
+/// The node has no webhooks, so it calls no address.
+fn feed_request(p: &mut ArgumentPools) -> KvRequest {
+    let text = |p: &mut ArgumentPools, usual: &str| {
+        p.rarely(10, |p| String::from_utf8_lossy(&p.key()).into()).unwrap_or_else(|| usual.to_owned())
+    };
+    let name = text(p, "feed");
+    let position = format!("{}{}", p.revision(), text(p, ""));
+    match p.below(12) {
+        0..4 => {
+            let query = p.pick(&[FeedQuery::All, FeedQuery::Named(name), FeedQuery::OfBucket("k".into())]);
+            KvRequest::Feeds { query }
+        }
+        4..6 => {
+            KvRequest::AddFeed { name, prefix: p.range().0, user: p.rarely(8, |p| text(p, "app")), position }
+        }
+        6 => KvRequest::RemoveFeed { name: if p.one_in(4) { name } else { "s3:k:hook".into() } },
+        7 => {
+            let webhook = |p: &mut ArgumentPools| WebhookRules {
+                webhook: text(p, "hook"),
+                rules: p.list(|p| NotificationRule { suffix: text(p, ""), ..NotificationRule::default() }),
+            };
+            KvRequest::SetNotifications { bucket: text(p, "k"), webhooks: p.list(webhook), position }
+        }
+        _ => {
+            let state = [FeedState::Running, FeedState::Failing(text(p, "why")), FeedState::Gap];
+            let age = std::time::Duration::from_secs(p.mostly(1));
+            let progress = FeedProgress { position, age, state: p.pick(&state) };
+            let revision = p.revisions.get(name.as_bytes()).copied().unwrap_or_default();
+            KvRequest::AdvanceFeed { name, revision, consumer: [u8::from(p.one_in(8)); 16], progress }
+        }
     }
 }
 

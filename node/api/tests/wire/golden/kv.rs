@@ -21,6 +21,7 @@ pub fn samples() -> Vec<Sample> {
         .chain(super::versions::of_kv())
         .chain(super::rights::of_kv())
         .chain(super::buckets::sizes())
+        .chain(super::feeds::of_kv())
         .collect()
 }
 

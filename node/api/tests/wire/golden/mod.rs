@@ -9,6 +9,7 @@
 
 mod admin;
 mod buckets;
+mod feeds;
 mod frames;
 mod kv;
 mod preamble;

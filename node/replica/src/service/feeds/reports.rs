@@ -1,8 +1,11 @@
 //! The state of feeds as operators see it. The store measures the lag, so a dead consumer shows, too.
 
+use std::time::Duration;
+
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::feeds::{BEHIND_AFTER, FeedRecord, FeedState};
+use tokio::time::timeout;
 
 use super::table::{self, StoredFeed};
 use super::{now, webhooks};
@@ -10,6 +13,9 @@ use crate::metrics::Metrics;
 use crate::raft::features::FEEDS;
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
+
+/// Maximum time for which the notes wait for the disk.
+const READ_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Returns the stored state, unless the store knows more. A sender without a user cannot report its own failure.
 pub(super) async fn state_of(call: &ClientCall, feed: &StoredFeed) -> Result<FeedState, KvError> {
@@ -27,7 +33,12 @@ pub(super) async fn state_of(call: &ClientCall, feed: &StoredFeed) -> Result<Fee
 
 /// Returns a note for each feed that has a gap or is behind, if the caller may read its prefix. A follower knows only the
 /// stored lag, which is some minutes too high for an idle feed.
-pub(in crate::service) async fn notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
+pub(in crate::service) async fn notices(call: &ClientCall) -> Vec<Problem> {
+    // The other notes matter most while the disk fails or hangs.
+    timeout(READ_TIME_MAX, read_notices(call)).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
     let mut notices = Vec::new();
     if !call.raft.has_feature(FEEDS) {
         return Ok(notices);
