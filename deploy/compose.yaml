@@ -19,6 +19,9 @@ services:
       # With true, this key can neither remove versions nor change the settings of buckets.
       KVNODE_S3_OBJECTS_ONLY: ${KVNODE_S3_OBJECTS_ONLY:-false}
       KVNODE_S3_BUCKETS: ${KVNODE_S3_BUCKETS:-shop}
+      # Receivers of bucket notifications, such as thumbs=http://app:8080/uploaded: see docs/notifications.md.
+      KVNODE_S3_WEBHOOKS: ${KVNODE_S3_WEBHOOKS:-}
+      KVNODE_S3_WEBHOOK_TOKENS: ${KVNODE_S3_WEBHOOK_TOKENS:-}
       # Names that requests without a signature may use, such as reads of a public bucket.
       KVNODE_WEB_HOSTS: kvnode
     ports:

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crc_fast::{CrcAlgorithm, checksum};
 use futures::StreamExt as _;
 use futures::stream::FuturesOrdered;
 use kv_api::feeds::{NotificationRule, WebhookFeed};
@@ -135,9 +135,8 @@ impl FeedDelivery {
     }
 }
 
-/// The hash has fixed keys, so that a simulation is reproducible.
 fn lane_of(change: &FeedChange) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(&change.change.key) % LANES
+    checksum(CrcAlgorithm::Crc32IsoHdlc, &change.change.key) % LANES
 }
 
 async fn back_off(pause: &mut Duration) {

@@ -10,6 +10,7 @@ mod quotas;
 mod sizes;
 mod tags;
 mod versions;
+mod webhooks;
 
 use kv_api::buckets::BucketChange;
 use kv_client::{BucketCalls, Client, Error, User, UserRole};

@@ -196,8 +196,10 @@ async fn bad_receivers_delay_only_their_own_events() {
     assert_eq!(events(&redirecting)[..2], [events(&endless)[0].clone(), events(&endless)[0].clone()]);
     assert!(events(&elsewhere).is_empty());
     assert_eq!(silent.keys(1).await, ["a"]);
-    listed(&node, "failing: the receiver answers with status 307").await;
-    let list = listed(&node, "failing: no answer: ").await;
+    listed(&node, "the receiver answers with status 307").await;
+    node.kvadmin(["feed", "skip", "s3:shop:redirecting"]).expect_code(0);
+    wait().until(async || events(&redirecting).pop(), |last| last.as_ref() == events(&endless).get(1)).await;
+    let list = listed(&node, "no answer: ").await;
     let shown = [list, node.http_get("/metrics").1, node.terminate().stderr].concat();
     assert!(!shown.contains("secret-"), "{shown}");
 }
@@ -250,7 +252,7 @@ async fn events_wait_for_a_leader_that_knows_their_webhook() {
 
     cluster.make_leader(2).await;
     put(&s3, "late").await;
-    listed(node, "failing: node 2 has no webhook thumbs").await;
+    listed(node, "node 2 has no webhook thumbs").await;
     receiver.arrivals.lock().clear();
     is_back.store(true, Ordering::Relaxed);
     cluster.make_leader(1).await;
