@@ -318,7 +318,7 @@ fn watchers_and_locks_stay_exact_under_faults() {
 #[test]
 fn feeds_and_webhooks_miss_no_change() {
     let totals = count_events(seeds_or(1..3), "--feeds");
-    for event in ["transfers", "repeated_changes", "repeated_events", "failed_events"] {
+    for event in ["repeated_changes", "repeated_events", "failed_events"] {
         assert!(totals.get(event).is_some_and(|count| *count > 0), "no seed has {event}: {totals:?}");
     }
 }

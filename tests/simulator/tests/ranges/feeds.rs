@@ -8,7 +8,7 @@ use kv_api::feeds::FeedState;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::{Client, Error, FeedCalls, Scan};
 use kv_simulator::{ReceiverMood, SimulatedCluster, SimulatedReceiver, World, simulate};
-use kv_tests::{noise, wait};
+use kv_tests::{IDS, noise, wait};
 
 use super::Groups;
 
@@ -79,23 +79,24 @@ fn restored_second_group_gives_a_gap() {
 #[test]
 fn feeds_wait_for_the_only_node_with_their_changes() {
     simulate(async |world| {
-        let mut cluster =
-            with_webhook(world.nodes(3)).setting("raft.retained_log_bytes", "64KiB").start().await;
+        let mut cluster = with_webhook(world.nodes(3))
+            .setting("raft.retained_log_bytes", "64KiB")
+            .setting("engine.log_flush_bytes", "128KiB")
+            .setting("engine.segment_bytes_min", "64KiB")
+            .setting("engine.segment_bytes_max", "64KiB")
+            .start()
+            .await;
         let client = cluster.client().with_deadline(Duration::from_secs(60));
         client.put("shop/", "").await.unwrap();
         add_feeds(&cluster).await;
         cluster.receiver().set_mood(ReceiverMood::Away);
         let revision = client.put("shop/a", "").await.unwrap();
         let index = cluster.status_of(cluster.leader().await).applied;
-        for seed in 0..3 {
-            client.put("filler", noise(seed, 100_000)).await.unwrap();
-        }
-        for id in cluster.ids() {
-            cluster.store(id).flush().unwrap();
-        }
-        for id in cluster.ids() {
-            cluster.wait_for_purge(id, index + 1).await;
-        }
+        let fill = async || {
+            client.put("filler", noise(1, 60_000)).await.unwrap();
+            IDS.map(|id| cluster.status_of(id).first_log).min().unwrap()
+        };
+        wait().until(fill, |first_log| *first_log > index).await;
         cluster.replace_disk(1).await;
         cluster.replace_disk(2).await;
         cluster.kill(3);

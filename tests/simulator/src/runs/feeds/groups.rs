@@ -1,9 +1,11 @@
 //! Two groups, their faults, and the moves between them.
 
+use std::time::Duration;
+
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, RangeCommand};
 use kv_client::Client;
 use kv_tests::ranges::StoreOperator;
-use kv_tests::wait;
+use kv_tests::{noise, wait};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -19,6 +21,8 @@ use crate::{check, operator};
 const SECOND_GROUP: GroupId = FIRST_GROUP + 1;
 /// Number that is added to the machines of the second group.
 const SECOND_HOSTS: Host = 100;
+/// Start of a key of each group, which ends with its number. Its values fill the log.
+const FILLER: &str = "filler/";
 const MOVES_PER_ROUND: usize = 4;
 
 /// Fault of a round.
@@ -51,8 +55,6 @@ impl FailingGroups {
             let nodes = cluster.nodes();
             cluster.receiver = receiver.clone();
             cluster.settings.set(&nodes, "s3.webhooks", format!("{WEBHOOK}={}", SimulatedReceiver::URL));
-            // A node with an empty disk needs a transfer also in the first round.
-            cluster.settings.set(&nodes, "raft.retained_log_bytes", "64KiB");
             if seed % 4 >= 2 {
                 cluster.settings.set(&nodes, "engine.change_list_bytes", "1KiB");
             }
@@ -69,14 +71,10 @@ impl FailingGroups {
             .expect("a group");
         operator.change(RangeCommand::Pause(true)).await;
         operator.allow(PREFIX, 1).await;
+        operator.allow(FILLER, 0).await;
+        operator.move_to(KeySpan::prefix(format!("{FILLER}{SECOND_GROUP}").as_bytes()), SECOND_GROUP).await;
         let owners = [FIRST_GROUP; FOLDERS.len()];
         Self { clusters, operator, owners, rng: Rng::new(seed, "faults"), checking }
-    }
-
-    /// Returns the address of a node.
-    pub fn address(&self) -> String {
-        let [first, _] = &self.clusters;
-        first.address(first.leader())
     }
 
     /// Runs all rounds, each with a fault during its first move. Returns the number of moves.
@@ -85,6 +83,10 @@ impl FailingGroups {
         let mut moves = 0;
         while !blows.is_empty() {
             let blow = blows.swap_remove(self.rng.range(0..blows.len() as u64) as usize);
+            let group = if self.rng.one_in(2) { FIRST_GROUP } else { SECOND_GROUP };
+            if matches!(blow, Blow::Transfer) {
+                self.purge_log(group).await;
+            }
             for number in 0..MOVES_PER_ROUND {
                 let (span, target) = self.next_move();
                 if number == 0 {
@@ -92,7 +94,7 @@ impl FailingGroups {
                         self.operator.admin().change_ranges(RangeCommand::Move(span.clone(), target)).await;
                     note!("{blow:?} during the move of {span} to group {target}: {begun:?}");
                     sleep(self.rng.millis(0..100)).await;
-                    self.strike(blow).await;
+                    self.strike(blow, group).await;
                 }
                 self.operator.move_to(span, target).await;
                 moves += 1;
@@ -100,6 +102,20 @@ impl FailingGroups {
             }
         }
         moves
+    }
+
+    /// Writes until no node of a group has its present entries in the log.
+    async fn purge_log(&self, group: GroupId) {
+        let cluster = self.clusters.get(usize::from(group - FIRST_GROUP)).expect("a group");
+        let statuses =
+            || Vec::from_iter(cluster.running().lock().values().map(|node| node.raft.own_status()));
+        let applied = statuses().iter().map(|status| status.applied).max();
+        let fill = async || {
+            self.operator.put(format!("{FILLER}{group}"), noise(1, 60_000)).await.expect("a put");
+            sleep(Duration::from_millis(50)).await;
+            statuses().iter().map(|status| status.first_log).min()
+        };
+        wait().until(fill, |first_log| *first_log > applied).await;
     }
 
     /// Chooses a folder, and the group that lacks it.
@@ -111,9 +127,9 @@ impl FailingGroups {
     }
 
     /// Injects a fault, waits, and repairs everything.
-    async fn strike(&mut self, blow: Blow) {
+    async fn strike(&mut self, blow: Blow, group: GroupId) {
         let rng = &self.rng;
-        let victim = self.clusters.get_mut(rng.range(0..2) as usize).expect("a group");
+        let victim = self.clusters.get_mut(usize::from(group - FIRST_GROUP)).expect("a group");
         match blow {
             Blow::AllNodes => {
                 for cluster in &mut self.clusters {
@@ -157,6 +173,7 @@ impl FailingGroups {
             transfers += disks.values().map(check::installs).sum::<usize>();
             check::assert_same_contents(disks);
         }
+        assert!(transfers > 0, "the emptied node has needed no transfer");
         transfers
     }
 }

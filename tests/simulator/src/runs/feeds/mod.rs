@@ -11,15 +11,12 @@ mod consumer;
 mod groups;
 mod writes;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::buckets::BucketChange;
-use kv_api::feeds::FeedState;
+use kv_api::feeds::{FeedState, NotificationRule, WebhookRules};
 use kv_client::{BucketCalls, ChangeKind, Client, FeedCalls};
-use kv_tests::http::HttpClient;
-use kv_tests::s3::S3Client;
 use kv_tests::wait;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -39,13 +36,10 @@ const PREFIX: &str = "shop/";
 /// Units that move.
 const FOLDERS: [&str; 3] = ["shop/a/", "shop/b/", "shop/c/"];
 const WEBHOOK: &str = "thumbs";
-const RULES: &str = "<NotificationConfiguration><QueueConfiguration><Queue>arn:minio:sqs::thumbs:webhook</Queue>\
-    <Event>s3:ObjectCreated:*</Event><Event>s3:ObjectRemoved:*</Event></QueueConfiguration></NotificationConfiguration>";
 
 const WRITERS: [Host; 2] = [11, 12];
 const CONSUMER: Host = 13;
 const OPERATOR: Host = 20;
-const BROWSER: Host = 21;
 
 /// Runs the scenario.
 pub async fn follow_under_faults(seed: u64) {
@@ -63,8 +57,10 @@ pub async fn follow_under_faults(seed: u64) {
     let reader = once::client(seed, &net, CONSUMER);
     let absent = SimulatedConsumer::add(&reader, "absent").await;
     let present = SimulatedConsumer::add(&reader, "present").await;
-    let http = HttpClient::new(&groups.address()).through(Arc::new(net.start_machine(BROWSER)));
-    S3Client::from(http).send(&format!("PUT /{BUCKET}?notification"), &[], RULES).await.ok();
+    let events = vec!["s3:ObjectCreated:*".into(), "s3:ObjectRemoved:*".into()];
+    let rules = vec![NotificationRule { events, ..NotificationRule::default() }];
+    let webhooks = vec![WebhookRules { webhook: WEBHOOK.into(), rules }];
+    FeedCalls::new(&client).set_notifications(BUCKET, webhooks).await.expect("a webhook");
 
     let writes = AcknowledgedWrites::new(has_versions);
     let end = CancellationToken::new();
