@@ -40,6 +40,7 @@ fn an_invalid_setting_is_refused_with_its_name() {
         ("idle_after", |o| o.idle_after = Duration::MAX),
         ("erase_within", |o| o.erase_within = Some(Duration::ZERO)),
         ("erase_within", |o| o.erase_within = Some(Duration::MAX)),
+        ("change_log_age", |o| o.change_log_age = Duration::MAX),
         ("manifest_history_age", |o| o.manifest_history_age = Some(Duration::MAX)),
         ("manifest_history_percent", |o| o.manifest_history_percent = 0),
         ("manifest_history_percent", |o| o.manifest_history_percent = 101),

@@ -1,5 +1,7 @@
 //! Blocks of the files of changes. `docs/dev/format/changes.md` has the bytes.
 
+use std::ops::Range;
+
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::key::Seq;
@@ -24,8 +26,8 @@ pub(super) struct FoundBlock {
     pub block: LoggedBlock,
     /// Wall clock at the append.
     pub written_ms: u64,
-    /// Offset after its padding.
-    pub end: u64,
+    /// Location in the file, with its padding.
+    pub bytes: Range<u64>,
 }
 
 impl LoggedBlock {
@@ -52,7 +54,7 @@ pub(super) fn intact_blocks(file: &Bytes, incarnation: u64) -> Vec<FoundBlock> {
     let mut offset = 0;
     while offset < file.len() {
         let block = block_at(file, offset, incarnation);
-        offset = block.as_ref().map_or(offset + ALIGNMENT, |block| block.end as usize);
+        offset = block.as_ref().map_or(offset + ALIGNMENT, |block| block.bytes.end as usize);
         found.extend(block);
     }
     found
@@ -70,6 +72,6 @@ fn block_at(file: &Bytes, offset: usize, incarnation: u64) -> Option<FoundBlock>
     (owner == incarnation && crc32fast::hash(covered).to_le_bytes() == *crc).then_some(FoundBlock {
         block,
         written_ms,
-        end,
+        bytes: offset as u64..end,
     })
 }

@@ -27,7 +27,7 @@ pub(super) type FileLengths = BTreeMap<Seq, u64>;
 
 /// The directory with the files, and their owner.
 #[derive(Clone, Debug)]
-pub(super) struct ChangeDirectory {
+pub(crate) struct ChangeDirectory {
     pub vfs: Arc<dyn Vfs>,
     pub dir: PathBuf,
     pub incarnation: u64,
@@ -48,6 +48,21 @@ impl ChangeDirectory {
         let read = file.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
         Ok(intact_blocks(&bytes.into(), self.incarnation))
+    }
+
+    /// Returns the names of the files that cannot be read completely. The end of the newest one may be torn by a crash, and
+    /// does not count.
+    pub(crate) fn damaged_files(&self) -> io::Result<Vec<String>> {
+        let listed = self.vfs.list(&self.dir)?.into_iter().filter(|entry| !entry.is_dir);
+        let lengths: FileLengths =
+            listed.filter_map(|entry| Some((names::changes_start(&entry.name)?, entry.len))).collect();
+        let is_damaged = |(file, length): &(&Seq, &u64)| {
+            let Ok(blocks) = self.read(**file, **length) else { return true };
+            let end =
+                blocks.iter().try_fold(0, |end, found| (found.bytes.start == end).then_some(found.bytes.end));
+            end.is_none_or(|end| end < **length && lengths.keys().next_back() != Some(file))
+        };
+        Ok(lengths.iter().filter(is_damaged).map(|(file, _)| names::changes_name(*file)).collect())
     }
 
     fn remove(&self, file: Seq) -> io::Result<()> {
@@ -134,12 +149,12 @@ impl ChangeFiles {
                 self.unrecovered = None;
                 return Ok(());
             };
-            if last.end < length {
+            if last.bytes.end < length {
                 let opened = vfs.open(&self.directory.path(file), IoMode::Buffered)?;
-                opened.set_len(last.end)?;
+                opened.set_len(last.bytes.end)?;
                 sync(&*opened)?;
             }
-            self.lengths.insert(file, last.end);
+            self.lengths.insert(file, last.bytes.end);
         }
         self.unrecovered = None;
         Ok(())

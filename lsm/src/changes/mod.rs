@@ -10,7 +10,7 @@
 //! 3. A start removes the blocks after the flushed position, so the files have only changes of this history.
 
 mod block;
-mod files;
+pub(crate) mod files;
 pub(crate) mod list;
 pub(crate) mod log;
 pub(crate) mod of_entry;

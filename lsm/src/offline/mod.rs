@@ -43,6 +43,7 @@ pub use replayed::{OfflinePieces, ReplayedDirectory, SessionsSummary, ownership_
 pub use stopped::StoppedStore;
 pub use values::DistinctValues;
 
+use crate::changes::files::ChangeDirectory;
 pub use crate::error::OF_KEY;
 use crate::error::{StoreError, names_missing_object, without_key};
 use crate::gc::parts::CountedParts;
@@ -212,6 +213,14 @@ impl DirectoryCheck<'_> {
             ));
         }
         let orphans = self.check_directory(manifest)?;
+        let incarnation = state.identity.incarnation;
+        for file in
+            (ChangeDirectory { vfs: self.vfs.clone(), dir: self.dir.clone(), incarnation }).damaged_files()?
+        {
+            self.report.note(format!(
+                "{file}: some changes cannot be read, so watchers and feeds need another node for them; no data is lost"
+            ));
+        }
         self.check_stubs(state, objects)?;
         self.progress.total_bytes = total_bytes(state);
         let readers = self.check_tables(state)?;

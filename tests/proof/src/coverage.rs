@@ -102,6 +102,7 @@ fn kind_of_file(op: &Op) -> &'static str {
         None if name == Some("requests") => "mark of a request",
         None if name == Some(names::HISTORY_JOBS) => "file of jobs",
         None if name.is_some_and(names::is_history) => "history file",
+        None if name.and_then(names::changes_start).is_some() => "file of changes",
         None => "directory",
     }
 }

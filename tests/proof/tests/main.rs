@@ -1,5 +1,6 @@
 //! Short runs of the tests of this crate. `scenarios.rs` is a program of its own, because it counts allocations.
 
+mod changes;
 mod cold;
 mod history;
 mod scale;

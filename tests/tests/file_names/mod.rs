@@ -21,6 +21,7 @@ fn documented_names() -> BTreeSet<&'static str> {
 }
 
 fn without_digits(name: &str) -> String {
+    let name = if names::changes_start(name).is_some() { "CHANGES-" } else { name };
     name.replace(|character: char| character.is_ascii_digit(), "")
 }
 

@@ -46,6 +46,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     // Flushes, compactions, purges and snapshots.
     ("flush ahead of the log", &[Scenario(4), LongProof(NODE_CRASHES)]),
     ("position of a flush ahead of its table", &[Scenario(20), LongProof(NODE_CRASHES)]),
+    ("flush ahead of its changes", &[Proof("changes::crashes::no_crash_loses_a_change")]),
     ("table not synced", &[Proof(NODE_CRASHES)]),
     ("name of a flushed table not synced", &[Proof(NODE_CRASHES)]),
     ("name of a compacted table not synced", &[Proof(NODE_CRASHES)]),

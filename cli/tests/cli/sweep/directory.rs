@@ -138,6 +138,7 @@ fn options(cold: &Path) -> Options {
         table_bytes: 400,
         block_bytes: 256,
         change_list_bytes: 1 << 20,
+        change_log_bytes: 1 << 30,
         log_kept_bytes: Some(1 << 30),
         gc: GcOptions { automatic: false, ..GcOptions::default() },
         cold: ColdOptions { objects: Some(Arc::new(objects)), disk_percent: 100, ..ColdOptions::default() },

@@ -364,7 +364,9 @@ fn offset_of(bytes: &[u8], part: &[u8]) -> Option<u64> {
 /// Checks that the directory has the kinds of files and data that the sweep is about.
 fn require_all_kinds(node: &SweptNode, files: &[String], is_killed: bool) {
     let ending = if is_killed { ".seg" } else { names::CHANGES };
-    for part in [".sst", ".cold", ".free", "MANIFEST-", "HISTORY-", names::CURRENT, names::CLOCK, ending] {
+    for part in
+        [".sst", ".cold", ".free", "MANIFEST-", "HISTORY-", "CHANGES-", names::CURRENT, names::CLOCK, ending]
+    {
         assert!(files.iter().any(|file| file.contains(part)), "no {part} in {files:?}");
     }
     let state = &node.state;

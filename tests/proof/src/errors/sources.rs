@@ -53,9 +53,14 @@ const NOT_SEARCHED: [&str; 13] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 46] = [
+const EXPLAINED: [(&str, &str); 49] = [
     // A direct read of a value above 256 KiB. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs`.
     ("vlog/src/read/segment_file.rs", "file.read_at(out, range.start - skipped as u64)"),
+    // Cuts a file of changes after a crash. An error fails the start. Tested in `tests/proof/tests/changes`.
+    ("lsm/src/changes/files.rs", "vfs.open(&self.directory.path(file)"),
+    ("lsm/src/changes/files.rs", "opened.set_len("),
+    // `damaged_files`, which only the offline check calls.
+    ("lsm/src/changes/files.rs", "self.vfs.list(&self.dir)?"),
     // `stopped_at`, which only repair calls.
     ("lsm/src/store/changes.rs", "vfs.open_read(&dir.join(CHANGES)"),
     ("lsm/src/store/changes.rs", ".read_exact_at(head.as_flattened_mut()"),

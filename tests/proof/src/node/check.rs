@@ -9,6 +9,7 @@ use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{PartPointers, ScanRange, Store, StoreError};
 use kv_vlog::Entry;
 
+use super::changes::compare_changes;
 use super::history::ObjectHistory;
 use super::model::{Contents, Model};
 use crate::coverage::Coverage;
@@ -66,6 +67,7 @@ pub fn compare(
     } else {
         let (found, expected) = (contents(store)?, log.contents(applied));
         assert!(found == expected, "{}", explain(&found, &expected));
+        compare_changes(store, &log, applied, coverage)?;
     }
     assert_eq!(store.membership(), log.membership(applied));
     assert_eq!(store.export().sessions(), log.sessions(applied), "ownership and sessions");

@@ -1,6 +1,7 @@
 //! The engine as a replicated node uses it: entries of several terms, votes, truncation after a change of
 //! leader, purge, snapshots.
 
+mod changes;
 mod check;
 pub mod damage;
 mod history;
@@ -13,7 +14,7 @@ mod versions;
 
 use std::sync::Arc;
 
-use kv_lsm::{Store, StoreError, StoreIdentity};
+use kv_lsm::{Options, Store, StoreError, StoreIdentity};
 use kv_manifest::names;
 use kv_vfs::{DirLock, LockError, MemVfs, Vfs};
 
@@ -134,6 +135,11 @@ impl Subject for Node {
         "SyncDir directory by history",
         "Remove history file by history",
         "Remove history file by the caller",
+        // Changes.
+        "Write file of changes by flusher",
+        "Sync file of changes by flusher",
+        "Remove file of changes by flusher",
+        "changes from a file",
         // Recovery.
         "torn tail",
         "uncommitted entries",
@@ -163,7 +169,9 @@ impl Subject for Node {
             LockError::Io(error) => error.into(),
         })?;
         let trial = process.known().trial.clone();
-        let options = trial.map_or_else(|| process.options(), |trial| trial.settings.options(process));
+        // A file of changes takes two blocks.
+        let with_changes = || Options { change_log_bytes: 80 << 10, ..process.options() };
+        let options = trial.map_or_else(with_changes, |trial| trial.settings.options(process));
         let store = process.open_store(vfs, dir(), options, Some(IDENTITY))?;
         Ok(Opened { store, _lock: lock })
     }

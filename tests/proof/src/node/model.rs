@@ -152,7 +152,7 @@ impl Log {
     }
 
     /// Returns the state after each entry below this index.
-    fn replicas(&self, next: u64) -> Vec<Rc<Replica>> {
+    pub(super) fn replicas(&self, next: u64) -> Vec<Rc<Replica>> {
         thread_local! {
             /// Entries of the last log, each with the state after it. The next log usually begins with the same ones.
             static APPLIED: RefCell<Vec<(Arc<Entry>, Rc<Replica>)>> = RefCell::default();
