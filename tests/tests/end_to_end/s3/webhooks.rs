@@ -190,7 +190,9 @@ async fn bad_receivers_delay_only_their_own_events() {
     endless.keys(3).await;
     redirecting.keys(2).await;
     let events = |receiver: &EventReceiver| -> Vec<Value> {
-        receiver.arrivals.lock().iter().map(|arrival| arrival.event.clone()).collect()
+        // A repeated event may lack the ETag, because the key has changed since.
+        let sequencer = |arrival: &Arrival| arrival.event["Records"][0]["s3"]["object"]["sequencer"].clone();
+        receiver.arrivals.lock().iter().map(sequencer).collect()
     };
     assert!(events(&endless).windows(2).all(|pair| pair[0] != pair[1]), "status 200 is success");
     assert_eq!(events(&redirecting)[..2], [events(&endless)[0].clone(), events(&endless)[0].clone()]);
