@@ -100,7 +100,11 @@ fn rule_that_would_not_work_is_refused() {
         let (node, s3) = node_with_bucket(with_webhooks(&world, 1)).await;
         let good = queue(ARN, CREATED);
         let filtered = |rules| queue(ARN, &format!("{CREATED}{}", filter(rules)));
-        s3.send(PUT, &[], configuration(&good.repeat(100))).await.ok();
+        let numbered = |count| -> String {
+            (0..count).map(|id| queue(ARN, &format!("<Id>{id}</Id>{CREATED}"))).collect()
+        };
+        // A repeated rule counts once.
+        s3.send(PUT, &[], configuration(&(numbered(100) + &numbered(1)))).await.ok();
         for (rules, status, hint) in [
             (queue("http://127.0.0.1:1/", CREATED), 400, "s3.webhooks"),
             (queue("arn:minio:sqs::other:webhook", CREATED), 400, "s3.webhooks"),
@@ -111,7 +115,7 @@ fn rule_that_would_not_work_is_refused() {
             (filtered(&[("Prefix", "a"), ("prefix", "b")]), 400, "one prefix"),
             (filtered(&[("suffix", "*.jpg")]), 501, "wildcards"),
             ("<EventBridgeConfiguration/>".into(), 501, "EventBridge"),
-            (good.repeat(101), 400, "100"),
+            (numbered(101), 400, "100"),
         ] {
             let refused = s3.send(PUT, &[], configuration(&rules)).await;
             assert!(refused.status == status && refused.text().contains(hint), "{rules}: {}", refused.text());

@@ -71,7 +71,11 @@ pub(in crate::s3) fn parse(document: &[u8], known: &[&str]) -> Result<Vec<Webhoo
                 shortened(&rule.arn)
             ))
         })?;
-        by_webhook.entry(webhook.into()).or_default().push(rule);
+        let rules = by_webhook.entry(webhook.into()).or_default();
+        // `mc event add --ignore-existing` sends an existing rule again, and `mc event rm` removes only one copy.
+        if !rules.contains(&rule) {
+            rules.push(rule);
+        }
         Ok(())
     })?;
     Ok(by_webhook.into_iter().map(|(webhook, rules)| WebhookRules { webhook, rules }).collect())
