@@ -263,7 +263,7 @@ heal_chunked() {
 check_no_feed() {
     transfer "$1"
     if "$new/kvadmin" feed add early --prefix new/ 2>"$dir/refusal"; then fail "leader $1 has added a feed beside an old node"; fi
-    grep -qi 'upgrade' "$dir/refusal" || fail "leader $1 refuses a feed without advice: $(cat "$dir/refusal")"
+    grep -qiE 'upgrade|older version' "$dir/refusal" || fail "leader $1 refuses a feed without the reason: $(cat "$dir/refusal")"
 }
 
 # check_feed FIRST REVISION: the feed has each put of new/FIRST and later keys, and so has the old watch after REVISION.

@@ -41,14 +41,15 @@ def put_until(node: Nodes, what: str, has_noticed: Callable[[], object]) -> None
 def mc(setup: Setup) -> Iterator[Result]:
     with Receiver() as receiver, Nodes(setup, 1, receiver.url) as node, Shell(setup, node) as shell:
         shell.run(f"mc alias set new http://{node.address()} {' '.join(credentials(node))}")
-        shell.run(f"mc event add new/bench {ARN} --event put,delete --prefix img/ --suffix .jpg")
+        rule = f"new/bench {ARN} --event put,delete --prefix img/ --suffix .jpg"
+        shell.run(f"mc event add {rule}; mc event add --ignore-existing {rule}")
         yield equal("mc event ls", shell.run("mc event ls new/bench").split()[:1], [ARN])
         yield events_of_photos(
             receiver,
             lambda key: shell.run(f"printf cat >photo; mc cp photo 'new/bench/{key}'"),
             lambda key: shell.run(f"mc rm 'new/bench/{key}'"),
         )
-        shell.run(f"mc event rm new/bench {ARN}")
+        shell.run(f"mc event rm {rule}")
         yield equal("mc event rm", shell.run("mc event ls new/bench"), "")
 
         watch = shell.background("mc watch new/bench")

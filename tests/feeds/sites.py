@@ -100,9 +100,7 @@ def rclone_follows_a_feed(setup: Setup) -> Iterator[Result]:
             for name in "folder/", "a b+ü#.jpg", "last":
                 shell.run(f"kvadmin put 'shop/{name}' '{'' if name.endswith('/') else name}'")
             seconds = wait_for("the last object", lambda: "last" in shell.run("rclone lsf far:shop"), 300)
-            # rclone copies the objects of a batch in parallel.
-            shell.interrupt(running)
-            running = shell.background(consumer)
+            # rclone copies the objects of a batch in parallel, so only a later batch shows that it has ended.
             nodes.request("PUT", "/shop/end", b"1")
             wait_for("the end of the batch", lambda: "end" in shell.run("rclone lsf far:shop"))
             yield none_of("differences", differences(shell, check))
