@@ -48,7 +48,6 @@ fn no_crash_loses_a_change() {
         }
     }
     disk.unwatch();
-    assert!(files(&disk).len() >= 2);
     for image in std::mem::take(&mut *crashed.lock()) {
         // With shorter memtables, recovery flushes.
         let (db, _) = open(&image, Options { memtables_waiting_max: 1, ..small(1) });
@@ -56,6 +55,7 @@ fn no_crash_loses_a_change() {
         put_and_flush(&db, "later");
         assert_has_all(&open(&image.crash_clone(&Survival::Synced), small(4)).0);
     }
+    assert!(files(&disk).len() >= 2);
 }
 
 /// Catches: the changes of a later state, whose files have stayed when an older copy was put back.
