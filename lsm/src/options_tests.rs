@@ -17,7 +17,7 @@ fn the_defaults_are_valid() {
 #[test]
 fn an_invalid_setting_is_refused_with_its_name() {
     type Change = fn(&mut Options);
-    let wrong: [(&str, Change); 45] = [
+    let wrong: [(&str, Change); 46] = [
         ("memtable_bytes_max", |o| o.memtable_bytes_max = 0),
         ("memtable_entries_max", |o| o.memtable_entries_max = 0),
         ("log_flush_bytes_max", |o| o.log_flush_bytes_max = 0),
