@@ -6,7 +6,7 @@ use futures::TryStreamExt as _;
 use kv_client::{Client, Error, FeedCalls, Scan};
 use tokio::time::sleep;
 
-use super::writes::{Arrival, LAST};
+use super::writes::{ArrivedChange, LAST};
 use super::{FOLDERS, PREFIX};
 use crate::rng::Rng;
 use crate::trace::note;
@@ -26,7 +26,7 @@ impl SimulatedConsumer {
     }
 
     /// Returns the changes up to the last one of each folder. The program often ends without a commit, and starts again.
-    pub async fn consume(self, rng: Rng) -> Vec<Arrival> {
+    pub async fn consume(self, rng: Rng) -> Vec<ArrivedChange> {
         let mut arrivals = Vec::new();
         let mut finished = BTreeSet::new();
         // Last revision of each key, as of the last commit.
@@ -48,7 +48,7 @@ impl SimulatedConsumer {
                 if key.ends_with(LAST.as_bytes()) {
                     finished.insert(key.clone());
                 }
-                arrivals.push(Arrival { key, revision, kind: next.kind });
+                arrivals.push(ArrivedChange { key, revision, kind: next.kind });
                 let has_all = finished.len() == FOLDERS.len();
                 if has_all || rng.one_in(12) {
                     feed.commit().await.expect("a commit waits through all faults");

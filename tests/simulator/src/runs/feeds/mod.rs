@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::consumer::SimulatedConsumer;
 use self::groups::FailingGroups;
-use self::writes::{AcknowledgedWrites, Arrival};
+use self::writes::{AcknowledgedWrites, ArrivedChange};
 use crate::net::{Host, Net};
 use crate::receiver::{ReceiverMood, SimulatedReceiver};
 use crate::rng::Rng;
@@ -117,7 +117,7 @@ async fn states(client: &Client) -> Vec<(String, FeedState)> {
     feeds.into_iter().map(|feed| (feed.name, feed.state)).collect()
 }
 
-fn arrival_of(event: &Value) -> Arrival {
+fn arrival_of(event: &Value) -> ArrivedChange {
     let text = |path| event.pointer(path).and_then(Value::as_str).expect("a field of each event");
     let kind = match text("/EventName") {
         "s3:ObjectCreated:Put" => ChangeKind::Put,
@@ -126,5 +126,5 @@ fn arrival_of(event: &Value) -> Arrival {
         other => unreachable!("the rules do not ask for {other}"),
     };
     let revision = u64::from_str_radix(text("/Records/0/s3/object/sequencer"), 16).expect("a revision");
-    Arrival { key: Bytes::from(text("/Key").to_owned()), revision, kind }
+    ArrivedChange { key: Bytes::from(text("/Key").to_owned()), revision, kind }
 }

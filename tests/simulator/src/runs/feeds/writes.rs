@@ -18,7 +18,7 @@ const KEYS_PER_FOLDER: u64 = 5;
 
 /// A change, as a consumer or the receiver has got it.
 #[derive(Debug)]
-pub struct Arrival {
+pub struct ArrivedChange {
     pub key: Bytes,
     pub revision: Revision,
     pub kind: ChangeKind,
@@ -85,7 +85,7 @@ impl AcknowledgedWrites {
     }
 
     /// Returns the key and the revision of a change that has not arrived.
-    pub fn first_missing(&self, arrivals: &[Arrival]) -> Option<(Bytes, Revision)> {
+    pub fn first_missing(&self, arrivals: &[ArrivedChange]) -> Option<(Bytes, Revision)> {
         let mut missing = self.changes.lock().clone();
         for arrival in arrivals {
             missing.remove(&(arrival.key.clone(), arrival.revision));
@@ -95,7 +95,7 @@ impl AcknowledgedWrites {
 
     /// Checks that exactly these changes have arrived, and the first arrivals of each key in order. Returns the number of
     /// repetitions.
-    pub fn check(&self, who: &str, arrivals: &[Arrival]) -> usize {
+    pub fn check(&self, who: &str, arrivals: &[ArrivedChange]) -> usize {
         assert_eq!(self.first_missing(arrivals), None, "{who} lacks a change");
         let changes = self.changes.lock();
         let mut awaited = changes.clone();
