@@ -55,9 +55,6 @@ pub struct NodeEnvironment {
     pub limits: FixedLimits,
     /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
     pub objects: Option<Arc<dyn Objects>>,
-    /// Requests to the receivers of `s3.webhooks`.
-    #[doc(hidden)]
-    pub webhooks: Arc<dyn WebhookTransport>,
 }
 
 impl NodeEnvironment {
@@ -75,7 +72,6 @@ impl NodeEnvironment {
             features: FEATURES,
             limits: FixedLimits::default(),
             objects: None,
-            webhooks: Arc::new(WebhookClient::default()),
         }
     }
 }
@@ -125,6 +121,24 @@ impl RunningNode {
     /// Damaged data, a data directory of another node, or a failed write.
     pub async fn start(
         world: NodeEnvironment,
+        dir: DataDir,
+        settings: &Settings,
+        address: &str,
+        acceptor: impl Acceptor,
+    ) -> Result<Self, ExitError> {
+        let transport = Arc::new(WebhookClient::default());
+        Self::start_with_transport(world, transport, dir, settings, address, acceptor).await
+    }
+
+    /// [`RunningNode::start`] for a simulation, which also replaces the requests to webhooks. A further field of
+    /// [`NodeEnvironment`] would break the programs that build one.
+    ///
+    /// # Errors
+    /// Those of [`RunningNode::start`].
+    #[doc(hidden)]
+    pub async fn start_with_transport(
+        world: NodeEnvironment,
+        transport: Arc<dyn WebhookTransport>,
         dir: DataDir,
         settings: &Settings,
         address: &str,
@@ -212,7 +226,7 @@ impl RunningNode {
         let host = service::gateway_host(shared.clone(), ended.clone());
         let options = gateway_options(settings);
         let gateway = Gateway::new(&options, host, address, world.dialer);
-        let webhooks = WebhookSender::new(&gateway, &options.webhooks, &world.webhooks);
+        let webhooks = WebhookSender::new(&gateway, &options.webhooks, &transport);
         let serving = spawn(serve(
             acceptor,
             settings,

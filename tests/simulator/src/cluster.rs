@@ -355,12 +355,11 @@ impl Cluster {
             features,
             limits,
             objects,
-            webhooks,
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {
                 let acceptor = net.listen(id, &own);
-                RunningNode::start(world, dir, &settings, &own, acceptor).await
+                RunningNode::start_with_transport(world, webhooks, dir, &settings, &own, acceptor).await
             }
             Err(error) => Err(error.into()),
         };
