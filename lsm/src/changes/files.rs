@@ -13,7 +13,7 @@ use super::block::{FoundBlock, LoggedBlock, intact_blocks};
 use super::packed::PackedChange;
 use crate::error::StoreError;
 use crate::key::Seq;
-use crate::table::TableError;
+use crate::table::{TableError, read_despite_bad_sectors};
 
 /// Length from which on a file gets no further block.
 const FILE_BYTES: u64 = 4 << 20;
@@ -38,16 +38,14 @@ impl ChangeDirectory {
         self.dir.join(names::changes_name(file))
     }
 
-    /// Returns the intact blocks in the first bytes of a file. A missing file has none.
+    /// Returns the intact blocks in the first bytes of a file. A missing file has none. A bad sector is a hole like other
+    /// damage, so that readers ask another node.
     pub(super) fn read(&self, file: Seq, length: u64) -> io::Result<Vec<FoundBlock>> {
         let file = match self.vfs.open_read(&self.path(file), IoMode::Buffered) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             opened => opened?,
         };
-        let mut bytes = vec![0; length as usize];
-        let read = file.read_at(&mut bytes, 0)?;
-        bytes.truncate(read);
-        Ok(intact_blocks(&bytes.into(), self.incarnation))
+        Ok(intact_blocks(&read_despite_bad_sectors(&*file, 0..length)?, self.incarnation))
     }
 
     /// Returns the names of the files that cannot be read completely. The end of the newest one may be torn by a crash, and

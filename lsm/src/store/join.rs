@@ -44,7 +44,7 @@ fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Bytes, &PartList)> {
 }
 
 /// Returns the id of the version from which the join `seq` takes its parts, if an [`Op::PartsOf`] names one. The last one counts.
-pub(crate) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
+pub(super) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
     ops.iter().rev().find_map(|op| match op {
         Op::PartsOf { op, id } if *op == seq as u16 => Some(*id),
         _ => None,

@@ -47,7 +47,7 @@ pub use properties::{ExpiryHistogram, Properties, SegmentOffsets};
 pub use reader::TableReader;
 #[doc(hidden)]
 pub use salvage::BlockVersion;
-pub(crate) use salvage::{LostKeys, salvage};
+pub(crate) use salvage::{LostKeys, read_despite_bad_sectors, salvage};
 pub use skipping::KeyLoss;
 pub(crate) use skipping::KeyLosses;
 pub use writer::{TableOptions, TableSummary, TableWriter};

@@ -99,7 +99,7 @@ pub(crate) fn salvage(
 
 /// Reads a part of a file. Unreadable disk blocks and bytes after the end of the file are returned as zeros, which are
 /// never a valid block of a table.
-pub(super) fn read_despite_bad_sectors(file: &dyn File, part: Range<u64>) -> io::Result<Bytes> {
+pub(crate) fn read_despite_bad_sectors(file: &dyn File, part: Range<u64>) -> io::Result<Bytes> {
     let mut bytes = vec![0; part.end.saturating_sub(part.start) as usize];
     for (at, chunk) in (part.start..).step_by(CHUNK_BYTES).zip(bytes.chunks_mut(CHUNK_BYTES)) {
         match file.read_exact_at(chunk, at) {

@@ -20,6 +20,8 @@ pub const TEXT_BYTES_MAX: usize = 1_024;
 pub const POSITION_BYTES_MAX: usize = 1 << 20;
 /// Maximum length of all records together, in bytes. One message has them all.
 pub const ALL_BYTES_MAX: usize = 16 << 20;
+/// Length up to which a consumer can store its position even beyond [`ALL_BYTES_MAX`], in bytes.
+pub const SHORT_POSITION_BYTES_MAX: usize = 16 << 10;
 /// Length after which the text of a failure is cut, in bytes.
 pub const FAILURE_BYTES_MAX: usize = 500;
 /// Maximum number of notification rules of a bucket.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use kv_api::feeds::{
     ALL_BYTES_MAX, EVENTS_MAX, FAILURE_BYTES_MAX, FEEDS_MAX, FeedProgress, FeedState, ListedFeed,
-    NAME_BYTES_MAX, NotificationRule, POSITION_BYTES_MAX, RULES_MAX, TEXT_BYTES_MAX, WebhookRules,
+    NAME_BYTES_MAX, NotificationRule, POSITION_BYTES_MAX, RULES_MAX, SHORT_POSITION_BYTES_MAX,
+    TEXT_BYTES_MAX, WebhookRules,
 };
 use kv_client::{Client, Error, FeedCalls, Scan, StorePosition, Token, UserRole};
 use kv_simulator::{SimulatedCluster, World, simulate};
@@ -256,6 +257,27 @@ fn leader_serves_the_webhooks_of_existing_users() {
     });
 }
 
+/// Catches: a sender that passes a change by the old rules, although the new ones were acknowledged before its write.
+#[test]
+fn new_rules_end_the_reports_of_the_old_sender() {
+    simulate(async |world| {
+        let cluster = world.nodes(3).start().await;
+        let client = cluster.client();
+        let sender = FeedCalls::new(&client);
+        sender.set_notifications("shop", vec![webhook("w", ".jpg")]).await.unwrap();
+        // With a gap, the node's own sender leaves the feed alone.
+        let take_over = async || {
+            let feed = listed(&client, "s3:shop:w").await;
+            let gap = FeedProgress { state: FeedState::Gap, ..at(&feed.position) };
+            sender.advance(&feed.name, feed.revision, gap).await
+        };
+        let revision = wait().until(take_over, Result::is_ok).await.unwrap();
+        sender.set_notifications("shop", vec![webhook("w", "")]).await.unwrap();
+        let report = sender.advance("s3:shop:w", revision, at("1")).await;
+        assert!(matches!(report, Err(Error::Refused { current: Some(_), .. })), "{report:?}");
+    });
+}
+
 /// Catches: a restored copy that calls the receivers of its original, or whose feeds go on as if nothing was lost.
 #[test]
 fn restored_feeds_have_a_gap() {
@@ -354,7 +376,7 @@ fn texts_and_rules_have_limits() {
     });
 }
 
-/// Catches: a list of feeds that no message can carry; a full table in which no feed can be removed.
+/// Catches: a list of feeds that no message can carry; a full table in which no feed can advance, or be removed.
 #[test]
 fn number_and_bytes_of_feeds_have_limits() {
     simulate(async |world| {
@@ -384,6 +406,8 @@ fn number_and_bytes_of_feeds_have_limits() {
         let free = ALL_BYTES_MAX - feeds.iter().map(bytes_of).sum::<usize>();
         assert_invalid(grow(&others[0], some + free + 1).await);
         grow(&others[0], some + free).await.unwrap();
+        assert_invalid(grow(&others[1], SHORT_POSITION_BYTES_MAX + 1).await);
+        grow(&others[1], SHORT_POSITION_BYTES_MAX).await.unwrap();
         assert_eq!(calls.list().await.unwrap().len(), FEEDS_MAX);
         assert_eq!(calls.remove("0").await, Ok(true));
     });

@@ -113,6 +113,30 @@ fn flipped_byte_costs_only_its_block() {
     assert_eq!(ReadChanges::of(open(&disk, options()).0.store()).compare(&written), 1);
 }
 
+/// Catches: a read error that keeps a reader from the other blocks and nodes; a start that deletes the whole file for it.
+#[test]
+fn bad_sector_costs_only_its_block() {
+    let disk = MemVfs::new();
+    let faulty = FaultVfs::new(shared(&disk));
+    let vfs: Arc<dyn Vfs> = Arc::new(faulty.clone());
+    let start = || Db::open_in(&TestProcess::new(()).environment(&vfs), dir(), options()).unwrap();
+    // The read of the whole file fails, and then that of its first block.
+    let fail_first_sector = || {
+        for nth in [1, 2] {
+            let path_contains = "CHANGES-".into();
+            faulty.fail(Rule { op: OpKind::Read, path_contains, nth, times: Times::Once, error: Fault::Eio });
+        }
+    };
+    let db = start();
+    let written = ["a", "b", "c"].map(|key| put_and_flush(&db, key));
+    fail_first_sector();
+    let read = ReadChanges::of(db.store());
+    assert_eq!((read.changes.len(), read.compare(&written)), (2, 1));
+    db.close().unwrap();
+    fail_first_sector();
+    assert_eq!(ReadChanges::of(start().store()).compare(&written), 0);
+}
+
 #[test]
 fn failed_append_leaves_a_hole_and_a_failed_sync_stops_the_store() {
     let faults = [

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use kv_api::KvError;
 use kv_api::cause::texts;
-use kv_api::feeds::{ALL_BYTES_MAX, FEEDS_MAX, FeedRecord, POSITION_BYTES_MAX};
+use kv_api::feeds::{ALL_BYTES_MAX, FEEDS_MAX, FeedRecord, POSITION_BYTES_MAX, SHORT_POSITION_BYTES_MAX};
 use kv_api::ranges::KeySpan;
 use kv_lsm::WriteOutcome;
 use kv_vlog::{Entry, Expect, FEED_PREFIX, Op};
@@ -47,6 +47,15 @@ struct FeedWrite {
     name: String,
     before: Option<Arc<StoredFeed>>,
     after: Option<FeedRecord>,
+}
+
+impl FeedWrite {
+    /// Such a write may exceed the limit of all records. Otherwise the rules of one tenant could stop the feeds of all.
+    fn is_short_report(&self) -> bool {
+        self.before.as_ref().zip(self.after.as_ref()).is_some_and(|(before, after)| {
+            after.position.len() <= SHORT_POSITION_BYTES_MAX && after.rules == before.record.rules
+        })
+    }
 }
 
 impl Feeds {
@@ -147,7 +156,9 @@ impl Feeds {
             );
         }
         let removed = Vec::from_iter(writes.iter().filter_map(|write| Some(write.before.as_ref()?.bytes)));
-        self.check_totals(&added, &removed)?;
+        if !writes.iter().all(FeedWrite::is_short_report) {
+            self.check_totals(&added, &removed)?;
+        }
         // Older members would show the keys to clients.
         call.raft.facts().require(FEEDS).await?.map_err(texts::feature_off)?;
         call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;

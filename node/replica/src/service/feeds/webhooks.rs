@@ -136,6 +136,8 @@ pub(in crate::service) async fn set(
                 after.state = if before.is_inherited { FeedState::Gap } else { FeedState::Running };
             }
             if after != *kept {
+                // The sender with the old rules runs a moment longer. It must not confirm a change that only the new ones match.
+                after.consumer = None;
                 writes.push(FeedWrite { name, before, after: Some(after) });
             }
         }
