@@ -10,6 +10,7 @@ use kv_api::admin::{
 };
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::problems_of_other_groups;
+use kv_api::ranges::FIRST_GROUP;
 use kv_client::{Admin, Cause, Client, Error};
 use serde::Serialize;
 use serde_json::json;
@@ -187,6 +188,9 @@ async fn health(ignored_kinds: &[String], context: &mut Context) -> Result<Exit,
         && let Some(store) = client.admin().store_status().await?
     {
         health.problems.extend(store.problems.iter().cloned().chain(problems_of_other_groups(&store)));
+        if !notices.iter().any(is_about_feed) {
+            notices.extend(notices_of_feeds(&client).await);
+        }
     }
     notices.extend(health.problems.extract_if(.., |problem| ignored_kinds.contains(&problem.kind)));
     let healthy = health.problems.is_empty();
@@ -203,6 +207,18 @@ async fn health(ignored_kinds: &[String], context: &mut Context) -> Result<Exit,
         }
     }
     Ok(if healthy { Exit::Ok } else { Exit::Unhealthy })
+}
+
+fn is_about_feed(notice: &Problem) -> bool {
+    notice.kind.starts_with("feed-")
+}
+
+/// Asks the first group, which alone knows the feeds. If it does not answer, that is a problem already.
+async fn notices_of_feeds(client: &Client) -> Vec<Problem> {
+    const WAIT_MAX: Duration = Duration::from_secs(3);
+    let asking = async { client.of_group(FIRST_GROUP).await?.admin().notices().await };
+    let Ok(Ok(notices)) = timeout(WAIT_MAX, asking).await else { return Vec::new() };
+    notices.into_iter().filter(is_about_feed).collect()
 }
 
 /// Returns the lines for these notices. Each bucket can have some, so only the first ones of each such kind get a line.

@@ -8,7 +8,7 @@ use kv_lsm::offline::StoppedDisks;
 use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair_from};
 use kv_manifest::names;
 use kv_vfs::{RealVfs, Vfs as _};
-use kv_vlog::{BUCKET_PREFIX, KEPT_PREFIX};
+use kv_vlog::{BUCKET_PREFIX, FEED_PREFIX, KEPT_PREFIX};
 use serde_json::{Value, json};
 
 use crate::args::Repair;
@@ -254,11 +254,14 @@ pub fn loss_lines(report: &RepairReport, lines_max: usize) -> Vec<String> {
     }
     let ranges = report.lost_ranges.iter().map(|range| range_text("lost", range));
     lines.extend(bounded("lost", "range", ranges, report.lost_ranges.len() as u64, lines_max));
-    if report.lost_ranges.iter().any(may_have_settings) {
+    if report.lost_ranges.iter().any(|range| overlaps(range, BUCKET_PREFIX)) {
         lines.push(
             "note: settings of buckets may be among these keys: check `kvadmin bucket list`, and set what is missing"
                 .into(),
         );
+    }
+    if report.lost_ranges.iter().any(|range| overlaps(range, FEED_PREFIX)) {
+        lines.push("note: feeds and webhooks may be among these keys: check `kvadmin feed list`, and add what is missing".into());
     }
     let holes = report.lost_entries.iter().map(|(from, to)| match to {
         &u64::MAX => {
@@ -310,10 +313,10 @@ pub fn range_text(state: &str, range: &LostRange) -> String {
     format!("{state}: {}, keys {} to {}{versions}", range.file, key(&range.from), key(&range.to))
 }
 
-/// Returns true if the range overlaps the keys with the settings of buckets.
-fn may_have_settings(LostRange { from, to, .. }: &LostRange) -> bool {
-    let end = ScanRange::prefix(BUCKET_PREFIX).to;
-    *from < end && to.as_ref().is_none_or(|last| **last >= *BUCKET_PREFIX)
+/// Returns true if the range overlaps the keys with this prefix.
+fn overlaps(LostRange { from, to, .. }: &LostRange, prefix: &[u8]) -> bool {
+    let end = ScanRange::prefix(prefix).to;
+    *from < end && to.as_ref().is_none_or(|last| **last >= *prefix)
 }
 
 /// Returns the name of the bucket whose settings this key has.
@@ -350,6 +353,18 @@ mod tests {
             "lost: 7.sst, keys b/k (version 00000000000000ff) to b/l (all older versions)"
         );
         assert_eq!(range_json(&range)["to_version"], json!({ "key": "Yi9s", "id": null }));
+    }
+
+    /// Catches: a lost feed of which nothing tells. It raises no alert.
+    #[test]
+    fn lost_feeds_are_named() {
+        let key = RepairedKey { key: "\0kv/feed/search".into(), revision: 7, why: "gone".into() };
+        assert_eq!(key_line("lost", &key), "lost: feed search, version 7: gone");
+        for (to, has_note) in [("\0kv/feature/feeds", false), ("\0kv/feed/a", true)] {
+            let range = LostRange { file: "7.sst".into(), from: None, to: Some(to.into()), versions: None };
+            let report = RepairReport { lost_ranges: vec![range], ..RepairReport::default() };
+            assert_eq!(loss_lines(&report, 9).concat().contains("kvadmin feed list"), has_note);
+        }
     }
 
     #[test]

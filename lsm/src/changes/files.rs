@@ -76,8 +76,6 @@ impl ChangeDirectory {
 struct FileStart {
     file: Seq,
     written_ms: u64,
-    /// Log time of the first change.
-    since: Option<LogTime>,
 }
 
 /// Changes the files.
@@ -93,6 +91,10 @@ pub(super) struct ChangeFiles {
     /// The file that gets the next block, and the wall clock at its creation.
     newest: Option<(Arc<dyn File>, u64)>,
     oldest: Option<FileStart>,
+    /// Start and length of the last file that [`ChangeFiles::find_since`] has read. Earlier files have no change.
+    searched: (Seq, u64),
+    /// Log time of the first change in that file.
+    since: Option<LogTime>,
 }
 
 impl ChangeFiles {
@@ -113,6 +115,8 @@ impl ChangeFiles {
             lengths,
             newest: None,
             oldest: None,
+            searched: (0, 0),
+            since: None,
         }
     }
 
@@ -120,9 +124,22 @@ impl ChangeFiles {
         &self.lengths
     }
 
-    /// Returns the log time of the first change in the oldest file.
+    /// Returns the log time of the oldest change.
     pub(super) fn since(&self) -> Option<LogTime> {
-        self.oldest?.since
+        self.since
+    }
+
+    /// Finds that time after a start, or a deletion. Reads a file again only if it has grown.
+    pub(super) fn find_since(&mut self) {
+        self.since = self.since.filter(|_| self.lengths.contains_key(&self.searched.0));
+        for (&file, &length) in self.lengths.range(self.searched.0..) {
+            if self.since.is_none() && (file, length) > self.searched {
+                self.searched = (file, length);
+                let blocks = self.directory.read(file, length).unwrap_or_default();
+                let first = blocks.iter().find_map(|found| PackedChange::first_of(&found.block.changes));
+                self.since = first.map(|change| change.facts.time);
+            }
+        }
     }
 
     /// Finds the files, once, and removes all blocks after the flushed position. A power loss may have undone their entries,
@@ -236,10 +253,9 @@ impl ChangeFiles {
 
 /// Returns `None` for a file without an intact block.
 fn start_of(file: Seq, blocks: &[FoundBlock], now_ms: u64) -> Option<FileStart> {
-    let first = blocks.iter().find_map(|found| PackedChange::first_of(&found.block.changes));
     // A clock that was far ahead must not keep the file for ever.
     let written_ms = blocks.first()?.written_ms.min(now_ms);
-    Some(FileStart { file, written_ms, since: first.map(|change| change.facts.time) })
+    Some(FileStart { file, written_ms })
 }
 
 fn sync(file: &dyn File) -> Result<(), StoreError> {

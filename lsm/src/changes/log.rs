@@ -98,6 +98,7 @@ impl ChangeLog {
     pub(crate) fn recover(&self) -> Result<(), StoreError> {
         let mut files = self.files.lock();
         files.recover()?;
+        files.find_since();
         self.publish(&files, 0);
         Ok(())
     }
@@ -124,6 +125,7 @@ impl ChangeLog {
         self.cache.lock().clear();
         let mut files = self.files.lock();
         let trimmed = files.trim();
+        files.find_since();
         let was_failing = std::mem::replace(&mut self.state.lock().is_failing, trimmed.is_err());
         if let (Err(error), false) = (trimmed, was_failing) {
             tracing::warn!(%error, "old files of changes cannot be deleted");

@@ -74,7 +74,7 @@ pub struct ChangeFacts {
 pub struct ChangeLogStats {
     /// Length of all files.
     pub bytes: u64,
-    /// Log time of the first change in the oldest file; `None`: there is none.
+    /// Log time of the oldest change; `None`: there is none.
     pub since: Option<LogTime>,
     /// Number of appends that have failed since the start.
     pub failed_appends: u64,

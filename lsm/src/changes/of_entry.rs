@@ -1,6 +1,6 @@
-//! Finds the changes that an entry has made. They depend only on its operations and rows, so all replicas find the same.
+//! Finds the changes that an entry has made. They depend only on replicated state, so all replicas find the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, seq_of, with_seqs};
@@ -9,8 +9,9 @@ use super::packed::PackedChange;
 use super::{AMENDMENT, StoredKind};
 use crate::extras::StoredVersion;
 use crate::keeping::plan::PlannedRows;
-use crate::keeping::{KEPT_KEY_BYTES_MAX, KeepOrder, KeepRules, NULL_VERSION, VersionStamp};
+use crate::keeping::{KEPT_KEY_BYTES_MAX, KeepOrder, KeepRules, NULL_VERSION, VersionStamp, kept_key};
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
+use crate::store::entry::KeysBefore;
 use crate::store::{Ownership, Sum};
 
 /// An entry that has taken effect.
@@ -29,6 +30,24 @@ pub(crate) struct DonePlan<'a> {
     pub rows: &'a PlannedRows,
     /// Difference between the revisions for clients and the sequence numbers.
     pub shift: u64,
+    /// Result of [`edited_nulls`].
+    pub nulls: BTreeSet<Seq>,
+}
+
+/// Returns the changes of an entry that name a null version by its number. The rows of a removal do not show that. The plan
+/// has just read the same keys; if one is damaged, the number stays, and names the version, too.
+pub(crate) fn edited_nulls(before: &dyn KeysBefore, entry: &Entry, rows: &PlannedRows) -> BTreeSet<Seq> {
+    let has_null = |key: &Bytes, id: u64| {
+        let row = rows.get(key).and_then(|_| before.newest_row(key).ok()?);
+        let row = row.filter(|row| row.value != InternalValue::Tombstone);
+        row.map(|row| VersionStamp::of_row(row.seq, &row.extras.metadata))
+            .is_some_and(|it| it.is_null && it.id == id)
+    };
+    let names_null = |op: &Op| matches!(op, Op::EditVersion { key, id } if has_null(key, *id) || has_null(&kept_key(key, NULL_VERSION), *id));
+    with_seqs(entry.at.index, entry.payload.ops())
+        .filter(|(_, op)| names_null(op))
+        .map(|(seq, _)| seq)
+        .collect()
 }
 
 impl DoneEntry<'_> {
@@ -124,7 +143,8 @@ impl<'a> VersionChanges<'a> {
         let stamp = |row: &StoredVersion| row.extras.metadata.stamp().copied();
         let is_named = |stamp: VersionStamp| stamp.id == id || stamp.is_null && id == NULL_VERSION;
         let version = rows.iter().map(|(_, row)| *row).find(|row| stamp(row).is_some_and(is_named));
-        let is_null = version.and_then(stamp).is_some_and(|stamp| stamp.is_null);
+        let is_null =
+            self.plan.nulls.contains(&seq) || version.and_then(stamp).is_some_and(|stamp| stamp.is_null);
         let own_row = own_row.filter(|row| row.seq == seq);
         change.put = match own_row {
             Some(row) => put_of(row),

@@ -23,7 +23,7 @@ use super::taken_pointers::TakenPointers;
 use super::view::{ImmutableMemtable, Levels, Pin, Table, TableAge, TreeView};
 use crate::changes::list::ChangeList;
 use crate::changes::log::ChangeLog;
-use crate::changes::of_entry::{DoneEntry, DonePlan};
+use crate::changes::of_entry::{DoneEntry, DonePlan, edited_nulls};
 use crate::compaction::Horizon;
 use crate::compaction::LEVELS;
 use crate::error::StoreError;
@@ -661,7 +661,8 @@ impl LsmTree {
         if matches!(evaluation.outcome, WriteOutcome::Done { .. }) {
             let shift = Ownership::shift_of(ownership, entry.at.index);
             let rules = self.keeper.rules();
-            let plan = Some(DonePlan { rules: &rules, rows: &rows, shift });
+            let nulls = edited_nulls(&ViewAt(view, Seq::MAX), entry, &rows);
+            let plan = Some(DonePlan { rules: &rules, rows: &rows, shift, nulls });
             crate::changes::record(self, &DoneEntry { entry, sums: &evaluation.sums, time, plan });
             if self.keeper.insert(view, entry, &rows) {
                 self.sessions.lock().mark_changed();

@@ -95,7 +95,7 @@ pub enum ChangeKind {
     DeleteMarker,
     /// The removal of a version. [`Change::put`] has the older version that has become the current one, if any.
     VersionRemoved,
-    /// New tags or a new lock of a value that stays, or a touch of a value in parts.
+    /// New tags or a new lock of a value that stays, or a touch.
     Amendment,
 }
 
@@ -107,8 +107,7 @@ pub struct FeedChange {
     pub change: Change,
     /// Effect of the change.
     pub kind: ChangeKind,
-    /// Id of the version, or 0 for the null version; `None`: the key is in no bucket with versions. The removal of a null
-    /// version may have the revision of its write instead.
+    /// Id of the version, or 0 for the null version; `None`: the key is in no bucket with versions.
     pub version_id: Option<u64>,
     /// True if only an old version has changed. The key then has the same value as before, whatever [`Change::put`] says.
     pub is_old_version: bool,

@@ -9,7 +9,6 @@ use kv_client::{
     UserRole,
 };
 use kv_simulator::{SimulatedCluster, simulate};
-use kv_tests::wait;
 use tokio::time::sleep;
 
 use crate::ranges::Groups;
@@ -74,10 +73,11 @@ fn each_kind_is_reported_with_the_revision_of_its_key() {
                 assert_eq!((tagged.kind, tagged.change.revision), (ChangeKind::Amendment, info.revision));
                 assert_eq!(info.written_at, Some(written_at));
 
-                if bytes > 10 {
-                    client.touch(key, Duration::from_secs(3600)).await.unwrap();
-                    assert_eq!(next_change(&mut watch).await.kind, ChangeKind::Amendment);
-                }
+                let revision = client.touch(key, Duration::from_secs(3600)).await.unwrap();
+                let touched = next_change(&mut watch).await;
+                assert_eq!((touched.kind, Some(touched.change.revision)), (ChangeKind::Amendment, revision));
+                assert_eq!(client.info(key).await.unwrap().unwrap().attributes, info.attributes);
+
                 let path = format!("/{key}");
                 let copy = [("x-amz-copy-source", &*path), ("x-amz-metadata-directive", "REPLACE")];
                 store.s3(1).send(&format!("PUT {path}"), &copy, "").await.ok();
@@ -97,6 +97,10 @@ fn changes_come_from_files_after_a_crash() {
     simulate(async |world| {
         const ABSENCE: Duration = Duration::from_secs(120);
         let mut node = world.nodes(1).setting("engine.change_list_bytes", "1KiB").start().await;
+        // The oldest file has no change.
+        node.client().admin().add_user(&user("reader", UserRole::Read, "k/")).await.unwrap();
+        node.terminate(1).await;
+        node.launch(1).await;
         let client = node.client();
         let (_, position) = watch_from_now(&client, "k/").await;
         let first = client.put("k/a", "1").await.unwrap();
@@ -106,9 +110,7 @@ fn changes_come_from_files_after_a_crash() {
         node.kill(1);
         node.launch(1).await;
         assert!(node.metric(1, "kvnode_change_log_bytes") > 15_000.0 * 28.0);
-        // The flusher reads the oldest file after the start.
-        let reach = async || node.metric(1, "kvnode_change_list_seconds");
-        wait().until(reach, |seconds| *seconds >= ABSENCE.as_secs_f64() - 1.0).await;
+        assert!(node.metric(1, "kvnode_change_list_seconds") >= ABSENCE.as_secs_f64() - 1.0);
 
         let plain = client.resume_at(Scan::prefix("k/").limit(2), &position);
         assert_eq!(plain.map_ok(|change| change.revision).try_collect().await, Ok(vec![first, second]));

@@ -1,7 +1,7 @@
 //! `kvadmin feed` with real commands and signals.
 
 use kv_client::{Batch, ChangeKind, blocking};
-use kv_tests::{Launch, Node, Process, ProcessResult, files, kvadmin_command, wait};
+use kv_tests::{Launch, NO_NODE, Node, Process, ProcessResult, files, kvadmin, kvadmin_command, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -9,14 +9,14 @@ use tempfile::TempDir;
 struct FedNode {
     node: Node,
     client: blocking::Client,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl FedNode {
     fn start(prepare: fn(Launch) -> Launch) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let node = prepare(Launch::new(dir.path())).start();
-        let started = Self { client: blocking::Client::connect(&node.listen).unwrap(), node, _dir: dir };
+        let started = Self { client: blocking::Client::connect(&node.listen).unwrap(), node, dir };
         started.admin("feed add search --prefix shop/").expect_code(0);
         started
     }
@@ -122,6 +122,12 @@ fn lines_have_kinds_and_leave_out_old_versions() {
     assert!(put["kind"] == "put" && put["revision"] == revision && put["value_bytes"] == 3, "{put}");
     assert!(put["version_id"].is_string() && put["changed_at"].as_u64() > Some(0), "{put}");
     assert!(delete["change"] == "delete" && delete["kind"] == "delete-marker", "{delete}");
+    run.terminate().expect_code(143);
+
+    // The old value becomes current again.
+    fed.admin("feed skip search --all").expect_code(0);
+    fed.admin(&format!("delete shop/a --version {}", delete["version_id"].as_str().unwrap())).expect_code(0);
+    assert_eq!(fed.run(&["--keys"], "cat").line().unwrap(), "a");
 }
 
 /// Catches: a gap that the consumer passes, or that only it knows of.
@@ -137,4 +143,25 @@ fn gap_ends_the_consumer_until_all_is_skipped() {
     assert_eq!(fed.listed()["state"], "running");
     fed.put_all(["later"]);
     assert_eq!(fed.run(&["--keys"], "cat").line().unwrap(), "later");
+}
+
+/// Catches: a feed that a new directory lacks, or that goes on there, although its consumer may have seen lost writes.
+#[test]
+fn repair_and_recover_keep_a_feed_with_a_gap() {
+    let FedNode { node, client, dir } = FedNode::start(|launch| launch);
+    client.put("shop/before", "").unwrap();
+    node.terminate().expect_code(0);
+    for command in ["repair --whole-log", "recover apply"] {
+        let new = tempfile::tempdir().unwrap();
+        let into = new.path().join("data");
+        let line = format!("{command} --data-dir {} --into {}", dir.path().display(), into.display());
+        kvadmin(NO_NODE, line.split(' ')).expect_code(0);
+        let node = Node::start(&into);
+        let fed = FedNode { client: blocking::Client::connect(&node.listen).unwrap(), node, dir: new };
+        assert_eq!(fed.listed()["state"], "gap", "{command}");
+        fed.run(&[], "cat").wait().fails_with_code(1, &["has a gap"]);
+        fed.admin("feed skip search --all").expect_code(0);
+        fed.put_all(["later"]);
+        assert_eq!(fed.run(&["--keys"], "cat").line().unwrap(), "later");
+    }
 }

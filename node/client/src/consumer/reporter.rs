@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use super::stored_position;
-use crate::{Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition};
+use crate::{Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition, watch::feed::MEMBER_NEEDED};
 
 /// Minimum time between two reports that no caller waits for.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -226,7 +226,11 @@ impl FeedReporter {
                 let feed = calls.get(name).await?.ok_or_else(|| {
                     Error::Invalid(format!("there is no feed {name} for this user: see `kvadmin feed list`"))
                 })?;
-                let state = self.0.work.lock().state();
+                let state = match &feed.state {
+                    // Each attempt would otherwise hide this reason for some seconds.
+                    FeedState::Failing(why) if why.contains(MEMBER_NEEDED) => feed.state.clone(),
+                    _ => self.0.work.lock().state(),
+                };
                 let progress = FeedProgress { position: feed.position.clone(), age: Duration::MAX, state };
                 match calls.advance(name, feed.revision, progress).await {
                     Err(Error::Refused { .. }) if attempts.next().is_some() => {}
@@ -286,6 +290,9 @@ impl FeedReporter {
             self.0.work.lock().end = Some(match &error {
                 Error::Compacted { .. } | Error::ForeignCluster { .. } => FeedState::Gap,
                 Error::Failed(_) | Error::Invalid(_) | Error::Protocol { .. } => {
+                    FeedState::Failing(error.to_string())
+                }
+                Error::Unreachable { last, .. } if last.contains(MEMBER_NEEDED) => {
                     FeedState::Failing(error.to_string())
                 }
                 _ => return error,

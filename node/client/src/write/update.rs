@@ -61,8 +61,8 @@ impl Client {
         KeyUpdate::new(self, Bytes::copy_from_slice(key.as_ref())).touch(ttl.into()).await
     }
 
-    /// Touches a joined value, and optionally replaces its encoded attributes. Returns `None` if the value is of another
-    /// kind, or no longer has this revision.
+    /// Touches a joined value, and optionally replaces its encoded attributes. Returns `None` if the value no longer has this
+    /// revision, or is of another kind. Without attributes, a node of this version may also touch those.
     ///
     /// # Errors
     /// See [`Client::put`].
@@ -159,6 +159,12 @@ impl<'a> KeyUpdate<'a> {
                 if Object::behind(&raw, &self.key, NEWEST, &found).await?.is_some() {
                     let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
                     return Err(Error::Invalid(why.into()));
+                }
+                // A put would cause an event. An older node refuses this touch, and so does a bucket with versions.
+                if found.value_bytes <= short_bytes
+                    && let Some(revision) = self.touch_parts(found.revision, ttl, None).await?
+                {
+                    return Ok(Some(revision));
                 }
                 // If these belong to a newer version, the write is refused.
                 let attributes =

@@ -379,3 +379,16 @@ async fn change_that_a_node_has_begun_may_have_happened() {
     node.fake.fail_next([KvError::Unknown("no answer".into()), refused()]);
     assert!(admin.gc_pause(true).await.unwrap_err().may_have_happened());
 }
+
+/// Catches: a consumer or a skip that gives up at the first report of another consumer, or never.
+#[tokio::test]
+async fn takeover_of_a_feed_has_10_attempts() {
+    let node = Node::start(Fake::default()).await;
+    let client = node.client();
+    let opened = futures::TryStreamExt::try_next(&mut client.feed("a")).await;
+    assert!(matches!(opened, Err(Error::Refused { .. })), "{opened:?}");
+    assert_eq!(node.fake.count("advance"), 10);
+    let skipped = kv_client::FeedBacklog::new(&client, listed_feed()).skip_all().await;
+    assert!(matches!(skipped, Err(Error::Refused { .. })), "{skipped:?}");
+    assert_eq!(node.fake.count("advance"), 20);
+}

@@ -10,6 +10,7 @@ use kv_api::watch::{Change, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     admin::*,
+    feeds::{AdvanceReply, FeedState, ListedFeed},
     kv::*,
     members::{BootstrapId, MembersChange},
     once::{OnceReply, OnceRequest, SessionGrant},
@@ -188,6 +189,13 @@ impl FakeService for Fake {
                 ));
             }
             Request::Watch { request } => return Some(Response::Watch(self.watch(request).await)),
+            Request::Feeds { .. } => return Some(Response::Feeds(Ok(vec![listed_feed()]))),
+            // Another consumer has always written first.
+            Request::AdvanceFeed { revision, .. } => {
+                return Some(Response::AdvanceFeed(
+                    self.constant("advance", AdvanceReply::Refused(Some(revision + 1))).await,
+                ));
+            }
             Request::Map { .. } => {
                 self.0.log.lock().unwrap().push("map".into());
                 return Some(Response::Map(Ok(self.0.store_map.lock().unwrap().clone())));
@@ -245,6 +253,20 @@ impl FakeService for Fake {
             }
             _ => return None,
         })
+    }
+}
+
+/// Returns the only feed of each fake.
+pub fn listed_feed() -> ListedFeed {
+    ListedFeed {
+        name: "a".into(),
+        prefix: "".into(),
+        user: None,
+        position: "1".into(),
+        revision: 1,
+        behind: Duration::ZERO,
+        state: FeedState::Running,
+        rules: None,
     }
 }
 

@@ -144,7 +144,7 @@ fn bucket_has_no_rules_beside_an_older_node() {
     });
 }
 
-/// Catches: an event for new tags; a mirror that deletes an object along with an old version.
+/// Catches: an event for new tags; a mirror that deletes an object along with one of its versions.
 #[test]
 fn listener_gets_the_events_of_its_objects() {
     simulate(async |world| {
@@ -176,6 +176,16 @@ fn listener_gets_the_events_of_its_objects() {
         let record = next_record(&mut listener).await;
         assert_eq!(record["eventName"], "s3:ObjectRemoved:DeleteMarkerCreated");
         assert_eq!(record["s3"]["object"]["versionId"].as_str(), marker.header("x-amz-version-id"));
+        let newer = put().await.header("x-amz-version-id").unwrap().to_owned();
+        next_record(&mut listener).await;
+        s3.ask(&format!("DELETE {path}?versionId={newer}")).await.ok();
+        assert_eq!(next_record(&mut listener).await["eventName"], "s3:ObjectRemoved:Delete");
+        s3.ask(&format!("DELETE {path}?versionId={}", marker.header("x-amz-version-id").unwrap())).await.ok();
+        let uncovered = next_record(&mut listener).await;
+        assert_eq!(uncovered["eventName"], "s3:ObjectCreated:Put");
+        assert_eq!(uncovered["s3"]["object"]["eTag"], object["eTag"]);
+        put().await;
+        next_record(&mut listener).await;
         s3.ask(&format!("DELETE {path}?versionId={id}")).await.ok();
         node.client().put("shop/img/native.jpg", "").await.unwrap();
         assert_eq!(next_record(&mut listener).await["s3"]["object"]["key"], "img/native.jpg");

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use kv_api::feeds::FeedState;
+use kv_api::members::MemberChange;
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
-use kv_client::{Client, Error, FeedCalls, Scan};
+use kv_client::{Client, Error, FeedBacklog, FeedCalls, Scan};
 use kv_simulator::{ReceiverMood, SimulatedCluster, SimulatedReceiver, World, simulate};
 use kv_tests::{IDS, noise, wait};
 
@@ -31,7 +32,7 @@ async fn states(client: &Client) -> Vec<FeedState> {
     FeedCalls::new(client).list().await.unwrap().into_iter().map(|feed| feed.state).collect()
 }
 
-/// Restores a group from a backup that lacks its last change, and checks that both feeds stop.
+/// Restores a group from a backup that lacks its last change, and checks that both feeds stop until a skip.
 async fn restore_under_feeds(world: &World, group: GroupId) {
     let mut store = Groups::start([1, 1].map(|nodes| with_webhook(world.nodes(nodes)))).await;
     store.put("shop/", "").await.unwrap();
@@ -59,8 +60,19 @@ async fn restore_under_feeds(world: &World, group: GroupId) {
     let next = feed.try_next().await;
     assert!(matches!(next, Err(Error::Compacted { .. } | Error::ForeignCluster { .. })), "{next:?}");
     wait().until(async || states(&client).await, |states| *states == [FeedState::Gap, FeedState::Gap]).await;
-    let events = store.group(1).receiver().accepted();
+    let calls = FeedCalls::new(&client);
+    for _ in 0..2 {
+        calls.set_notifications("shop", calls.notifications("shop").await.unwrap()).await.unwrap();
+        assert_eq!(states(&client).await, [FeedState::Gap, FeedState::Gap]);
+    }
+    let receiver = store.group(1).receiver();
+    let events = receiver.accepted();
     assert!(events.iter().all(|event| event["Key"] == format!("shop/{group}/lost")), "{events:?}");
+
+    FeedBacklog::new(&client, calls.get("s3:shop:thumbs").await.unwrap().unwrap()).skip_all().await.unwrap();
+    client.put("shop/later", "").await.unwrap();
+    let all = wait().until(async || receiver.accepted(), |all| all.len() > events.len()).await;
+    assert_eq!(all[events.len()]["Key"], "shop/later");
 }
 
 /// Catches: a feed that goes on in another history, although its consumer has a key that the store has lost.
@@ -75,41 +87,62 @@ fn restored_second_group_gives_a_gap() {
     simulate(async |world| restore_under_feeds(&world, 2).await);
 }
 
+/// Returns a cluster whose feeds wait for node 3, and the revision of the change that only this node has.
+async fn lose_node_with_changes(world: &World) -> (SimulatedCluster, Client, u64) {
+    let mut cluster = with_webhook(world.nodes(3))
+        .setting("raft.retained_log_bytes", "64KiB")
+        .setting("engine.log_flush_bytes", "128KiB")
+        .setting("engine.segment_bytes_min", "64KiB")
+        .setting("engine.segment_bytes_max", "64KiB")
+        .start()
+        .await;
+    let client = cluster.client().with_deadline(Duration::from_secs(60));
+    client.put("shop/", "").await.unwrap();
+    add_feeds(&cluster).await;
+    cluster.receiver().set_mood(ReceiverMood::Away);
+    let revision = client.put("shop/a", "").await.unwrap();
+    let index = cluster.status_of(cluster.leader().await).applied;
+    let fill = async || {
+        client.put("filler", noise(1, 60_000)).await.unwrap();
+        IDS.map(|id| cluster.status_of(id).first_log).min().unwrap()
+    };
+    wait().until(fill, |first_log| *first_log > index).await;
+    cluster.replace_disk(1).await;
+    cluster.replace_disk(2).await;
+    cluster.kill(3);
+    cluster.receiver().set_mood(ReceiverMood::Works);
+
+    let early = client.feed("search").try_next().await;
+    let missing = [cluster.address(3)];
+    assert!(
+        matches!(&early, Err(Error::Unreachable { endpoints, .. }) if *endpoints == missing),
+        "{early:?}"
+    );
+    let names_node =
+        |state: &FeedState| matches!(state, FeedState::Failing(why) if why.contains(&missing[0]));
+    wait().until(async || states(&client).await, |states| states.iter().all(names_node)).await;
+    (cluster, client, revision)
+}
+
+/// Catches: a feed that waits for ever, although its operator has done what its state says.
+#[test]
+fn removal_of_the_only_node_with_the_changes_gives_a_gap() {
+    simulate(async |world| {
+        let (_cluster, client, _) = lose_node_with_changes(&world).await;
+        client.admin().change_members(&MemberChange::Remove { id: 3 }, false).await.unwrap();
+        let next = client.feed("search").try_next().await;
+        assert!(matches!(next, Err(Error::Compacted { .. })), "{next:?}");
+        wait()
+            .until(async || states(&client).await, |states| *states == [FeedState::Gap, FeedState::Gap])
+            .await;
+    });
+}
+
 /// Catches: a gap because the only node with the changes is down. An operator would skip changes that are not lost.
 #[test]
 fn feeds_wait_for_the_only_node_with_their_changes() {
     simulate(async |world| {
-        let mut cluster = with_webhook(world.nodes(3))
-            .setting("raft.retained_log_bytes", "64KiB")
-            .setting("engine.log_flush_bytes", "128KiB")
-            .setting("engine.segment_bytes_min", "64KiB")
-            .setting("engine.segment_bytes_max", "64KiB")
-            .start()
-            .await;
-        let client = cluster.client().with_deadline(Duration::from_secs(60));
-        client.put("shop/", "").await.unwrap();
-        add_feeds(&cluster).await;
-        cluster.receiver().set_mood(ReceiverMood::Away);
-        let revision = client.put("shop/a", "").await.unwrap();
-        let index = cluster.status_of(cluster.leader().await).applied;
-        let fill = async || {
-            client.put("filler", noise(1, 60_000)).await.unwrap();
-            IDS.map(|id| cluster.status_of(id).first_log).min().unwrap()
-        };
-        wait().until(fill, |first_log| *first_log > index).await;
-        cluster.replace_disk(1).await;
-        cluster.replace_disk(2).await;
-        cluster.kill(3);
-        cluster.receiver().set_mood(ReceiverMood::Works);
-
-        let early = client.feed("search").try_next().await;
-        let missing = [cluster.address(3)];
-        assert!(
-            matches!(&early, Err(Error::Unreachable { endpoints, .. }) if *endpoints == missing),
-            "{early:?}"
-        );
-        let early = states(&client).await;
-        assert!(!early.contains(&FeedState::Gap), "{early:?}");
+        let (mut cluster, client, revision) = lose_node_with_changes(&world).await;
         cluster.launch(3).await;
         assert_eq!(client.feed("search").try_next().await.unwrap().unwrap().change.revision, revision);
         let events = wait().until(async || cluster.receiver().accepted(), |events| !events.is_empty()).await;

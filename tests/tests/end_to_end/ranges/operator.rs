@@ -1,5 +1,6 @@
 //! `kvadmin` on a store with several groups.
 
+use kv_api::feeds::{FeedProgress, FeedState};
 use kv_api::overview::{Overview, running_moves};
 use kv_api::ranges::{KeySpan, StoreStatus};
 use kv_client::{Batch, Cause};
@@ -56,6 +57,12 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     json(third, "feed add search --prefix photos/");
     json(third, "group drain 2");
     run(third, "group remove 2 --timeout 1").fails_with_code(1, &["changes of group 2: search"]);
+    // Only group 1 knows of a gap.
+    let calls = kv_client::FeedCalls::new(&third.client());
+    let feed = calls.get("search").await.unwrap().unwrap();
+    let gap = FeedProgress { position: feed.position, age: std::time::Duration::ZERO, state: FeedState::Gap };
+    calls.advance("search", feed.revision, gap).await.unwrap();
+    assert_eq!(run(third, "cluster health").stdout.matches("the feed search has stopped").count(), 1);
     json(third, "feed skip search --all");
     json(third, "group remove 2");
     groups.cluster(2).kill_all();

@@ -14,7 +14,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_client::{Client, DetailedWatch, Error, Scan};
+use kv_client::{ChangeKind, Client, DetailedWatch, Error, Scan};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -99,8 +99,13 @@ impl EventListener {
         let mut events = Vec::new();
         while events.is_empty() || self.changes.has_next() && events.len() < EVENTS_AT_ONCE {
             let Ok(next) = timeout_at(ping_at, self.changes.try_next()).await else { break };
-            let change = next?.ok_or_else(|| Error::Failed("the watch has ended".into()))?;
+            let mut change = next?.ok_or_else(|| Error::Failed("the watch has ended".into()))?;
             // `mc mirror --watch --remove` would take the removal of an old version for that of its object.
+            // For the same reason, it must copy an older version that has become the current one.
+            if change.kind == ChangeKind::VersionRemoved && change.change.put.is_some() {
+                change.kind = ChangeKind::Put;
+                change.version_id = None;
+            }
             let event = ObjectEvent::of(&change).filter(|_| !change.is_old_version);
             events.extend(event.filter(|event| event.is_among(&self.patterns, &self.suffix)));
         }

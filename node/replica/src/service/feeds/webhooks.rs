@@ -131,9 +131,9 @@ pub(in crate::service) async fn set(
             let before = old.remove(&name);
             let kept = before.as_ref().map_or(&new, |before| &before.record);
             let mut after = FeedRecord { user: user.clone(), rules: Some(rules), ..kept.clone() };
-            if let Some(before) = before.as_ref().filter(|before| before.has_gap()) {
-                // The sender tries again: a node that has the changes may be back. Those of another history never are.
-                after.state = if before.is_inherited { FeedState::Gap } else { FeedState::Running };
+            if before.as_ref().is_some_and(|before| before.has_gap()) {
+                // Only a skip ends a gap. After this write, the revision of the record no longer shows that of a restore.
+                after.state = FeedState::Gap;
             }
             if after != *kept {
                 // The sender with the old rules runs a moment longer. It must not confirm a change that only the new ones match.

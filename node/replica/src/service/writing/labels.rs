@@ -1,4 +1,4 @@
-//! Writes the labels of objects: their tags, and the log time at which a wrong clock has dated them.
+//! Writes the labels of objects: their tags, their time to live, and the log time at which a wrong clock has dated them.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -15,9 +15,10 @@ use kv_api::limits::BATCH_OPS_MAX;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
 use kv_api::ranges::KeySpan;
 use kv_api::versions::VersionEdit;
-use kv_lsm::Store;
 use kv_lsm::keeping::{KeepOrder, KeepRules, VersionStamp};
+use kv_lsm::{EntryEffect, ScanItem, Store};
 use kv_vlog::Op;
+use tokio::sync::MutexGuard;
 
 use super::operations::WriteContext;
 use super::{RUNTIME_THREAD_BYTES_MAX, WriteTime, admit_keys, propose, write_reply};
@@ -61,16 +62,51 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
     let attributes = ObjectLabels { tags, etag_revision, ..before }.store_in(attributes).encode();
     Attributes::decode(&attributes).map_err(|why| KvError::Invalid(format!("with these tags, {why}")))?;
     let written_at = WriteTime::Kept(item.written_at());
-    let is_copied = item.parts().is_none();
-    let is_long = is_copied && item.slot.value_bytes() > RUNTIME_THREAD_BYTES_MAX;
-    let _turn = if is_long { Some(call.buckets.retagging.lock().await) } else { None };
-    let change = if is_copied {
-        let value = call.read_store(move |store| Ok(store.read(&item, None)?.value)).await?;
-        KeyChange::Put { key: key.clone(), value, ttl: PutTtl::Keep }
-    } else {
-        KeyChange::Touch { key: key.clone(), ttl: PutTtl::Keep }
-    };
+    let (change, _turn) = same_value(&call, item, PutTtl::Keep).await?;
     write_tags(&call, unchanged, vec![change, KeyChange::Describe { key, attributes }], written_at).await
+}
+
+/// Proposes a write whose only change is a touch. This node copies a value without parts, so that feeds can tell it from a put.
+pub(super) async fn touch(
+    call: &ClientCall,
+    mut write: AtomicWrite,
+    session: Op,
+    admitted: u64,
+) -> Result<EntryEffect, KvError> {
+    let mut _turn = None;
+    if let [KeyChange::Touch { key, ttl }] = &*write.changes
+        && call.raft.is_leader()
+    {
+        let sought = key.clone();
+        let found = call.read_store(move |store| store.find(&sought)).await?;
+        // Only this condition proves that the copy replaces no other value. Without it, the log refuses the touch.
+        let is_named = |item: &ScanItem| {
+            write.conditions.contains(&Condition::unchanged(key.clone(), Some(item.client_revision())))
+        };
+        if let Some(item) = found.filter(|item| item.parts().is_none() && is_named(item)) {
+            let described = KeyChange::Describe { key: key.clone(), attributes: item.attributes() };
+            let change;
+            (change, _turn) = same_value(call, item, *ttl).await?;
+            write.changes = vec![change, described];
+        }
+    }
+    propose(call.clone(), write, Some(session), admitted, WriteTime::Touched).await
+}
+
+/// Returns the change that writes a value again. Only one long copy is in memory at a time, while the guard lives.
+async fn same_value(
+    call: &ClientCall,
+    item: ScanItem,
+    ttl: PutTtl,
+) -> Result<(KeyChange, Option<MutexGuard<'_, ()>>), KvError> {
+    let key = item.key.clone();
+    if item.parts().is_some() {
+        return Ok((KeyChange::Touch { key, ttl }, None));
+    }
+    let is_long = item.slot.value_bytes() > RUNTIME_THREAD_BYTES_MAX;
+    let turn = if is_long { Some(call.buckets.retagging.lock().await) } else { None };
+    let value = call.read_store(move |store| Ok(store.read(&item, None)?.value)).await?;
+    Ok((KeyChange::Put { key, value, ttl }, turn))
 }
 
 async fn write_tags(

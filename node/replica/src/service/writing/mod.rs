@@ -73,6 +73,8 @@ const EARLY_SUMS_MAX: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteTime {
     Now,
+    /// Now, although the value stays.
+    Touched,
     /// The time of the previous version, whose value stays.
     Kept(Option<u32>),
 }
@@ -180,7 +182,11 @@ pub(super) async fn write_once(
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
     let reservation = call.reservations.wait(turn, &keys).await;
     let wants_bypass = asks_for_bypass(&write);
-    let effect = propose(call.clone(), write, Some(session), admitted, WriteTime::Now).await?;
+    let effect = if is_plain_touch(&call, &write) {
+        Box::pin(labels::touch(&call, write, session, admitted)).await?
+    } else {
+        propose(call.clone(), write, Some(session), admitted, WriteTime::Now).await?
+    };
     let reply = match once_reply(&call, effect) {
         Err(error) if wants_bypass => return Err(Box::pin(explain_refused_bypass(&call, error)).await),
         reply => reply?,
@@ -284,7 +290,7 @@ async fn propose(
         }
     }
     let described = take_attributes(&mut write);
-    if matches!(write_time, WriteTime::Kept(_)) || described.is_empty() && is_plain_touch(&call, &write) {
+    if write_time != WriteTime::Now {
         orders.extend(amendment_mark(&call));
     }
     let buckets = call.buckets.for_write(&call).await;

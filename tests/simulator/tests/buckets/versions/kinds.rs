@@ -63,10 +63,25 @@ fn null_version_has_the_id_0() {
         let (node, s3) = versioned_shop(world.nodes(1)).await;
         set_versioning(&s3, "Suspended").await.ok();
         let (mut watch, _) = watch_from_now(&node.client(), "shop/").await;
-        for (request, kind) in [("PUT /shop/a", Put), ("DELETE /shop/a", DeleteMarker)] {
+        for (request, kind) in [
+            ("PUT /shop/a", Put),
+            ("DELETE /shop/a", DeleteMarker),
+            ("DELETE /shop/a?versionId=null", VersionRemoved),
+            ("PUT /shop/a", Put),
+            ("DELETE /shop/a?versionId=null", VersionRemoved),
+            ("PUT /shop/a", Put),
+        ] {
             s3.ask(request).await.ok();
             let next = next_change(&mut watch).await;
-            assert_eq!((next.kind, next.version_id), (kind, Some(0)));
+            assert_eq!((next.kind, next.version_id), (kind, Some(0)), "{request}");
+        }
+        // This removal moves the null version, but is not its own.
+        set_versioning(&s3, "Enabled").await.ok();
+        let marker = id_in(s3.ask("DELETE /shop/a").await);
+        s3.ask(&format!("DELETE /shop/a?versionId={marker}")).await.ok();
+        for kind in [DeleteMarker, VersionRemoved] {
+            let next = next_change(&mut watch).await;
+            assert_eq!((next.kind, next.version_id), (kind, u64::from_str_radix(&marker, 16).ok()));
         }
     });
 }
