@@ -136,13 +136,15 @@ pub struct FeedPage {
     pub log_clock: u32,
     /// No change after `through` is older than this log time; `None`: the node cannot tell.
     pub through_time: Option<u32>,
+    /// True if some of the keys have left this group since the start of the page, also if they have returned.
+    pub has_handover: bool,
 }
 
 impl From<WatchPage> for FeedPage {
     fn from(WatchPage { changes, through, newest, log_time, log_clock }: WatchPage) -> Self {
         let changes = changes.into_iter().map(FeedChange::from).collect();
         let through_time = (through >= newest).then_some(log_clock);
-        Self { changes, through, newest, log_time, log_clock, through_time }
+        Self { changes, through, newest, log_time, log_clock, through_time, has_handover: false }
     }
 }
 

@@ -121,3 +121,49 @@ fn skip_drops_only_the_failing_change_and_a_drained_group_can_go() {
         assert_eq!(next_key(&mut groups.client().feed(NAME)).await, "shop/b");
     });
 }
+
+/// Catches: a feed that stops for good when its prefix gets several units; a group that is removed with the changes of keys
+/// that have come and gone since the position.
+#[test]
+fn feed_from_before_a_rule_follows_its_keys_there_and_back() {
+    simulate(async |world| {
+        let groups = Groups::start([world.nodes(1), world.nodes(1)]).await;
+        let client = groups.client();
+        groups.change(RangeCommand::Pause(true)).await;
+        add(&client).await;
+        groups.allow("shop/", 0).await;
+        groups.move_to(KeySpan::prefix(b"shop/b"), 2).await;
+        client.put("shop/b", "").await.unwrap();
+        groups.move_to(KeySpan::prefix(b"shop/b"), 1).await;
+        assert_eq!(backlog(&client).await.needs_former_owner().await, Ok(true));
+
+        let mut feed = groups.client().feed(NAME);
+        assert_eq!(next_key(&mut feed).await, "shop/b");
+        feed.commit().await.unwrap();
+        idle(&mut feed, Duration::from_secs(30)).await;
+        assert_eq!(backlog(&client).await.needs_former_owner().await, Ok(false));
+    });
+}
+
+/// Catches: a feed that delivers nothing, and shows no reason.
+#[test]
+fn feed_that_waits_for_a_group_says_so() {
+    simulate(async |world| {
+        let mut groups = Groups::start([world.nodes(1), world.nodes(1)]).await;
+        let client = groups.client().with_deadline(Duration::from_secs(600));
+        groups.allow("shop/", 0).await;
+        groups.move_to(KeySpan::prefix(b"shop/b"), 2).await;
+        add(&client).await;
+        client.put("shop/b", "").await.unwrap();
+        groups.cluster(2).kill(1);
+        let mut feed = client.feed(NAME);
+        idle(&mut feed, Duration::from_secs(10)).await;
+        let state = listed(&client).await.state;
+        assert!(matches!(&state, FeedState::Failing(why) if why.contains("does not answer")), "{state:?}");
+
+        groups.cluster(2).launch(1).await;
+        assert_eq!(next_key(&mut feed).await, "shop/b");
+        feed.commit().await.unwrap();
+        assert_eq!(listed(&client).await.state, FeedState::Running);
+    });
+}

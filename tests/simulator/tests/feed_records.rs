@@ -342,6 +342,7 @@ fn texts_and_rules_have_limits() {
             assert_invalid(calls.add(invalid, b"", None, &start).await);
         }
         assert_invalid(calls.add(&name, &[1; TEXT_BYTES_MAX + 1], None, &start).await);
+        assert_invalid(calls.add(&name, b"\0kv/", None, &start).await);
         calls.add(&name, &[1; TEXT_BYTES_MAX], None, &start).await.unwrap();
         let revision = listed(&client, &name).await.revision;
         assert_invalid(calls.advance(&name, revision, at(&"1".repeat(POSITION_BYTES_MAX + 1))).await);

@@ -76,8 +76,8 @@ async fn prepare_restart(end: ConsumerEnd, client: &Client, listed: &ListedFeed)
         ConsumerEnd::Command(failure) => Err(failure),
         ConsumerEnd::Feed(Error::Compacted { .. } | Error::ForeignCluster { .. }) => {
             Err(Failure::error(format!(
-                "the feed {name} has a gap: its next changes are lost. Run `kvadmin feed skip {name} --all`, and then \
-                 let the consumer read all keys again"
+                "the feed {name} has a gap: its next changes are too old, or a restore or a repair has replaced them. Run \
+                 `kvadmin feed skip {name} --all`, and then let the consumer read all keys again"
             )))
         }
         ConsumerEnd::Feed(Error::Refused { .. }) => {

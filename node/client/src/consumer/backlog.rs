@@ -101,7 +101,7 @@ impl FeedBacklog {
         client.router.fresh_table(client.until()).await?;
         for (span, after) in WatchProgress::at(self.range().span(), &stored_position(&self.feed)?)?.parts() {
             for part in ChangeFeed::new(client, self.range().within(span), Some(after), None).placed() {
-                if !part.is_after_arrival(after).await? {
+                if !part.is_after_arrival().await? {
                     return Ok(true);
                 }
             }

@@ -32,6 +32,9 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// Time after a move of its keys during which each report has a new position. `kvadmin group remove` waits for that.
 const AFTER_MOVE: Duration = Duration::from_secs(60);
+/// Time after which a feed that has not begun shows [`GROUP_NEEDED`].
+const BEGINNING: Duration = Duration::from_secs(5);
+const GROUP_NEEDED: &str = "a group with some of its keys does not answer: see `kvadmin cluster health`";
 /// Number of attempts to take a feed over from a consumer that keeps writing.
 pub(super) const TAKEOVERS_MAX: usize = 10;
 /// Start of the text of a failure that names its change.
@@ -77,6 +80,10 @@ impl FeedMark {
 /// watch may return another change first.
 pub(super) fn label(key: &[u8], revision: Revision) -> String {
     format!("{LABEL_START}{revision} of {}: ", quoted(key))
+}
+
+fn waits_for_node(state: &FeedState) -> bool {
+    matches!(state, FeedState::Failing(why) if why == GROUP_NEEDED || why.contains(MEMBER_NEEDED))
 }
 
 /// Confirms the changes of a [`Feed`](crate::Feed). While that runs, a task stores the progress. Cheap to clone.
@@ -226,11 +233,8 @@ impl FeedReporter {
                 let feed = calls.get(name).await?.ok_or_else(|| {
                     Error::Invalid(format!("there is no feed {name} for this user: see `kvadmin feed list`"))
                 })?;
-                let state = match &feed.state {
-                    // Each attempt would otherwise hide this reason for some seconds.
-                    FeedState::Failing(why) if why.contains(MEMBER_NEEDED) => feed.state.clone(),
-                    _ => self.0.work.lock().state(),
-                };
+                // Each attempt would otherwise hide this reason for some seconds.
+                let state = if waits_for_node(&feed.state) { feed.state.clone() } else { FeedState::Running };
                 let progress = FeedProgress { position: feed.position.clone(), age: Duration::MAX, state };
                 match calls.advance(name, feed.revision, progress).await {
                     Err(Error::Refused { .. }) if attempts.next().is_some() => {}
@@ -250,8 +254,15 @@ impl FeedReporter {
             });
             let position = stored_position(&feed)?;
             let mut watch = DetailedWatch::new(client, Scan::prefix(feed.prefix), Some(&position));
-            watch.store_position().await?;
-            Ok(watch)
+            if let Ok(position) = timeout(BEGINNING, watch.store_position()).await {
+                return position.map(|_| watch);
+            }
+            if !waits_for_node(&feed.state) {
+                self.set_batch_failure(GROUP_NEEDED.into());
+                let _ = self.store().await;
+                self.set_failure(None);
+            }
+            watch.store_position().await.map(|_| watch)
         })
     }
 

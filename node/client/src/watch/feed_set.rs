@@ -44,7 +44,8 @@ struct WatchedPart {
     current_at: Option<Instant>,
     /// Refusals since the last page.
     search: Option<GroupSearch>,
-    /// True if the caller has given a single revision.
+    /// True if the caller has given a single revision, which may be that of one key. That of a feed holds for all its keys,
+    /// also after a rule has divided them.
     needs_one_unit: bool,
     backlog: BacklogAge,
 }
@@ -165,7 +166,7 @@ impl FeedSet {
             served_since: None,
             current_at: None,
             search: None,
-            needs_one_unit: after.is_some_and(|position| position.single().is_some()),
+            needs_one_unit: !is_detailed && after.is_some_and(|position| position.single().is_some()),
             backlog: BacklogAge { at: Instant::now(), log_clock: 0, age },
         };
         let idle: Vec<_> = progress.parts().map(part).collect();

@@ -259,6 +259,7 @@ impl RangeGate {
             other => other,
         })?;
         let (seq, until) = state.feed(&span, after)?;
+        page.has_handover = until.is_some();
         // A node that was behind the watcher has missed a shift of the revisions. Its page begins too late, so it is dropped.
         let until = if Some(seq) < asked { after } else { until.unwrap_or(Revision::MAX) };
         page.newest = state.revision_of(page.newest);

@@ -71,7 +71,7 @@ async fn changes(call: &ClientCall, request: WatchRequest, scope: ChangeScope) -
         let page = |changes, through, through_time| {
             let log_clock = call.raft.log_clock();
             let through_time = if through < newest { through_time } else { Some(log_clock) };
-            FeedPage { changes, through, newest, log_time, log_clock, through_time }
+            FeedPage { changes, through, newest, log_time, log_clock, through_time, has_handover: false }
         };
         let through = after.unwrap_or(newest);
         if through > newest && request.consistency == Consistency::Linearizable && after == request.after {

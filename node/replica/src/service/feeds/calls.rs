@@ -10,6 +10,7 @@ use kv_api::feeds::{
 use kv_api::kv::Revision;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::run_to_end;
+use kv_lsm::key::RESERVED_PREFIX;
 
 use super::table::StoredFeed;
 use super::{FeedWrite, check_position, now, reports};
@@ -62,6 +63,11 @@ pub(in crate::service) async fn add(
     check_position(&position)?;
     if prefix.len() > TEXT_BYTES_MAX {
         return Err(KvError::Invalid(format!("the prefix of a feed has at most {TEXT_BYTES_MAX} bytes")));
+    }
+    if prefix.starts_with(RESERVED_PREFIX) {
+        return Err(KvError::Invalid(
+            "a feed gets no changes of reserved keys: choose another prefix".into(),
+        ));
     }
     run_to_end(async move {
         let _turn = call.feeds.lead_alone(&call).await?;

@@ -50,14 +50,16 @@ async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
         let (kind, what) = match state_of(call, feed).await? {
             FeedState::Gap => (
                 "feed-gap",
-                "has stopped, because its next changes are lost: run `kvadmin feed skip --all` for it, and then let its \
-                 consumer read all keys again"
-                    .into(),
+                format!(
+                    "has stopped, because its next changes are lost: run `kvadmin feed skip {name} --all`, and then let \
+                     its consumer read all keys again"
+                ),
             ),
             _ if behind <= BEHIND_AFTER => continue,
-            FeedState::Running => {
-                ("feed-behind", format!("is {} min behind: check that its consumer runs", behind.as_secs() / 60))
-            }
+            FeedState::Running => (
+                "feed-behind",
+                format!("is {} min behind: check that its consumer runs", behind.as_secs() / 60),
+            ),
             failing => ("feed-behind", format!("is {} min behind, and {failing}", behind.as_secs() / 60)),
         };
         let message = format!("the feed {name} {what}");
