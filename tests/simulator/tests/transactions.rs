@@ -155,6 +155,30 @@ fn many_transactions_on_one_key_take_turns() {
     });
 }
 
+/// Catches: a touch that waits behind its own reservation, so that others overtake it for ever.
+#[test]
+fn touch_of_a_busy_key_gets_its_turn() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let client = node.client();
+        client.put("n", "0").await.unwrap();
+        let updates = async |client: Client| {
+            for _ in 0..100 {
+                client.update("n", |found| (number(found) + 1).to_string()).await.unwrap();
+            }
+        };
+        let touches = async {
+            for _ in 0..5 {
+                client.touch("n", HOUR).await.unwrap().unwrap();
+            }
+        };
+        tokio::select! {
+            _ = join_all((0..16).map(|_| updates(node.client()))) => panic!("the touches have waited for all updates"),
+            () = touches => {}
+        }
+    });
+}
+
 /// Catches: one request for each key; values that are mixed up where a reply is full, or a key or value is long.
 #[test]
 fn many_keys_are_read_with_few_requests() {

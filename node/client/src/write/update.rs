@@ -162,6 +162,7 @@ impl<'a> KeyUpdate<'a> {
                 }
                 // A put would cause an event. An older node refuses this touch, and so does a bucket with versions.
                 if found.value_bytes <= short_bytes
+                    && !self.conflicts.has_turn()
                     && let Some(revision) = self.touch_parts(found.revision, ttl, None).await?
                 {
                     return Ok(Some(revision));
