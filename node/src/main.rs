@@ -101,8 +101,8 @@ fn start_log(level: LogLevel) -> Result<(), ExitError> {
         Ok(directives) if !directives.is_empty() => EnvFilter::try_new(directives)
             .map_err(|e| ExitError::config(format!("environment RUST_LOG: {e}")))?,
         // openraft and tarpc would log each failed heartbeat. Instead, `members::state` logs one line when the
-        // state of a member changes.
-        _ => EnvFilter::new(format!("{},openraft=off,tarpc=off", level.name())),
+        // state of a member changes. The HTTP client would log the hosts of webhooks.
+        _ => EnvFilter::new(format!("{},openraft=off,tarpc=off,hyper_util=off,reqwest=off", level.name())),
     };
     let log = log::start().map_err(|e| ExitError::refused(format!("cannot start threads: {e}")))?;
     let log_of_panics = log.clone();

@@ -180,7 +180,7 @@ async fn bad_receivers_delay_only_their_own_events() {
     let receivers =
         [("redirecting", &redirecting), ("silent", &silent), ("closing", &closing), ("endless", &endless)];
     let webhooks = receivers.map(|(name, receiver)| format!("{name}={}", receiver.url)).join(",");
-    let launch = Launch::new(dir.path()).setting("s3.webhooks", webhooks);
+    let launch = Launch::new(dir.path()).setting("s3.webhooks", webhooks).setting("log_level", "debug");
     let (node, s3) = node_with_bucket(launch.setting("s3.webhook_tokens", "closing=secret-token")).await;
     notify(&s3, &receivers.map(|(name, _)| name)).await;
     for _ in 0..3 {
@@ -203,7 +203,8 @@ async fn bad_receivers_delay_only_their_own_events() {
     wait().until(async || events(&redirecting).pop(), |last| last.as_ref() == events(&endless).get(1)).await;
     let list = listed(&node, "no answer: ").await;
     let shown = [list, node.http_get("/metrics").1, node.terminate().stderr].concat();
-    assert!(!shown.contains("secret-"), "{shown}");
+    let address = closing.url.split('/').nth(2).unwrap();
+    assert!(!shown.contains("secret-") && !shown.contains(address), "{shown}");
 }
 
 /// Catches: events for a user who has lost the right to read; events that are dropped meanwhile.
