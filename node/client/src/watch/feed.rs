@@ -156,8 +156,8 @@ impl ChangeFeed {
     }
 
     /// Returns true if the group has owned all keys of the feed since its position, or if their changes are lost anyway.
-    pub(crate) async fn is_after_arrival(self) -> Result<bool, Error> {
-        match self.with_details(true).next_detailed_page(Duration::ZERO).await {
+    pub(crate) async fn is_after_arrival(&self) -> Result<bool, Error> {
+        match self.clone().with_details(true).next_detailed_page(Duration::ZERO).await {
             Err(Error::Compacted { .. }) => Ok(true),
             Err(error) if error.is_moved() => Ok(false),
             page => Ok(!page?.has_handover),

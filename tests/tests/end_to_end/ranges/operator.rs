@@ -62,7 +62,7 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     let feed = calls.get("search").await.unwrap().unwrap();
     let gap = FeedProgress { position: feed.position, age: std::time::Duration::ZERO, state: FeedState::Gap };
     calls.advance("search", feed.revision, gap).await.unwrap();
-    assert_eq!(run(third, "cluster health").stdout.matches("the feed search has stopped").count(), 1);
+    assert_eq!(run(third, "cluster health").expect_code(0).matches("the feed search has stopped").count(), 1);
     json(third, "feed skip search --all");
     json(third, "group remove 2");
     groups.cluster(2).kill_all();
