@@ -232,6 +232,8 @@ impl FakeKeys {
                     WriteReply::Refused { check, current } => OnceReply::Refused { op: check, current },
                 }
             }
+            // As an older node does for a value without parts.
+            [KeyChange::Touch { .. }] => OnceReply::Refused { op: 0, current: None },
             _ => OnceReply::Off("a fake".into()),
         }
     }

@@ -155,13 +155,13 @@ fn feed_that_waits_for_a_group_says_so() {
         groups.move_to(KeySpan::prefix(b"shop/b"), 2).await;
         add(&client).await;
         client.put("shop/b", "").await.unwrap();
-        groups.cluster(2).kill(1);
+        groups.cluster(2).kill_all();
         let mut feed = client.feed(NAME);
         idle(&mut feed, Duration::from_secs(10)).await;
         let state = listed(&client).await.state;
         assert!(matches!(&state, FeedState::Failing(why) if why.contains("does not answer")), "{state:?}");
 
-        groups.cluster(2).launch(1).await;
+        groups.cluster(2).launch_all().await;
         assert_eq!(next_key(&mut feed).await, "shop/b");
         feed.commit().await.unwrap();
         assert_eq!(listed(&client).await.state, FeedState::Running);

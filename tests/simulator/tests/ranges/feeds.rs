@@ -109,6 +109,8 @@ async fn lose_node_with_changes(world: &World) -> (SimulatedCluster, Client, u64
     wait().until(fill, |first_log| *first_log > index).await;
     cluster.replace_disk(1).await;
     cluster.replace_disk(2).await;
+    // The sender of another leader would have the change in its memory.
+    client.admin().transfer_leader(3).await.unwrap();
     cluster.kill(3);
     cluster.receiver().set_mood(ReceiverMood::Works);
 
@@ -144,7 +146,10 @@ fn feeds_wait_for_the_only_node_with_their_changes() {
     simulate(async |world| {
         let (mut cluster, client, revision) = lose_node_with_changes(&world).await;
         cluster.launch(3).await;
-        assert_eq!(client.feed("search").try_next().await.unwrap().unwrap().change.revision, revision);
+        // The node answers only when it knows the new leader.
+        let is_answered = |next: &Result<_, _>| !matches!(next, Err(Error::Unreachable { .. }));
+        let next = wait().until(async || client.feed("search").try_next().await, is_answered).await;
+        assert_eq!(next.unwrap().unwrap().change.revision, revision);
         let events = wait().until(async || cluster.receiver().accepted(), |events| !events.is_empty()).await;
         assert_eq!(events[0]["Key"], "shop/a");
     });

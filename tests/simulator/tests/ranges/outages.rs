@@ -44,7 +44,7 @@ const HTTP_ROUTES: [Route; 16] = [
     ("Batch", "POST /?batch", "content-type: application/json; long"),
 ];
 
-const S3_ROUTES: [Route; 39] = [
+const S3_ROUTES: [Route; 40] = [
     ("GetObjectAttributes", "GET /B/k?attributes", "x-amz-object-attributes: ETag"),
     ("GetObjectAcl", "GET /B/k?acl", ""),
     ("GetObjectTagging", "GET /B/k?tagging", ""),
@@ -74,6 +74,7 @@ const S3_ROUTES: [Route; 39] = [
     ("GetSetting", "GET /B?tagging", ""),
     ("PutSetting", "PUT /B?tagging", ""),
     ("DeleteSetting", "DELETE /B?tagging", ""),
+    ("ListenBucketNotification", "GET /B?events=s3%3AObjectCreated%3APut", ""),
     ("ListMultipartUploads", "GET /B?uploads", ""),
     ("ListObjectVersions", "GET /B?versions", ""),
     ("ListObjectsV2", "GET /B?list-type=2", ""),
@@ -188,6 +189,9 @@ fn handlers_wait_only_for_their_client_and_their_answer_memory() {
         "native/mod.rs",
         "resources.rs",
         "s3/mod.rs",
+        "s3/notifications/listener.rs",
+        "webhooks/delivery.rs",
+        "webhooks/outlet.rs",
     ];
     let gateway = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/gateway/src");
     let may_wait = |path: &PathBuf| {
@@ -216,7 +220,7 @@ async fn start(world: &World, nodes: &[usize], prefixes: &[(&str, GroupId)]) -> 
 /// Sends requests that need shared memory, again and again.
 async fn keep_using(bucket: &Bucket, node: &HttpClient) -> ! {
     let needs_memory = |(name, request, header): &Route| {
-        name.starts_with("List") && *name != "ListBuckets"
+        name.starts_with("List") && !["ListBuckets", "ListenBucketNotification"].contains(name)
             || request.ends_with("long")
             || header.ends_with("long")
     };
