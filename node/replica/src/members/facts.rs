@@ -334,6 +334,10 @@ impl MemberFacts {
 
     /// Switches a feature on, if this node leads and all members support it.
     pub(crate) async fn switch_on(&self, feature: Feature) -> Result<(), KvError> {
+        if !self.has_feature(feature) {
+            // A damaged table may hide its key, whose revision tells since when the feature is on.
+            self.update().await.map_err(KvError::Unavailable)?;
+        }
         if self.has_feature(feature) {
             return Ok(());
         }
