@@ -49,26 +49,26 @@ impl LoggedBlock {
 }
 
 /// Returns the intact blocks of a file that the store with this incarnation has written.
-pub(super) fn intact_blocks(file: &Bytes, incarnation: u64) -> Vec<FoundBlock> {
+pub(super) fn intact_blocks(bytes: &Bytes, incarnation: u64) -> Vec<FoundBlock> {
     let mut found = Vec::new();
     let mut offset = 0;
-    while offset < file.len() {
-        let block = block_at(file, offset, incarnation);
+    while offset < bytes.len() {
+        let block = block_at(bytes, offset, incarnation);
         offset = block.as_ref().map_or(offset + ALIGNMENT, |block| block.bytes.end as usize);
         found.extend(block);
     }
     found
 }
 
-fn block_at(file: &Bytes, offset: usize, incarnation: u64) -> Option<FoundBlock> {
-    let (crc, covered) = file.get(offset..)?.strip_prefix(MAGIC)?.split_first_chunk()?;
+fn block_at(bytes: &Bytes, offset: usize, incarnation: u64) -> Option<FoundBlock> {
+    let (crc, covered) = bytes.get(offset..)?.strip_prefix(MAGIC)?.split_first_chunk()?;
     let mut rest = covered;
     let mut number = || rest.try_get_u64_le().ok();
     let [length, owner, after, through, written_ms] = [number()?, number()?, number()?, number()?, number()?];
     let changes = rest.get(..usize::try_from(length).ok()?)?;
     let covered = covered.get(..covered.len() - rest.len() + changes.len())?;
     let end = (offset + HEAD_BYTES + changes.len()).next_multiple_of(ALIGNMENT) as u64;
-    let block = LoggedBlock { after, through, changes: file.slice_ref(changes) };
+    let block = LoggedBlock { after, through, changes: bytes.slice_ref(changes) };
     (owner == incarnation && crc32fast::hash(covered).to_le_bytes() == *crc).then_some(FoundBlock {
         block,
         written_ms,
