@@ -155,7 +155,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
 
     // Watches.
     ("refused write reported as a change", &[Simulation(4..=4, &["--watch"], "changes that nobody made")]),
-    ("changes kept over a snapshot", &[Simulation(4..=4, &["--watch"], "a watcher lacks")]),
+    ("changes kept over a snapshot", &[Simulation(2..=4, &["--watch"], "a watcher lacks")]),
     ("page claims too much", &[Simulation(4..=4, &["--watch"], "a watcher lacks")]),
     ("watch without a barrier", &[Simulation(1..=1, &["--watch"], "begins before a write")]),
 ];
