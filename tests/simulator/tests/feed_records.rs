@@ -99,7 +99,9 @@ fn newer_consumer_takes_the_feed_over() {
 fn only_a_dead_consumer_is_behind() {
     simulate(async |world| {
         let cluster = world.nodes(3).start().await;
-        let client = cluster.client();
+        // A follower learns of the first feed up to a second later.
+        let leader = cluster.leader().await;
+        let client = cluster.client_of(leader);
         let dead = add(&client, "dead", None).await;
         let idle = add(&client, "idle", None).await;
         let calls = FeedCalls::new(&client);
@@ -112,7 +114,6 @@ fn only_a_dead_consumer_is_behind() {
         }
         let unknown_age = FeedProgress { age: Duration::MAX, ..at(&dead.position) };
         FeedCalls::new(&client).advance("dead", dead.revision, unknown_age).await.unwrap();
-        let leader = cluster.leader().await;
         assert!(cluster.metric(leader, "kvnode_feed_lag_seconds{feed=\"idle\"}") <= 2.0);
         assert!((920.0..940.0).contains(&cluster.metric(leader, "kvnode_feed_lag_seconds{feed=\"dead\"}")));
         for id in cluster.ids() {
