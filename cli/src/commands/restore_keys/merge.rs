@@ -57,6 +57,11 @@ impl ComparedVersion {
     fn identity(&self) -> (Option<u64>, u64) {
         (self.written_at, self.content)
     }
+
+    /// Returns the id that it had before any restore.
+    fn origin(&self) -> u64 {
+        self.first_id.unwrap_or(self.facts.id)
+    }
 }
 
 /// Place of a version that the cluster lacks.
@@ -102,9 +107,15 @@ impl<'a> VersionMerge<'a> {
         self.read_ahead(page).await?;
         let mut others = self.window.clone();
         let mut twins = BTreeMap::new();
+        let origins = BTreeSet::from_iter(page.iter().map(ComparedVersion::origin));
         for version in page {
             let id = version.facts.id;
-            if others.get(&id).is_some_and(|twin| twin.identity() == version.identity()) {
+            // Another version with the same contents may have been lowered to this id.
+            let is_other = |first_id| first_id != version.origin() && origins.contains(&first_id);
+            let is_twin = |twin: &ComparedVersion| {
+                twin.identity() == version.identity() && !twin.first_id.is_some_and(is_other)
+            };
+            if others.get(&id).is_some_and(is_twin) {
                 twins.extend(others.remove_entry(&id));
             }
         }
@@ -119,7 +130,7 @@ impl<'a> VersionMerge<'a> {
                     .next()
                     .copied()
             };
-            let found = find(version.first_id.or(Some(id))).or_else(|| find(None));
+            let found = find(Some(version.origin())).or_else(|| find(None));
             if let Some(found @ (.., twin)) = found.filter(|_| !twins.contains_key(&id)) {
                 alike.remove(&found);
                 twins.extend(others.get(&twin).map(|twin| (id, *twin)));

@@ -68,6 +68,15 @@ fn versions_with_new_ids_are_recognised_by_their_contents() {
     assert_eq!(restore(&backup, &mut versions(&[(3, 1)]), 9, true), (vec![9, 8], 0));
 }
 
+/// Catches: a copy of a version that a second run inserts again, because the first has lowered it to the id of its original.
+#[test]
+fn lowered_version_is_not_taken_for_an_equal_one_with_this_id() {
+    let backup = versions(&[(40, 2), (30, 1), (20, 3), (10, 1)]);
+    let mut other = Vec::new();
+    assert_eq!(restore(&backup, &mut other, 11, true), (vec![11, 10, 9, 8], 0));
+    assert_eq!(restore(&backup, &mut other, 12, true), (vec![], 0));
+}
+
 /// Catches: a limit on the number of versions; an interrupted restore that begins again at the end of a page.
 #[test]
 fn long_history_is_compared_in_pages() {
