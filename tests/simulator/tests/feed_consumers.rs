@@ -122,8 +122,7 @@ fn skip_drops_only_the_failing_change_and_a_drained_group_can_go() {
     });
 }
 
-/// Catches: a feed that stops for good when its prefix gets several units; a group that is removed with the changes of keys
-/// that have come and gone since the position.
+/// Catches: a feed that stops when its prefix gets several units; the removal of a group whose changes it needs.
 #[test]
 fn feed_from_before_a_rule_follows_its_keys_there_and_back() {
     simulate(async |world| {
