@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
-use kv_api::buckets::{DefaultRetention, RetentionLimit};
+use kv_api::buckets::{CorsRule, DefaultRetention, RetentionLimit};
 
-use super::keys::size;
+use super::keys::large_size;
 use super::versions::{KeepVersions, age, default_retention, keep_versions, retention_limit};
 
 /// S3 buckets and their settings.
@@ -110,7 +110,7 @@ pub struct SetBucket {
     #[arg(long, value_name = "PREFIX", group = "change")]
     pub keep: Vec<String>,
     /// Refuse puts once the objects, old versions and unfinished uploads have this size, such as 100GiB.
-    #[arg(long, value_name = "SIZE", value_parser = size, group = "change")]
+    #[arg(long, value_name = "SIZE", value_parser = large_size, group = "change")]
     pub quota: Option<u64>,
     /// Remove the quota.
     #[arg(long, group = "change", conflicts_with = "quota")]
@@ -132,14 +132,12 @@ fn prefix(text: &str) -> Result<String, String> {
     Ok(text.into())
 }
 
-/// Browsers send an origin without a path, and without the default port, so a rule with one would never match.
 fn origin(text: &str) -> Result<String, String> {
-    let origin = text.strip_suffix('/').unwrap_or(text);
+    let origin = CorsRule::plain_origin(text);
     let has_only_host =
         origin.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains('/'));
     if origin == "*" || has_only_host {
-        let default_port = if origin.starts_with("https:") { ":443" } else { ":80" };
-        return Ok(origin.strip_suffix(default_port).unwrap_or(origin).into());
+        return Ok(origin.into());
     }
     Err("expected a scheme and a host, such as https://app.example, or * for all web sites".into())
 }

@@ -8,7 +8,7 @@ use kv_api::transport::tls::nodes::node_name;
 use kv_client::UserRole;
 use kv_objects::StorageUrl;
 
-use super::keys::{Key, key, size};
+use super::keys::{Key, key, large_size};
 
 /// The cluster.
 #[derive(Debug, Subcommand)]
@@ -537,7 +537,7 @@ pub struct Restore {
 
 /// Parses a number of bytes per second, with or without `/s`.
 pub(super) fn rate(text: &str) -> Result<u64, String> {
-    match size(text.strip_suffix("/s").unwrap_or(text))? {
+    match large_size(text.strip_suffix("/s").unwrap_or(text))? {
         0 => Err("give a rate above 0, for instance 50MiB".into()),
         rate => Ok(rate),
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
-use kv_api::units::parse_size;
+use kv_api::units::{missing_unit, parse_size};
 use kv_client::{Attributes, ContentHeader};
 
 use super::cold::ColdUrl;
@@ -42,6 +42,14 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a size: in bytes, or with a unit such as KiB, MB or G.
 pub(super) fn size(text: &str) -> Result<u64, String> {
     parse_size(text)
+}
+
+/// Parses a size like [`size`], and warns if its unit seems to be missing.
+pub(super) fn large_size(text: &str) -> Result<u64, String> {
+    if let Some(warning) = missing_unit(text) {
+        crate::progress::message(&format!("warning: {warning}"));
+    }
+    size(text)
 }
 
 /// Parses the size of a value.

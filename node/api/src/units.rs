@@ -1,12 +1,16 @@
 //! Parses and formats sizes such as `64MiB`.
 
 /// Names of units, and their bytes. [`show_size`] needs the binary units (`KiB` to `TiB`) in ascending order.
-const UNITS: [(&str, u64); 13] = [
+const UNITS: [(&str, u64); 17] = [
     ("B", 1),
     ("K", 1 << 10),
     ("M", 1 << 20),
     ("G", 1 << 30),
     ("T", 1 << 40),
+    ("Ki", 1 << 10),
+    ("Mi", 1 << 20),
+    ("Gi", 1 << 30),
+    ("Ti", 1 << 40),
     ("KB", 1_000),
     ("MB", 1_000_000),
     ("GB", 1_000_000_000),
@@ -17,7 +21,7 @@ const UNITS: [(&str, u64); 13] = [
     ("TiB", 1 << 40),
 ];
 
-/// Parses a size such as `67108864`, `64MiB`, `1.5G` or `8 MB`: a number, and an optional unit in upper or
+/// Parses a size such as `67108864`, `64MiB`, `1.5G`, `100Gi` or `8 MB`: a number, and an optional unit in upper or
 /// lower case. `KB`, `MB` and so on are powers of 1000; all others are powers of 1024.
 ///
 /// # Errors
@@ -54,6 +58,16 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     bytes.and_then(|bytes| u64::try_from(bytes).ok()).ok_or_else(too_large)
 }
 
+/// Returns a warning for a small number without a unit. Use it where sizes are usually MiB or more.
+#[doc(hidden)]
+#[must_use]
+pub fn missing_unit(text: &str) -> Option<String> {
+    let bytes = text.parse().ok().filter(|bytes: &u64| (1..10_000).contains(bytes))?;
+    Some(format!(
+        "{bytes} has no unit, so it means bytes: write {bytes}MiB or {bytes}GiB for more, or {bytes}B"
+    ))
+}
+
 /// Formats a number of bytes in the largest binary unit that divides it: `64MiB`, `100`.
 #[must_use]
 pub fn show_size(bytes: u64) -> String {
@@ -83,6 +97,7 @@ mod tests {
             ("2TB", 2_000_000_000_000),
             ("64M", 64 << 20),
             ("64k", 64 << 10),
+            ("100Gi", 100 << 30),
             ("1.5GiB", 3 << 29),
             ("0.25 MB", 250_000),
             ("1.0000000001K", 1024),
@@ -98,7 +113,7 @@ mod tests {
         for text in ["", "MiB", "-1", "+5", " 5", "1.5", "1.5B", "1.K", ".5K", "1.2.3K", "."] {
             assert_eq!(error(text), format!("{form}{text:?}"));
         }
-        let units = "units are B, K, M, G, T, KB, MB, GB, TB, KiB, MiB, GiB, TiB";
+        let units = "units are B, K, M, G, T, Ki, Mi, Gi, Ti, KB, MB, GB, TB, KiB, MiB, GiB, TiB";
         assert_eq!(error("64Mb it"), format!(r#"unknown unit "Mb it" in "64Mb it"; {units}"#));
         assert_eq!(error("9999999999.5TiB"), r#""9999999999.5TiB" is too large"#);
         assert_eq!(error("99999999TiB"), r#""99999999TiB" is too large"#);

@@ -17,6 +17,7 @@ mod validate;
 mod value;
 mod webhooks;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -118,7 +119,9 @@ fn merge_layers(
     assignments.extend(layers::from_environment(env)?);
     assignments.extend(args.assignments());
     let (mut settings, mut origins) = (Settings::default(), Origins::default());
+    let mut missing_units = BTreeMap::new();
     for assignment in assignments {
+        missing_units.insert(assignment.spec.key, assignment.missing_unit());
         assignment.apply(&mut settings, &mut origins)?;
     }
     settings.apply_defaults_of_value_disks(&|key| *origins.of(key) == Origin::Default);
@@ -154,7 +157,11 @@ fn merge_layers(
              and KVNODE_S3_SECRET_KEY"
         )
     });
-    let warning = warning.into_iter().chain(unused_key).reduce(|first, second| format!("{first}. {second}"));
+    let warning = warning
+        .into_iter()
+        .chain(unused_key)
+        .chain(missing_units.into_values().flatten())
+        .reduce(|first, second| format!("{first}. {second}"));
     Ok(Loaded { settings, origins, warning })
 }
 
@@ -190,7 +197,7 @@ A setting gets its value from four sources. Each one overrides those before it:
 Variables that Kubernetes creates for a service called `kvnode` are ignored.
 
 Names contain their unit. `_bytes` takes a number, or a text such as `\"64KiB\"` or `\"1.5G\"`. KB, MB, GB and TB are powers
-of 1000; K, KiB and the like are powers of 1024. `_ms` takes milliseconds, or a text such as `\"5s\"`. Ranges are inclusive.
+of 1000; K, Ki, KiB and the like are powers of 1024. `_ms` takes milliseconds, or a text such as `\"5s\"`. Ranges are inclusive.
 Where the default is *not set*, an empty text unsets the setting.
 
 Without [TLS](security.md), a node listens only on loopback addresses, unless `insecure_plaintext` is set.

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use kv_api::units::missing_unit;
+
 use super::settings::{Settings, Spec};
-use super::value::Raw;
+use super::value::{Raw, SettingKind};
 
 /// Source of a setting's value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,6 +75,19 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
+    /// Returns a warning if a size seems to lack its unit. Thresholds and the lengths of keys are rightly small.
+    pub fn missing_unit(&self) -> Option<String> {
+        let key = self.spec.key;
+        let is_large = matches!(self.spec.kind, SettingKind::Bytes { max, .. } if max > 1 << 20);
+        let warning = match &self.raw {
+            _ if !is_large || key.ends_with("_bytes_min") => None,
+            Raw::Word(text) | Raw::Text(text) => missing_unit(text),
+            Raw::Integer(number) => missing_unit(&number.to_string()),
+            _ => None,
+        };
+        warning.map(|warning| format!("{key}: {warning}"))
+    }
+
     /// Converts the raw value and stores it in `settings`. Records its source in `origins`.
     pub fn apply(self, settings: &mut Settings, origins: &mut Origins) -> Result<(), ConfigError> {
         let Self { spec, raw, origin } = self;

@@ -191,6 +191,18 @@ fn incomplete_key_and_invalid_names_are_refused() {
     assert_eq!([100, 101].map(|count| "shop,".repeat(count).parse::<BucketNames>().is_ok()), [true, false]);
 }
 
+/// Catches: a cache of 64 bytes that was meant to have 64 MiB.
+#[test]
+fn size_that_seems_to_lack_its_unit_gets_a_warning() {
+    let warning = |file| loaded(file, &[], &[]).warning;
+    assert!(warning("engine.block_cache_bytes = 64").unwrap().contains("block_cache_bytes: 64 has no unit"));
+    for file in
+        ["engine.block_cache_bytes = '64Mi'", "engine.block_cache_bytes = 0", "limits.key_bytes_max = 64"]
+    {
+        assert_eq!(warning(file), None, "{file}");
+    }
+}
+
 #[test]
 fn long_time_and_pattern_of_disks_are_explained() {
     assert!(file_error("engine.keep_age_ms = '30d'").ends_with("milliseconds, so at most 7days"));

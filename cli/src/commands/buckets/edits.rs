@@ -145,29 +145,49 @@ fn names_of(grant: &PublicGrant) -> Option<&NamePattern> {
 
 fn cors_rules(args: &SetBucket, mut rules: Vec<CorsRule>) -> Result<Vec<CorsRule>, Failure> {
     for origin in &args.remove_origin {
-        if !rules.iter().any(|rule| rule.origins.contains(origin)) {
+        if !rules.iter().flat_map(|rule| &rule.origins).any(|allowed| is_same_origin(allowed, origin)) {
             return Err(Failure::new(
                 Exit::NotFound,
                 format!("no CORS rule names {origin}: see `kvadmin bucket show`"),
             ));
         }
-        rules.iter_mut().for_each(|rule| rule.origins.retain(|allowed| allowed != origin));
+        rules.iter_mut().for_each(|rule| rule.origins.retain(|allowed| !is_same_origin(allowed, origin)));
     }
     rules.retain(|rule| !rule.origins.is_empty());
     for origin in &args.allow_origin {
-        let rule = CorsRule {
-            id: None,
-            origins: vec![origin.clone()],
-            methods: CorsRule::METHODS.map(String::from).into(),
-            headers: vec!["*".into()],
-            exposed_headers: EXPOSED_HEADERS.map(String::from).into(),
-            max_age_seconds: Some(MAX_AGE_SECONDS),
-        };
-        // In front, because the first rule that matches counts.
-        rules.retain(|other| *other != rule);
-        rules.insert(0, rule);
+        allow_origin(origin, &mut rules);
     }
     Ok(rules)
+}
+
+fn is_same_origin(first: &str, second: &str) -> bool {
+    CorsRule::plain_origin(first).eq_ignore_ascii_case(CorsRule::plain_origin(second))
+}
+
+/// Adds a rule for all requests of an origin. Only the first rule that matches counts, so the new one takes over the
+/// exposed headers and the time of those that it hides.
+fn allow_origin(origin: &str, rules: &mut Vec<CorsRule>) {
+    let is_narrower = |other: &String| CorsRule::covers(origin, other) && !is_same_origin(origin, other);
+    let at = rules.iter().rposition(|rule| rule.origins.iter().any(is_narrower)).map_or(0, |last| last + 1);
+    let hidden =
+        rules.iter().skip(at).filter(|rule| rule.origins.iter().any(|it| CorsRule::covers(it, origin)));
+    let mut exposed_headers = Vec::from(EXPOSED_HEADERS.map(String::from));
+    for header in hidden.clone().flat_map(|rule| &rule.exposed_headers) {
+        if !exposed_headers.iter().any(|known| known.eq_ignore_ascii_case(header)) {
+            exposed_headers.push(header.clone());
+        }
+    }
+    let rule = CorsRule {
+        id: None,
+        origins: vec![origin.into()],
+        methods: CorsRule::METHODS.map(String::from).into(),
+        headers: vec!["*".into()],
+        exposed_headers,
+        max_age_seconds: hidden.filter_map(|rule| rule.max_age_seconds).chain([MAX_AGE_SECONDS]).next(),
+    };
+    let later = rules.split_off(at);
+    rules.push(rule.clone());
+    rules.extend(later.into_iter().filter(|other| *other != rule));
 }
 
 fn lifecycle_rules(args: &SetBucket, mut rules: Vec<LifecycleRule>) -> Result<Vec<LifecycleRule>, Failure> {

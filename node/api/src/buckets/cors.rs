@@ -29,10 +29,30 @@ impl CorsRule {
     /// Returns true if this origin may send a request with this method and these headers.
     #[must_use]
     pub fn allows(&self, origin: &str, method: &str, headers: &[&str]) -> bool {
-        let any_matches = |patterns: &[String], text| patterns.iter().any(|pattern| matches(pattern, text));
         self.methods.iter().any(|allowed| allowed == method)
-            && any_matches(&self.origins, origin)
-            && headers.iter().all(|header| any_matches(&self.headers, header))
+            && self.origins.iter().any(|pattern| Self::covers(pattern, origin))
+            && headers.iter().all(|header| self.headers.iter().any(|pattern| matches(pattern, header)))
+    }
+
+    /// Returns true if an origin of a rule stands for this origin.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn covers(pattern: &str, origin: &str) -> bool {
+        matches(Self::plain_origin(pattern), Self::plain_origin(origin))
+    }
+
+    /// Returns an origin as browsers send it: without a last slash, and without the default port of its scheme.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plain_origin(text: &str) -> &str {
+        let origin = text.strip_suffix('/').unwrap_or(text);
+        let port = match origin.split_once("://") {
+            Some((scheme, _)) if scheme.eq_ignore_ascii_case("https") => ":443",
+            Some((scheme, _)) if scheme.eq_ignore_ascii_case("http") => ":80",
+            _ => return origin,
+        };
+        // `https://*` would also allow all other ports.
+        origin.strip_suffix(port).filter(|rest| !rest.ends_with('*')).unwrap_or(origin)
     }
 
     fn check(&self) -> Result<(), String> {
@@ -74,6 +94,18 @@ fn matches(pattern: &str, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: an origin from the address bar that never matches; one that matches other ports, too.
+    #[test]
+    fn last_slash_and_default_port_do_not_count() {
+        for pattern in ["https://app.example/", "https://app.example:443", "HTTPS://*.example:443/"] {
+            assert!(CorsRule::covers(pattern, "https://app.example"), "{pattern}");
+        }
+        for pattern in ["https://app.example:443", "https://*:443", "https://app.example:80"] {
+            assert!(!CorsRule::covers(pattern, "https://app.example:8443"), "{pattern}");
+        }
+        assert!(!CorsRule::covers("https://app.example:80", "https://app.example"));
+    }
 
     /// Catches: a site whose name only begins or ends like an allowed one.
     #[test]
