@@ -151,10 +151,15 @@ impl LifecycleRule {
     /// Returns true if a multipart upload for the object `name` has expired.
     #[must_use]
     pub fn ends_upload(&self, name: &[u8], begun_at: u64, now: LifecycleTime) -> bool {
-        name.starts_with(self.filter.prefix.as_bytes())
-            && self
-                .upload_days
-                .is_some_and(|days| midnight_after(begun_at, days, now.day_seconds) <= now.wall.min(now.log))
+        self.upload_end(name, begun_at, now.day_seconds).is_some_and(|end| end <= now.wall.min(now.log))
+    }
+
+    /// Returns the time at which a multipart upload for the object `name` expires.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn upload_end(&self, name: &[u8], begun_at: u64, day_seconds: u64) -> Option<u64> {
+        let days = self.upload_days.filter(|_| name.starts_with(self.filter.prefix.as_bytes()))?;
+        Some(midnight_after(begun_at, days, day_seconds))
     }
 
     /// Returns the time at which a selected object expires.
@@ -231,6 +236,13 @@ impl ObjectFilter {
     }
 }
 
+/// Returns true for a character that makes a document of XML 1.0 ill-formed, even if it is escaped.
+#[doc(hidden)]
+#[must_use]
+pub fn is_outside_of_xml(letter: char) -> bool {
+    matches!(letter, ..' ' | '\u{fffe}' | '\u{ffff}') && !matches!(letter, '\t' | '\n' | '\r')
+}
+
 pub(super) fn midnight_after(time: u64, days: u32, day_seconds: u64) -> u64 {
     (time / day_seconds).saturating_add(u64::from(days) + 1).saturating_mul(day_seconds)
 }
@@ -290,6 +302,12 @@ pub(super) fn adopt(
     let mut ids = BTreeSet::new();
     for rule in &rules {
         rule.check()?;
+        // A rule from an earlier version must not block changes of the others.
+        if rule.filter.prefix.contains(is_outside_of_xml)
+            && before.iter().all(|old| old.filter != rule.filter)
+        {
+            return Err("the prefix of a lifecycle rule has a control character, which XML cannot show: use a shorter one".into());
+        }
         if !rule.id.is_empty() && !ids.insert(rule.id.clone()) {
             return Err(format!("two lifecycle rules have the ID {:?}", rule.id));
         }

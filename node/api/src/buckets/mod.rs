@@ -22,6 +22,7 @@ pub use self::etag::{etag_of, etag_of_content, etag_of_native};
 pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
 pub use self::lifecycle::{
     DAY_SECONDS, Expiration, ExpirySums, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,
+    is_outside_of_xml,
 };
 pub use self::old_versions::{AgedVersion, VersionAges};
 pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::BucketChange;
-use kv_api::buckets::{BUCKET_NAME_RULE, is_bucket_name};
+use kv_api::buckets::{BUCKET_NAME_RULE, BUCKET_TAGS_MAX, Tags, is_bucket_name};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
@@ -22,8 +22,8 @@ use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
 use super::notifications::rules;
 use super::request::url_encoded;
-use super::xml_reader::{XmlRecord, read_records, unknown_element};
-use super::{locks, public, settings, versioning};
+use super::xml_reader::read_records;
+use super::{locks, past, public, settings, tags, versioning};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::reply::set;
@@ -36,8 +36,9 @@ const ENDS_AT_ONCE: usize = 32;
 const MARKER_PATIENCE: Duration = Duration::from_millis(200);
 
 fn no_such_bucket(bucket: &str) -> S3Error {
+    let advice = past::advice(bucket).unwrap_or_else(|| "create it first".into());
     S3Code::NoSuchBucket
-        .because(format!("there is no bucket {bucket}: create it first"))
+        .because(format!("there is no bucket {bucket}: {advice}"))
         .with_field("BucketName", bucket)
 }
 
@@ -123,14 +124,7 @@ pub(super) async fn head_bucket(call: &S3Call) -> Result<Response, S3Error> {
 
 /// Succeeds if the bucket exists already, as in the region `us-east-1` of AWS.
 pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
-    let document = call.read_document(body, BodyRole::Document).await?;
-    if !document.is_empty() {
-        let is_region = |record: XmlRecord| match &*record.name {
-            "LocationConstraint" => Ok(()),
-            other => Err(unknown_element(other)),
-        };
-        read_records(&document, "CreateBucketConfiguration", is_region)?;
-    }
+    let tags = tags_of_creation(&call.read_document(body, BodyRole::Document).await?)?;
     let is_public = public::asks_for_public(&call.request)?;
     let has_locks = locks::asks_for_locks(&call.request)?;
     let (bucket, marker) = (&call.request.bucket, call.request.key());
@@ -145,12 +139,19 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         refuse_objects_only(call, "create a public bucket").await?;
         BucketCalls::new(&call.client).prepare().await?;
     }
+    if exists && !tags.is_empty() {
+        require_tags(call, &tags).await?;
+    }
+    let mut changes = Vec::from_iter((!exists && !tags.is_empty()).then_some(BucketChange::Tags(tags)));
     if has_locks && exists {
         // Object lock cannot be turned off, so a tool that only makes sure of its bucket must not turn it on.
         locks::require_locks(call).await?;
     } else if has_locks {
-        // Before the marker, so that the bucket never exists without it.
-        settings::change(call, vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None)]).await?;
+        changes.extend([BucketChange::Versioning(true), BucketChange::ObjectLock(None)]);
+    }
+    if !changes.is_empty() {
+        // Before the marker, so that the bucket never exists without them.
+        settings::change(call, changes).await?;
     }
     // An existing bucket can do without its marker, whose group may be down.
     if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)
@@ -172,6 +173,31 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     let mut response = Response::default();
     set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
     Ok(response)
+}
+
+/// Returns the tags in the body of `CreateBucket`, which may be empty. Any region is accepted.
+fn tags_of_creation(document: &[u8]) -> Result<Tags, S3Error> {
+    let mut all = Tags::new();
+    if !document.is_empty() {
+        read_records(document, "CreateBucketConfiguration", |record| match &*record.name {
+            "LocationConstraint" => Ok(()),
+            _ => tags::add_set(record.into_group("Tags")?, &mut all, BUCKET_TAGS_MAX),
+        })?;
+    }
+    Ok(all)
+}
+
+/// Refuses the creation of an existing bucket with other tags: it would either drop them, or replace those of the owner.
+async fn require_tags(call: &S3Call, tags: &Tags) -> Result<(), S3Error> {
+    let buckets = call.api.newest_settings().await?;
+    let settings =
+        buckets.get(&call.request.bucket).filter(|_| call.may(UserRole::Read, &call.request.key()));
+    if settings.is_some_and(|settings| settings.tags == *tags) {
+        return Ok(());
+    }
+    Err(S3Code::BucketAlreadyOwnedByYou
+        .because("the bucket exists, and does not have these tags: set them with PutBucketTagging")
+        .with_field("BucketName", &call.request.bucket))
 }
 
 /// Refuses a request that changes a marker and then settings. The service would refuse only the second step to this user.

@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::http::HeaderMap;
 use axum::http::header::{AsHeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use bytes::Bytes;
+use chrono::{DateTime, NaiveDateTime, Utc};
 use kv_client::{Batch, Client, Error, Expect, Revision};
 
 use super::error::{S3Code, S3Error};
@@ -46,6 +47,15 @@ pub(super) fn parse_time(text: &str) -> Option<u64> {
         .or_else(|| humantime::parse_rfc3339(text).ok())
         .or_else(|| chrono::DateTime::parse_from_rfc2822(text).ok().map(Into::into))?;
     time.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs())
+}
+
+/// Parses a time of ISO 8601, such as `2030-01-31T12:00:00Z`. Its zone may also be `+0000`, or missing, which means UTC.
+pub(super) fn parse_iso_time(text: &str) -> Option<DateTime<Utc>> {
+    (DateTime::parse_from_rfc3339(text)
+        .or_else(|_| DateTime::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.f%#z")))
+    .map(|time| time.to_utc())
+    .or_else(|_| NaiveDateTime::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.f").map(|time| time.and_utc()))
+    .ok()
 }
 
 /// Conditions of a read, or on the source of a copy.

@@ -20,6 +20,7 @@ use super::call::S3Call;
 use super::conditions::{ReadConditions, WriteConditions};
 use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error, outcome};
+use super::expiry::ExpiryHeader;
 use super::metadata::{ObjectInfo, attributes_of, check_attributes, with_only_tags, write_part_checksum};
 use super::multipart::{asked_algorithm, named_upload, required_part_number, store_part};
 use super::past;
@@ -188,8 +189,11 @@ pub(super) async fn copy_object(
     let attributes = with_only_tags(replaced.unwrap_or_else(|| source.object.attributes.clone()), tags);
     check_attributes(&attributes)?;
     let source_id = source.id.clone();
+    // Before the copy, because its answer may begin early.
+    let expiry = ExpiryHeader::of_written(&call, source.object.bytes, &attributes);
     let copying = async move { copy(&call, source, attributes, lock).await.map_err(of_source) };
-    let answer = answer_in_time(copying, request_id, timer, move |error| audit.note(error)).await?;
+    let mut answer = answer_in_time(copying, request_id, timer, move |error| audit.note(error)).await?;
+    expiry.set(&mut answer);
     Ok(with_source_id(answer, source_id))
 }
 

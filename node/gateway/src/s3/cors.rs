@@ -6,10 +6,11 @@ use axum::response::Response;
 use kv_api::buckets::CorsRule;
 
 use super::api::S3Api;
-use super::error::S3Error;
-use super::xml_reader::{malformed, read_records};
+use super::error::{S3Code, S3Error};
+use super::signature::Signature;
+use super::xml_reader::{malformed, read_setting};
 use super::xml_writer::XmlWriter;
-use crate::reply::set;
+use crate::reply::{set, shortened};
 use crate::request::header;
 
 /// Permission of a rule for one request.
@@ -57,7 +58,13 @@ impl CorsGrant {
 /// Answers the question of a browser, if a rule allows its next request. That opens nothing: the native API refuses other web
 /// sites itself, and S3 needs the signature of a user, or a policy.
 pub(crate) async fn preflight(api: &S3Api, head: &Parts) -> Option<Response> {
-    let method = header(&head.headers, header::ACCESS_CONTROL_REQUEST_METHOD)?;
+    let method = header(&head.headers, header::ACCESS_CONTROL_REQUEST_METHOD);
+    let Some(method) = method.filter(|_| head.headers.contains_key(ORIGIN)) else {
+        // Without a signature, the request is one of the native API.
+        let is_for_s3 = api.is_enabled() && !matches!(Signature::parse(head), Ok(None));
+        let why = "OPTIONS needs the headers Origin and Access-Control-Request-Method";
+        return is_for_s3.then(|| S3Code::BadRequest.because(why).into_response(&api.next_request_id()));
+    };
     let asked = header(&head.headers, header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
     let headers: Vec<&str> = asked.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
     let mut response = Response::default();
@@ -71,7 +78,7 @@ pub(crate) async fn preflight(api: &S3Api, head: &Parts) -> Option<Response> {
 
 pub(super) fn parse(document: &[u8]) -> Result<Vec<CorsRule>, S3Error> {
     let mut rules = Vec::new();
-    read_records(document, "CORSConfiguration", |record| {
+    read_setting(document, "CORSConfiguration", |record| {
         let mut rule = record.into_group("CORSRule")?;
         let mut take_all = |name| rule.take_all(name).iter().map(|text| text.trim().to_owned()).collect();
         rules.push(CorsRule {
@@ -84,6 +91,16 @@ pub(super) fn parse(document: &[u8]) -> Result<Vec<CorsRule>, S3Error> {
         });
         rule.check_is_used()
     })?;
+    let has_path = |origin: &&String| {
+        let origin = CorsRule::plain_origin(origin);
+        origin.split_once("://").is_some_and(|(_, host)| host.contains('/'))
+    };
+    if let Some(origin) = rules.iter().flat_map(|rule| &rule.origins).find(has_path) {
+        return Err(S3Code::InvalidArgument.because(format!(
+            "the origin {:?} has a path, so it would never match: give only scheme, host and port",
+            shortened(origin)
+        )));
+    }
     if rules.is_empty() { Err(malformed("it has no CORSRule")) } else { Ok(rules) }
 }
 

@@ -14,9 +14,6 @@ use super::request::ObjectPath;
 use super::signature::Signature;
 use crate::request::header;
 
-/// Parameters that only the native API has. With one of them, an unsigned request is never S3.
-const NATIVE_PARAMETERS: [&str; 4] = ["list", "watch", "key", "batch"];
-
 /// The credential of a request, before it is verified.
 pub(crate) enum Credential {
     Signature(Result<Signature, S3Error>),
@@ -77,8 +74,15 @@ fn is_read(head: &Parts) -> bool {
 
 /// Returns the bucket and the object of a request that has nothing of the native API.
 fn unsigned_path(api: &S3Api, head: &Parts) -> Option<ObjectPath> {
-    let mut names = head.uri.query().unwrap_or_default().split('&').filter_map(|text| text.split('=').next());
-    if head.headers.contains_key(AUTHORIZATION) || names.any(|name| NATIVE_PARAMETERS.contains(&name)) {
+    // A link may have the same names with another meaning, such as `/shop/a?key=1` or `?list=favourites`.
+    let is_native = |parameter: &str| match parameter.split_once('=').unwrap_or((parameter, "")) {
+        ("key" | "batch", _) => head.uri.path() == "/",
+        ("list" | "watch", value) => matches!(value, "" | "true" | "1"),
+        _ => false,
+    };
+    if head.headers.contains_key(AUTHORIZATION)
+        || head.uri.query().unwrap_or_default().split('&').any(is_native)
+    {
         return None;
     }
     api.path_of(head)

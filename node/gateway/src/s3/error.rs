@@ -37,7 +37,7 @@ macro_rules! codes {
 }
 
 codes! {
-    BAD_REQUEST: BadDigest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
+    BAD_REQUEST: BadDigest BadRequest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
         InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidTag InvalidURI KeyTooLongError MalformedPolicy MalformedXML
         InvalidRetentionPeriod MetadataTooLarge RequestTimeout;
     FORBIDDEN: AccessDenied InvalidAccessKeyId;
@@ -46,7 +46,7 @@ codes! {
         ObjectLockConfigurationNotFoundError OwnershipControlsNotFoundError ReplicationConfigurationNotFoundError
         ServerSideEncryptionConfigurationNotFoundError NoSuchObjectLockConfiguration NoSuchVersion;
     METHOD_NOT_ALLOWED: MethodNotAllowed;
-    CONFLICT: BucketNotEmpty ConditionalRequestConflict InvalidBucketState OperationAborted;
+    CONFLICT: BucketAlreadyOwnedByYou BucketNotEmpty ConditionalRequestConflict InvalidBucketState OperationAborted;
     LENGTH_REQUIRED: MissingContentLength;
     PRECONDITION_FAILED: PreconditionFailed;
     RANGE_NOT_SATISFIABLE: InvalidRange;

@@ -10,17 +10,18 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kv_api::buckets::OBJECT_TAGS_MAX;
 use kv_client::ContentHeader;
+use quick_xml::escape::escape;
 use ring::hmac;
 
 use super::api::{S3Api, S3Identity, secret_key_of};
 use super::audit::S3Audit;
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
-use super::form_data::FormFields;
+use super::form_data::{FIELDS_BYTES_MAX, FormFields};
 use super::form_policy::FormPolicy;
 use super::locks::lock_in;
 use super::public::ACL;
-use super::request::{S3Operation, S3Request, url_encoded};
+use super::request::{OBJECT_BYTES_MAX, S3Operation, S3Request, url_encoded};
 use super::signature::{ALGORITHM, SignatureError, day_key};
 use super::tags::{TAGGING, parse_tagging};
 use super::write::store_request;
@@ -65,9 +66,11 @@ pub(super) async fn receive(
     }
     let content_type = header(&head.headers, CONTENT_TYPE).unwrap_or_default();
     let (FormFields { values: mut fields, file_name }, file) = body.read_fields(content_type).await?;
-    let key = fields.get_mut("key").ok_or_else(|| missing("key"))?;
-    *key = replace_file_name(key, &file_name)?;
-    request.object.clone_from(key);
+    insert_file_name(&mut fields, &file_name)?;
+    request.object = required(&fields, "key")?.into();
+    if request.object.is_empty() {
+        return Err(S3Code::InvalidArgument.because("the key of the form is empty"));
+    }
     audit.set_key(request.key());
     if *fields.entry("bucket".into()).or_insert_with(|| request.bucket.clone()) != request.bucket {
         return Err(S3Code::AccessDenied.because("the form is for another bucket than its URL"));
@@ -95,15 +98,28 @@ pub(super) async fn receive(
     Ok((identity, request, ReceivedForm { location, redirect, status }))
 }
 
-/// Checks the length first: a key with many variables and a long name could take a GiB.
-fn replace_file_name(key: &str, file_name: &str) -> Result<String, S3Error> {
+/// Replaces `${filename}` in all fields. As with AWS, the policy then checks the results.
+fn insert_file_name(fields: &mut Fields, file_name: &str) -> Result<(), S3Error> {
     const VARIABLE: &str = "${filename}";
-    if key.matches(VARIABLE).count() * file_name.len() > super::request::OBJECT_BYTES_MAX {
-        return Err(S3Code::KeyTooLongError.because("with the name of the file, the key is too long"));
+    let mut added_bytes = 0;
+    for (field, value) in fields.iter_mut().filter(|(_, value)| value.contains(VARIABLE)) {
+        let name = match &**field {
+            "success_action_redirect" | "redirect" => url_encoded(file_name),
+            "tagging" => escape(file_name),
+            _ => file_name.into(),
+        };
+        // Before the replacement: many variables and a long name could take a GiB.
+        let bytes = value.matches(VARIABLE).count() * name.len();
+        if field == "key" && bytes > OBJECT_BYTES_MAX {
+            return Err(S3Code::KeyTooLongError.because("with the name of the file, the key is too long"));
+        }
+        added_bytes += bytes;
+        if added_bytes > FIELDS_BYTES_MAX {
+            return Err(S3Code::InvalidArgument.because("with the name of the file, the fields are too long"));
+        }
+        *value = value.replace(VARIABLE, &name);
     }
-    Some(key.replace(VARIABLE, file_name))
-        .filter(|key| !key.is_empty())
-        .ok_or_else(|| S3Code::InvalidArgument.because("the key of the form is empty"))
+    Ok(())
 }
 
 fn missing(name: &str) -> S3Error {

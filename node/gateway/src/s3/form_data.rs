@@ -11,7 +11,7 @@ use bytes::Bytes;
 use memchr::memmem;
 
 /// Maximum length of all that comes before the file, and of all that follows it. The sender is not known yet.
-const FIELDS_BYTES_MAX: usize = 64 << 10;
+pub(super) const FIELDS_BYTES_MAX: usize = 64 << 10;
 /// Maximum length of a boundary, by RFC 2046.
 const BOUNDARY_BYTES_MAX: usize = 70;
 const CRLF: &[u8] = b"\r\n";

@@ -8,6 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::conditions::parse_iso_time;
 use super::error::{S3Code, S3Error};
 use crate::reply::shortened;
 
@@ -43,9 +44,8 @@ impl FormPolicy {
     pub(super) fn parse(encoded: &str) -> Result<Self, S3Error> {
         let digits: Vec<u8> = encoded.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         let json = BASE64_STANDARD.decode(digits).map_err(|_| invalid("it is not in base64"))?;
-        let document: FormPolicyDocument = serde_json::from_slice(&json).map_err(invalid)?;
-        let expires = chrono::DateTime::parse_from_rfc3339(&document.expiration).ok();
-        let expires = expires.filter(|_| !document.expiration.contains(' '));
+        let document: FormPolicyDocument = serde_json::from_slice(&strict_json(&json)).map_err(invalid)?;
+        let expires = parse_iso_time(&document.expiration).filter(|_| !document.expiration.contains(' '));
         let expires =
             expires.ok_or_else(|| invalid("its expiration must have the form 2030-01-31T23:59:59Z"))?;
         let mut policy = Self { expires: expires.timestamp(), conditions: Vec::new(), lengths: 0..=u64::MAX };
@@ -123,6 +123,28 @@ impl FormPolicy {
     }
 }
 
+/// Rewrites what AWS allows beyond JSON: the escapes `\$` and `\v`, and a comma at the end of a list or an object.
+fn strict_json(policy: &[u8]) -> Vec<u8> {
+    let mut json = Vec::with_capacity(policy.len());
+    let mut bytes = policy.iter();
+    let mut is_in_text = false;
+    while let Some(&byte) = bytes.next() {
+        match byte {
+            b'\\' if is_in_text => match bytes.next() {
+                Some(b'$') => json.push(b'$'),
+                Some(b'v') => json.extend(br"\u000b"),
+                other => json.extend([byte].iter().chain(other)),
+            },
+            b',' if !is_in_text && matches!(bytes.as_slice().trim_ascii_start(), [b']' | b'}', ..]) => {}
+            _ => {
+                is_in_text ^= byte == b'"';
+                json.push(byte);
+            }
+        }
+    }
+    json
+}
+
 fn invalid(why: impl std::fmt::Display) -> S3Error {
     S3Code::InvalidPolicyDocument.because(format!("the policy of the form is not valid: {why}"))
 }
@@ -164,6 +186,14 @@ mod tests {
             );
         }
         assert_eq!(check(conditions, &valid[..1], 0), Err("AccessDenied"));
+    }
+
+    /// Catches: a policy from the reference of AWS that is refused; a text that loses a comma or a backslash.
+    #[test]
+    fn policy_may_have_the_escapes_and_commas_of_aws() {
+        let conditions = r#"{"key": "\$1\\$\v\",]", }, ["eq", "$acl", "private",], "#;
+        assert!(check(conditions, &[("key", "$1\\$\u{b}\",]"), ("acl", "private")], 0).is_ok());
+        assert_eq!(check(r#"{"key": "\q"}"#, &[], 0), Err("InvalidPolicyDocument"));
     }
 
     #[test]

@@ -1,34 +1,16 @@
-//! Lifecycle rules of buckets: their XML, and the header that tells when an object expires.
+//! The XML of lifecycle rules.
 
-use axum::http::HeaderName;
-use axum::response::Response;
-use kv_api::buckets::{Expiration, LifecycleRule, ObjectFilter, first_expiry};
-use kv_api::listing::ListedKey;
+use kv_api::buckets::{DAY_SECONDS, Expiration, LifecycleRule, ObjectFilter};
 
-use super::call::S3Call;
-use super::conditions::parse_time;
+use super::conditions::{parse_iso_time, parse_time};
 use super::error::{S3Code, S3Error};
-use super::request::url_encoded;
 use super::tags::{take_tags, write_tags};
-use super::xml_reader::{XmlRecord, malformed, read_records};
+use super::xml_reader::{XmlRecord, malformed, read_setting};
 use super::xml_writer::XmlWriter;
-use crate::reply::{http_date, set};
-
-/// Tells when the request's object expires, if it does.
-pub(super) fn set_expiration(call: &S3Call, response: &mut Response, object: impl FnOnce() -> ListedKey) {
-    let table = call.api.host().recent_buckets();
-    if let Some(settings) = table.get(&call.request.bucket).filter(|settings| !settings.lifecycle.is_empty())
-        && let Some((time, rule)) =
-            first_expiry(settings.active_rules(), &object(), call.api.options.lifecycle_day_seconds)
-    {
-        let text = format!("expiry-date=\"{}\", rule-id=\"{}\"", http_date(time), url_encoded(&rule.id));
-        set(response, HeaderName::from_static("x-amz-expiration"), text);
-    }
-}
 
 pub(super) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
     let mut rules = Vec::new();
-    read_records(document, "LifecycleConfiguration", |record| {
+    read_setting(document, "LifecycleConfiguration", |record| {
         rules.push(parse_rule(record.into_group("Rule")?)?);
         Ok(())
     })?;
@@ -36,7 +18,11 @@ pub(super) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
 }
 
 fn parse_rule(mut record: XmlRecord) -> Result<LifecycleRule, S3Error> {
-    if record.take_group("Transition")?.or(record.take_group("NoncurrentVersionTransition")?).is_some() {
+    if let Some(mut transition) =
+        record.take_group("Transition")?.or(record.take_group("NoncurrentVersionTransition")?)
+    {
+        // As everywhere, a request that is not valid gets 400 rather than 501.
+        take_date(&mut transition)?;
         return Err(S3Error::unsupported(
             "transitions",
             "cold files move to object storage by themselves, see docs/cold.md",
@@ -61,6 +47,9 @@ fn parse_rule(mut record: XmlRecord) -> Result<LifecycleRule, S3Error> {
     if let Some(mut abort) = record.take_group("AbortIncompleteMultipartUpload")? {
         rule.upload_days = abort.take_number("DaysAfterInitiation")?;
         abort.check_is_used()?;
+        if rule.upload_days.is_none() {
+            return Err(malformed("an AbortIncompleteMultipartUpload needs DaysAfterInitiation"));
+        }
     }
     if let Some(mut noncurrent) = record.take_group("NoncurrentVersionExpiration")? {
         rule.noncurrent_days = noncurrent.take_number("NoncurrentDays")?;
@@ -70,6 +59,11 @@ fn parse_rule(mut record: XmlRecord) -> Result<LifecycleRule, S3Error> {
             rule.noncurrent_days.get_or_insert(0);
         }
         noncurrent.check_is_used()?;
+        if rule.noncurrent_days.is_none() {
+            return Err(malformed(
+                "a NoncurrentVersionExpiration needs NoncurrentDays or NewerNoncurrentVersions",
+            ));
+        }
     }
     record.check_is_used().map(|()| rule)
 }
@@ -93,10 +87,21 @@ fn add_conditions(mut record: XmlRecord, filter: &mut ObjectFilter) -> Result<()
     record.check_is_used()
 }
 
+fn take_date(record: &mut XmlRecord) -> Result<Option<u64>, S3Error> {
+    let Some(text) = record.take("Date") else { return Ok(None) };
+    let time = parse_time(text.trim()).or_else(|| parse_iso_time(text.trim())?.timestamp().try_into().ok());
+    let why = "a Date must be a midnight in UTC, such as 2030-01-31T00:00:00Z";
+    time.filter(|time| time.is_multiple_of(DAY_SECONDS))
+        .map(Some)
+        .ok_or_else(|| S3Code::InvalidArgument.because(why))
+}
+
 fn parse_expiration(mut record: XmlRecord) -> Result<Expiration, S3Error> {
-    let no_date = || S3Code::InvalidArgument.because("the Date must have the form 2030-01-31T00:00:00Z");
-    let date = record.take("Date").map(|text| parse_time(text.trim()).ok_or_else(no_date)).transpose()?;
-    let markers = record.take("ExpiredObjectDeleteMarker").map(|text| text.trim() == "true");
+    let date = take_date(&mut record)?;
+    let markers =
+        record.take("ExpiredObjectDeleteMarker").map(|text| text.trim().to_ascii_lowercase().parse());
+    let markers =
+        markers.transpose().map_err(|_| malformed("ExpiredObjectDeleteMarker must be true or false"))?;
     let expiration = match (record.take_number("Days")?, date, markers) {
         (Some(days), None, None | Some(false)) => Expiration::Days(days),
         (None, Some(date), None | Some(false)) => Expiration::Date(date),

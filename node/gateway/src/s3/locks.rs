@@ -14,11 +14,12 @@ use kv_client::Batch;
 use super::audit::S3Audit;
 use super::buckets::require_bucket;
 use super::call::S3Call;
+use super::conditions::parse_iso_time;
 use super::error::{S3Code, S3Error};
 use super::request::S3Request;
 use super::versioning;
 use super::versions::{describe_version, with_id};
-use super::xml_reader::{malformed, read_records, unknown_element};
+use super::xml_reader::{malformed, read_records, repeated_element, unknown_element};
 use super::xml_writer::XmlWriter;
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
@@ -53,8 +54,8 @@ fn parse_retention(mode: Option<&str>, until: Option<&str>) -> Result<Option<Obj
         return Ok(None);
     }
     let (mode, until) = mode.zip(until).ok_or("a retention needs both a mode and a date")?;
-    let date = chrono::DateTime::parse_from_rfc3339(until.trim())
-        .map_err(|_| "the date of a retention must have the form 2030-01-31T12:00:00Z")?;
+    let date = parse_iso_time(until.trim())
+        .ok_or("the date of a retention must have the form 2030-01-31T12:00:00Z")?;
     let until = u64::try_from(date.timestamp()).unwrap_or(0) + u64::from(date.timestamp_subsec_nanos() > 0);
     Ok(Some(ObjectRetention { mode: parse_mode(mode)?, until: until.min(RETAINED_UNTIL_MAX) }))
 }
@@ -199,11 +200,37 @@ async fn read_fields<const N: usize>(
     call.check_may_write(&call.request.key())?;
     let mut texts = [const { None }; N];
     read_records(&call.read_document(body, BodyRole::Document).await?, root, |record| {
-        let place = names.iter().zip(&mut texts).find(|(name, text)| **name == record.name && text.is_none());
         record.check_is_used()?;
-        *place.ok_or_else(|| unknown_element(&record.name))?.1 =
-            Some(record.text).filter(|text| !text.is_empty());
+        match names.iter().zip(&mut texts).find(|(name, _)| **name == record.name) {
+            None => return Err(unknown_element(&record.name)),
+            Some((_, Some(_))) => return Err(repeated_element(&record.name)),
+            Some((_, text)) => *text = Some(record.text).filter(|text| !text.is_empty()),
+        }
         Ok(())
     })?;
     Ok(texts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a date that AWS takes, and that is refused; a zone that is ignored.
+    #[test]
+    fn date_of_a_retention_may_have_any_zone_or_none() {
+        let until = |text| parse_retention(Some("GOVERNANCE"), Some(text)).map(|it| it.unwrap().until);
+        for text in [
+            "1970-01-02T00:00:00Z",
+            "1970-01-02T00:00:00",
+            "1970-01-01T23:59:59.25",
+            "1970-01-02T00:00:00+0000",
+            "1970-01-02T01:30:00.000+0130",
+            "1970-01-01T22:00:00-02",
+        ] {
+            assert_eq!(until(text), Ok(86_400), "{text}");
+        }
+        assert!(
+            ["1970-01-02", "1970-01-02T00:00:00CET", "86400"].into_iter().all(|text| until(text).is_err())
+        );
+    }
 }

@@ -23,6 +23,7 @@ mod delete;
 mod delete_objects;
 mod encryption;
 mod error;
+mod expiry;
 mod form;
 pub(crate) mod form_data;
 mod form_policy;

@@ -13,6 +13,7 @@ use super::buckets::require_bucket;
 use super::call::{S3Call, empty_response};
 use super::conditions::WriteConditions;
 use super::error::{S3Code, S3Error, no_such_upload};
+use super::expiry::{ExpiryHeader, UploadEnd};
 use super::locks::{lock_in, locked};
 use super::metadata::{
     CHECKSUM_TYPE, ChecksumPlan, ContentDigests, ObjectInfo, PartTable, attributes_of, checksum_field,
@@ -59,6 +60,7 @@ struct CompletedUpload {
     digests: ContentDigests,
     /// Id of its version, unless that is null.
     id: Option<String>,
+    expiry: ExpiryHeader,
 }
 
 impl ReceivedPart {
@@ -210,6 +212,9 @@ pub(super) async fn create_multipart_upload(call: &S3Call) -> Result<Response, S
         set(&mut response, HeaderName::from_static(CHECKSUM_ALGORITHM), plan.algorithm.name());
         set(&mut response, HeaderName::from_static(CHECKSUM_TYPE), plan.kind());
     }
+    if let Some(end) = UploadEnd::of(call, call.api.now()) {
+        end.set(&mut response);
+    }
     Ok(response)
 }
 
@@ -260,7 +265,7 @@ pub(super) async fn complete_multipart_upload(
     require_bucket(call, &call.request.bucket).await?;
     call.api.resources.groups.before_body(&call.client, &call.request.key(), body.length).await?;
     let named = named_parts(&call.read_document(body, BodyRole::Completion).await?)?;
-    let CompletedUpload { digests, id } = match join(call, &upload, &named).await {
+    let CompletedUpload { digests, id, expiry } = match join(call, &upload, &named).await {
         Err(error) if error.is(S3Code::NoSuchUpload) || error.is(S3Code::PreconditionFailed) => {
             // Another attempt may have succeeded, and so have ended the upload or broken the condition.
             let completed = completed_object(call, &upload).await?;
@@ -275,7 +280,9 @@ pub(super) async fn complete_multipart_upload(
     xml.field("Location", call.api.url_of(&request.headers, request));
     xml.field("Bucket", &request.bucket).field("Key", &request.object);
     digests.write_checksum(xml.field("ETag", format!("\"{}\"", digests.etag())));
-    Ok(with_id(xml.into_response(), id))
+    let mut response = with_id(xml.into_response(), id);
+    expiry.set(&mut response);
+    Ok(response)
 }
 
 /// Returns the request's object, if this upload has made it.
@@ -289,7 +296,8 @@ async fn completed_object(call: &S3Call, upload: &Multipart) -> Result<Option<Co
     };
     let digests = ObjectInfo::new(found.download.stored_info()).digests.filter(is_of_upload);
     let id = found.facts.filter(|facts| !facts.is_null).map(|facts| facts.shown_id());
-    Ok(digests.map(|digests| CompletedUpload { digests, id }))
+    let expiry = ExpiryHeader::of(call, || found.download.stored_info().clone());
+    Ok(digests.map(|digests| CompletedUpload { digests, id, expiry }))
 }
 
 async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<CompletedUpload, S3Error> {
@@ -328,7 +336,8 @@ async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<
     }
     let batch = locked(join.described(digests.encode_with(&attributes)), lock);
     let revision = conditions.commit(&call.client, &call.request.key(), batch).await?;
-    Ok(CompletedUpload { digests, id: new_id(call, revision).await? })
+    let expiry = ExpiryHeader::of_written(call, bytes, &attributes);
+    Ok(CompletedUpload { digests, id: new_id(call, revision).await?, expiry })
 }
 
 /// Returns the checksum of the object, if its creation or its completion asks for one. Verifies that of the completion.
@@ -418,5 +427,10 @@ pub(super) async fn list_parts(call: &S3Call) -> Result<Response, S3Error> {
         .owner("Initiator");
     xml.optional("ChecksumAlgorithm", plan.map(|plan| plan.algorithm.name()));
     xml.optional("ChecksumType", plan.map(ChecksumPlan::kind));
-    xml.into_long_response(&call.answer)
+    let end = UploadEnd::find(call, &upload).await?;
+    let mut response = xml.into_long_response(&call.answer)?;
+    if let Some(end) = end {
+        end.set(&mut response);
+    }
+    Ok(response)
 }

@@ -23,6 +23,15 @@ fn split(name: &str) -> Option<(&str, u64)> {
     Some((bucket, parse_time(&format!("{date}T{}:{}:{seconds}Z", clock.get(..2)?, clock.get(2..4)?))?))
 }
 
+/// Returns advice for a bucket that does not exist, if its name seems to mean a past moment.
+pub(super) fn advice(name: &str) -> Option<String> {
+    let (bucket, _) = name.rsplit_once("--at-")?;
+    Some(match split(name) {
+        Some(_) => format!("a past moment needs a bucket {bucket} that has versioning"),
+        None => format!("for a past moment, write a valid time in UTC, as in {bucket}--at-2027-01-05T0930Z"),
+    })
+}
+
 /// Returns the bucket that a name stands for, and the view of it. A bucket that was created with this name goes first.
 pub(super) async fn resolve(call: &S3Call, name: &str) -> Result<(String, BucketView), S3Error> {
     if let Some((bucket, time)) = split(name)

@@ -10,7 +10,7 @@ use kv_client::ContentHeader;
 use super::call::S3Call;
 use super::conditions::{ReadConditions, parse_time};
 use super::error::{S3Code, S3Error, VERSION_ID};
-use super::lifecycle::set_expiration;
+use super::expiry::ExpiryHeader;
 use super::locks::set_lock_headers;
 use super::metadata::{ContentDigests, ObjectInfo, set_checksum, write_part_checksum};
 use super::multipart::part_number;
@@ -84,7 +84,7 @@ async fn prepare_object(call: &S3Call) -> Result<GetAnswer, S3Error> {
     }
     object.set_content_headers(&mut response, &named.key);
     if request.view.time().is_none() && facts.is_none_or(|facts| facts.replaced_at.is_none()) {
-        set_expiration(call, &mut response, || download.stored_info().clone());
+        ExpiryHeader::of(call, || download.stored_info().clone()).set(&mut response);
     }
     set_overrides(call, &mut response)?;
     range.iter().for_each(|range| set_partial(&mut response, range, object.bytes));

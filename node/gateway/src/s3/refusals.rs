@@ -85,6 +85,13 @@ const HARMLESS: [(&str, &[&str]); 8] = [
 /// Canned ACLs that give no right to anyone but the one owner of all buckets.
 pub(super) const PRIVATE_ACLS: &[&str] = &["", "private", "bucket-owner-read", "bucket-owner-full-control"];
 
+/// Returns true for a parameter that applications add to links. With a value, it names no operation on an object.
+pub(super) fn is_of_link(name: &str, value: &str) -> bool {
+    const NAMES: &str =
+        "analytics events location logging metrics notification policy position session ttl website";
+    !value.is_empty() && NAMES.split(' ').any(|known| known.eq_ignore_ascii_case(name))
+}
+
 pub(super) fn check_parameter(name: &str, value: &str, is_read: bool) -> Result<(), S3Error> {
     let is_named =
         |(names, _): &&(&str, &str)| names.split(' ').any(|known| known.eq_ignore_ascii_case(name));

@@ -18,7 +18,7 @@ use super::locks::{BUCKET_LOCK, LOCK_HEADERS};
 use super::metadata::CHECKSUM_TYPE;
 use super::notifications::EVENTS;
 use super::public::ACL;
-use super::refusals::{check_header, check_parameter};
+use super::refusals::{check_header, check_parameter, is_of_link};
 use super::settings::BucketSetting;
 use super::signature::is_signature_parameter;
 use super::tags::TAGGING;
@@ -309,7 +309,9 @@ impl S3Request {
             let is_known =
                 |route: &S3Route| route.parameters.contains(&&*name) || route.selectors.contains(&&*name);
             if !route.is_some_and(is_known) && !is_header_parameter(&name) {
-                check_parameter(&name, &value, head.method.is_safe())?;
+                if !(level == PathLevel::Object && head.method.is_safe() && is_of_link(&name, &value)) {
+                    check_parameter(&name, &value, head.method.is_safe())?;
+                }
             } else if let Some(events) = parameters.get_mut(&name).filter(|_| name == EVENTS) {
                 events.extend([",", &value]);
             } else if parameters.insert(name.clone(), value).is_some() {

@@ -41,13 +41,15 @@ pub(super) fn tags_in(headers: &HeaderMap) -> Result<Tags, S3Error> {
 /// Returns the tags in a document `Tagging`.
 pub(super) fn parse_tagging(document: &[u8], count_max: usize) -> Result<Tags, S3Error> {
     let mut tags = Tags::new();
-    read_records(document, "Tagging", |record| {
-        let mut set = record.into_group("TagSet")?;
-        take_tags(&mut set, &mut tags)?;
-        set.check_is_used()?;
-        check_tags(&tags, count_max).map_err(|why| S3Code::InvalidTag.because(why))
-    })?;
+    read_records(document, "Tagging", |record| add_set(record.into_group("TagSet")?, &mut tags, count_max))?;
     Ok(tags)
+}
+
+/// Adds the tags of an element that may have nothing else.
+pub(super) fn add_set(mut set: XmlRecord, tags: &mut Tags, count_max: usize) -> Result<(), S3Error> {
+    take_tags(&mut set, tags)?;
+    set.check_is_used()?;
+    check_tags(tags, count_max).map_err(|why| S3Code::InvalidTag.because(why))
 }
 
 /// Moves the elements `Tag` of a record to `tags`.

@@ -2,7 +2,6 @@
 
 use axum::http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use axum::response::Response;
-use kv_api::listing::ListedKey;
 use kv_api::versions::ObjectLock;
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
@@ -10,11 +9,12 @@ use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::conditions::WriteConditions;
 use super::error::{REVISION, S3Code, S3Error};
+use super::expiry::ExpiryHeader;
 use super::locks::{admit_lock, locked};
 use super::metadata::{ContentDigests, attributes_of};
 use super::request::OBJECT_BYTES_MAX;
 use super::versions::{new_id, with_id};
-use super::{lifecycle, public, tags};
+use super::{public, tags};
 use crate::body::RequestBody;
 use crate::body::coding::{BodyRole, CONTENT_BYTES_MAX};
 use crate::reply::set;
@@ -85,15 +85,8 @@ pub(super) async fn store_request(
     let mut response = with_id(Response::default(), new_id(call, revision).await?);
     digests.set_headers(&mut response);
     set(&mut response, REVISION, revision);
-    lifecycle::set_expiration(call, &mut response, || ListedKey {
-        key: call.request.key(),
-        is_folder: false,
-        revision,
-        value_bytes: body.digests().map_or(0, |digests| digests.bytes),
-        expires_at: None,
-        written_at: Some(call.api.now()),
-        attributes: attributes.encode(),
-    });
+    let bytes = body.digests().map_or(0, |digests| digests.bytes);
+    ExpiryHeader::of_written(call, bytes, &attributes).set(&mut response);
     Ok((response, digests.etag()))
 }
 

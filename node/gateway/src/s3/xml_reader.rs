@@ -8,6 +8,7 @@ use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesStart, Event};
 
 use super::error::{S3Code, S3Error};
+use super::xml_writer::is_outside_of_xml;
 use crate::reply::shortened;
 
 /// Maximum number of elements within one record, and of their levels below the root.
@@ -20,6 +21,8 @@ pub(super) struct XmlRecord {
     pub name: String,
     pub text: String,
     elements: Vec<XmlRecord>,
+    /// True if an earlier element of its parent has the same name.
+    is_repeated: bool,
 }
 
 impl XmlRecord {
@@ -61,12 +64,28 @@ impl XmlRecord {
 
     /// Refuses the elements that were not taken.
     pub(super) fn check_is_used(&self) -> Result<(), S3Error> {
-        self.elements.first().map_or(Ok(()), |element| Err(unknown_element(&element.name)))
+        match self.elements.first() {
+            None => Ok(()),
+            Some(element) if element.is_repeated => Err(repeated_element(&element.name)),
+            Some(element) => Err(unknown_element(&element.name)),
+        }
+    }
+
+    /// Refuses a text that no answer could show.
+    fn check_characters(&self) -> Result<(), S3Error> {
+        if self.text.contains(is_outside_of_xml) {
+            return Err(malformed(format!("{:?} has a control character", shortened(&self.name))));
+        }
+        self.elements.iter().try_for_each(Self::check_characters)
     }
 }
 
 pub(super) fn unknown_element(name: &str) -> S3Error {
     S3Error::not_implemented(format!("the element {:?} at this place", shortened(name)))
+}
+
+pub(super) fn repeated_element(name: &str) -> S3Error {
+    malformed(format!("the element {:?} is given twice", shortened(name)))
 }
 
 pub(super) fn malformed(why: impl Display) -> S3Error {
@@ -95,6 +114,15 @@ fn check_attributes(tag: &BytesStart<'_>, element: &str) -> Result<(), S3Error> 
     Ok(())
 }
 
+/// [`read_records`] for a setting whose texts are stored, and come back in a document.
+pub(super) fn read_setting(
+    body: &[u8],
+    root: &str,
+    mut each: impl FnMut(XmlRecord) -> Result<(), S3Error>,
+) -> Result<(), S3Error> {
+    read_records(body, root, |record| record.check_characters().and_then(|()| each(record)))
+}
+
 /// Calls `each` for the elements below the root. Keeps all white space in texts, because keys may begin or end with it.
 pub(super) fn read_records(
     body: &[u8],
@@ -115,8 +143,14 @@ pub(super) fn read_records(
                     return Err(malformed(format!("expected one element {root}")));
                 }
                 elements = if open.len() == 1 { 0 } else { elements + 1 };
-                if open.len() > DEPTH_MAX || elements > ELEMENTS_MAX {
-                    return Err(unknown_element(&name));
+                if open.len() > DEPTH_MAX {
+                    return Err(malformed(format!("it has more than {DEPTH_MAX} levels below {root}")));
+                }
+                if let Some(record) = open.get(1).filter(|_| elements > ELEMENTS_MAX) {
+                    let name = shortened(&record.name);
+                    return Err(malformed(format!(
+                        "one {name:?} may contain {ELEMENTS_MAX} elements, and has more"
+                    )));
                 }
                 check_attributes(&tag, &name)?;
                 open.push(XmlRecord { name, ..XmlRecord::default() });
@@ -127,7 +161,10 @@ pub(super) fn read_records(
                 match &mut open[..] {
                     [] => {}
                     [_root] => each(ended)?,
-                    [.., parent] => parent.elements.push(ended),
+                    [.., parent] => {
+                        let is_repeated = parent.elements.iter().rev().any(|other| other.name == ended.name);
+                        parent.elements.push(XmlRecord { is_repeated, ..ended });
+                    }
                 }
                 continue;
             }
@@ -199,11 +236,14 @@ mod tests {
             "<Delete/><Delete/>",
             "<Delete><O></P></Delete>",
             "<Delete><O><Key>&x;</Key></O></Delete>",
+            "<Delete><O><Key>a</Key><Key>b</Key></O></Delete>",
+            &format!("<Delete><O>{}</O></Delete>", "<A/>".repeat(ELEMENTS_MAX + 1)),
+            "<Delete><O><A><A><A><A><A/></A></A></A></A></O></Delete>",
             "<!DOCTYPE Delete [<!ENTITY x \"y\">]><Delete/>",
         ] {
             assert_eq!(keys(body), Err("MalformedXML"), "{body}");
         }
-        for fields in ["<Key><Deeper/></Key>", "<Key>a</Key><Key>b</Key>", "<IfSunny/>"] {
+        for fields in ["<Key><Deeper/></Key>", "<IfSunny/>", "<IfSunny/><IfSunny/>"] {
             assert_eq!(keys(&format!("<Delete><O>{fields}</O></Delete>")), Err("NotImplemented"), "{fields}");
         }
     }

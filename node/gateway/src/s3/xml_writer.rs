@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
+pub(super) use kv_api::buckets::is_outside_of_xml;
 use quick_xml::escape::partial_escape;
 
 use super::error::S3Error;
@@ -37,11 +38,6 @@ impl fmt::Write for Escaping<'_> {
             _ => self.0.write_char(letter),
         })
     }
-}
-
-/// Returns true for a character that makes a document of XML 1.0 ill-formed, even if it is escaped.
-pub(super) fn is_outside_of_xml(letter: char) -> bool {
-    matches!(letter, ..' ' | '\u{fffe}' | '\u{ffff}') && !matches!(letter, '\t' | '\n' | '\r')
 }
 
 /// Returns an upper bound for the length of a text in a document.

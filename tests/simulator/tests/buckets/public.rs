@@ -46,7 +46,7 @@ fn everyone_can_read_only_what_the_policy_names() {
             "GET /shop?prefix=img/",
             "GET /shop/img/?list",
             "GET /shop/img/?watch",
-            "GET /shop/img/a?key=shop/secret",
+            "GET /?key=shop/secret",
             "GET /shop/img/a?tagging",
             "GET /shop/img/a?response-content-type=text/html",
             "GET /shop?policy",
@@ -55,6 +55,12 @@ fn everyone_can_read_only_what_the_policy_names() {
         ] {
             let refused = cluster.http(2).ask(request).await;
             assert!(matches!(refused.status, 400 | 401 | 403), "{request}: {}", refused.status);
+        }
+        for query in ["key=shop/secret", "ttl=60", "list=favourites&session=7"] {
+            assert!(
+                cluster.http(2).ask(&format!("GET /shop/img/a?{query}")).await.ok().body == photo,
+                "{query}"
+            );
         }
         neighbour.ask("GET /shop/img/a").await.ok();
         neighbour.ask("GET /shop/secret").await.fails(403, "AccessDenied");

@@ -9,7 +9,7 @@ use super::event::{CREATED, covers, is_sent};
 use crate::reply::shortened;
 use crate::s3::call::S3Call;
 use crate::s3::error::{S3Code, S3Error};
-use crate::s3::xml_reader::{XmlRecord, malformed, read_records};
+use crate::s3::xml_reader::{XmlRecord, malformed, read_setting};
 use crate::s3::xml_writer::XmlWriter;
 
 const ROOT: &str = "NotificationConfiguration";
@@ -63,7 +63,7 @@ fn write_filter(xml: &mut XmlWriter, rule: &NotificationRule) {
 /// `known`: the names of the webhooks in the settings of this node. The service checks the limits.
 pub(in crate::s3) fn parse(document: &[u8], known: &[&str]) -> Result<Vec<WebhookRules>, S3Error> {
     let mut by_webhook = BTreeMap::<String, Vec<_>>::new();
-    read_records(document, ROOT, |record| {
+    read_setting(document, ROOT, |record| {
         let rule = parse_rule(record)?;
         let webhook = webhook_of(&rule.arn).filter(|name| known.contains(name)).ok_or_else(|| {
             S3Code::InvalidArgument.because(format!(
