@@ -15,6 +15,8 @@ pub struct S3Client {
     http: HttpClient,
     access_key: String,
     secret: String,
+    /// Service in the scope of its signatures.
+    service: &'static str,
 }
 
 /// Encodes a key for a path, or a value for a query.
@@ -29,7 +31,7 @@ pub fn encoded(text: &str) -> String {
 
 impl From<HttpClient> for S3Client {
     fn from(http: HttpClient) -> Self {
-        Self { http, access_key: "anonymous".into(), secret: "anonymous".into() }
+        Self { http, access_key: "anonymous".into(), secret: "anonymous".into(), service: "s3" }
     }
 }
 
@@ -52,6 +54,12 @@ impl S3Client {
         Self { access_key: access_key.into(), secret: secret.into(), ..self.clone() }
     }
 
+    /// Returns a client that signs requests to the native API, as the data browser does.
+    #[must_use]
+    pub fn for_native_api(&self) -> Self {
+        Self { service: "kvnode", ..self.clone() }
+    }
+
     /// Returns these headers together with those of the signature.
     #[must_use]
     pub fn signed_headers(&self, request: &str, headers: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -67,7 +75,7 @@ impl S3Client {
         let names = signed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
         let canonical =
             format!("{method}\n{path}\n{}\n{lines}\n{names}\nUNSIGNED-PAYLOAD", sorted_query(query));
-        let scope = format!("{}/here/s3/aws4_request", &time[..8]);
+        let scope = format!("{}/here/{}/aws4_request", &time[..8], self.service);
         let signature = self.sign_request(&time, &scope, &canonical);
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
@@ -83,7 +91,7 @@ impl S3Client {
         let (method, target) = request.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let time = timestamp();
-        let scope = format!("{}/here/s3/aws4_request", &time[..8]);
+        let scope = format!("{}/here/{}/aws4_request", &time[..8], self.service);
         let credential = encoded(&format!("{}/{scope}", self.access_key));
         let of_signature = format!(
             "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={credential}&X-Amz-Date={time}&X-Amz-Expires=600\

@@ -92,6 +92,8 @@ pub(crate) struct VersionsQuery {
     pub below: Option<u64>,
     /// First key, after a page that has ended early. `below` then belongs to it.
     pub from: Option<Bytes>,
+    /// Second since 1970. With it, the list has only the value that each key had at its end.
+    pub at: Option<u64>,
 }
 
 impl Resource {
@@ -237,6 +239,7 @@ impl<'a> Query<'a> {
             after: self.take("after"),
             below: self.text("below", parse_id)?,
             from: self.take("from"),
+            at: self.text("at", second)?,
         })
     }
 
@@ -266,6 +269,10 @@ pub(crate) fn decode(text: &str) -> Result<Bytes, HttpError> {
 fn limit(text: &str) -> Result<u64, String> {
     let limit = text.parse().ok().filter(|limit| (1..=LISTED_MAX).contains(limit));
     limit.ok_or_else(|| format!("expected a number from 1 to {LISTED_MAX}"))
+}
+
+fn second(text: &str) -> Result<u64, String> {
+    text.parse::<u32>().map(u64::from).map_err(|_| "expected a time in seconds since 1970".into())
 }
 
 /// Returns the encoded attributes with this content type.

@@ -8,6 +8,9 @@ use base64::Engine as _;
 use kv_tests::{files, wait};
 use serde_json::{Value, json};
 
+/// A name of this machine. With plain HTTP, its pages are no secure context.
+pub(crate) const NAMED_HOST: &str = "store.test";
+
 /// A browser with one tab, controlled by its DevTools protocol.
 pub(crate) struct Browser {
     process: Child,
@@ -27,7 +30,12 @@ impl Browser {
         // The protocol uses the descriptors 3 and 4.
         let script = "exec chromium --headless --no-sandbox --no-proxy-server --remote-debugging-pipe \"$@\" 3<&0 4>&1 >&2";
         let mut command = Command::new("sh");
-        command.args(["-c", script, "sh", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"]);
+        command.args([
+            "-c",
+            script,
+            "sh",
+            &format!("--host-resolver-rules=MAP {NAMED_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*"),
+        ]);
         command.arg(format!("--user-data-dir={}", profile.display()));
         let mut process =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
@@ -37,7 +45,7 @@ impl Browser {
         browser.session = browser.call("Target.attachToTarget", json!({ "targetId": tab, "flatten": true }))
             ["sessionId"]
             .take();
-        for domain in ["Runtime", "Log", "Network"] {
+        for domain in ["Runtime", "Log", "Network", "Page"] {
             browser.call(&format!("{domain}.enable"), json!({}));
         }
         Some(browser)
@@ -84,6 +92,14 @@ impl Browser {
         );
     }
 
+    /// Delays each answer.
+    pub(crate) fn delay_answers(&mut self, milliseconds: u32) {
+        self.call(
+            "Network.emulateNetworkConditions",
+            json!({ "offline": false, "latency": milliseconds, "downloadThroughput": -1, "uploadThroughput": -1 }),
+        );
+    }
+
     /// Waits until an expression is true.
     #[track_caller]
     pub(crate) fn wait_until(&mut self, condition: &str) {
@@ -105,7 +121,11 @@ impl Browser {
     }
 
     pub(crate) fn press(&mut self, key: &str, code: u32) {
-        let text = if key == "Enter" { "\r" } else { "" };
+        let text = match key {
+            "Enter" => "\r",
+            " " => " ",
+            _ => "",
+        };
         for kind in ["keyDown", "keyUp"] {
             self.call(
                 "Input.dispatchKeyEvent",

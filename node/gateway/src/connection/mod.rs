@@ -13,7 +13,6 @@ use axum::http::header::{CONNECTION, DATE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, StatusCode};
 use axum::response::Response;
-use bytes::Bytes;
 use futures::StreamExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
@@ -27,8 +26,10 @@ use kv_api::users::Token;
 use self::departure::{AttendedIo, BodyArrival, ObservedBody};
 use self::pacing::PacedIo;
 use crate::body::RequestBody;
-use crate::native::{self, NativeApi};
+use crate::native::{self, NativeApi, Sender};
 use crate::reply::{HttpError, http_date, set, shortened};
+use crate::request::{Action, Resource};
+use crate::s3::signature::Signature;
 use crate::s3::{self, Credential, S3Connection};
 use crate::{Gateway, request, web_rules};
 
@@ -96,6 +97,9 @@ impl Caller {
         let origin = self.gateway.resources.rules.listed_origin(&head.headers).cloned();
         // In boxes, so that neither an idle connection nor the other API pays for the size of a future.
         let mut response = match Credential::of(&self.gateway.s3, &head) {
+            Some(Credential::Signature(Ok(signature))) if signature.is_native() => {
+                Box::pin(self.respond_signed(&head, &signature, &mut body)).await
+            }
             Some(credential) => Box::pin(self.s3.respond(head, credential, &mut body)).await,
             None => Box::pin(self.respond_unsigned(head, &mut body)).await,
         };
@@ -148,28 +152,61 @@ impl Caller {
             {
                 Err(HttpError::behind(&why))
             }
-            Ok(Some((resource, token))) => native.route(&head, resource, token, body).await,
+            Ok(Some((resource, token))) => native.route(&head, resource, Sender::Token(token), body).await,
             Err(refusal) => Err(refusal),
         };
-        if let Err(error) = &answer
-            && matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
-        {
-            Box::pin(self.log_refusal(&head, key, error)).await;
+        if let Some(error) = refusal_in(&answer) {
+            log_refusal(&Box::pin(self.auditor_of_token(&head)).await, &head, key.as_deref(), error);
         }
         native_response(answer)
     }
 
-    async fn log_refusal(&self, head: &Parts, key: Option<Bytes>, error: &HttpError) {
+    /// Answers a request to the native API that is signed with an access key.
+    async fn respond_signed(&self, head: &Parts, signature: &Signature, body: &mut RequestBody) -> Response {
+        let mut auditor = Auditor::new(self.gateway.resources.host.audit_log(), self.address.clone(), None);
+        let resource = Resource::parse(&head.method, &head.uri);
+        let key = resource.as_ref().ok().map(|resource| resource.key.clone());
+        let answer = async {
+            let signer = self.s3.native_signer(head, signature, &mut auditor).await?;
+            let resource = resource?;
+            // A get shows only what the service has read with the token of its sender.
+            let describes =
+                head.method.is_safe() && !matches!(resource.action, Action::Get | Action::GetVersion(_));
+            let native = NativeApi::new(&self.gateway, &self.replies, &self.slot);
+            let answer = native.route(head, resource, Sender::Signed(&signer), body).await;
+            if describes {
+                self.s3.confirm_native(&signer).await?;
+            }
+            answer
+        };
+        let answer = answer.await;
+        if let Some(error) = refusal_in(&answer) {
+            log_refusal(&auditor, head, key.as_deref(), error);
+        }
+        native_response(answer)
+    }
+
+    async fn auditor_of_token(&self, head: &Parts) -> Auditor {
         let host = &self.gateway.resources.host;
         let token = request::token(&head.headers).ok().flatten().and_then(|text| text.parse::<Token>().ok());
         let user = match &token {
             Some(token) => host.user_of(token).await,
             None => None,
         };
-        let request = format!("HTTP.{}", shortened(head.method.as_str()));
-        let auditor = Auditor::new(host.audit_log(), self.address.clone(), user);
-        auditor.refusal(&request, key.as_deref().filter(|key| !key.is_empty()), &error.message());
+        Auditor::new(host.audit_log(), self.address.clone(), user)
     }
+}
+
+fn refusal_in(answer: &Result<Response, HttpError>) -> Option<&HttpError> {
+    answer
+        .as_ref()
+        .err()
+        .filter(|error| matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
+}
+
+fn log_refusal(auditor: &Auditor, head: &Parts, key: Option<&[u8]>, error: &HttpError) {
+    let request = format!("HTTP.{}", shortened(head.method.as_str()));
+    auditor.refusal(&request, key.filter(|key| !key.is_empty()), &error.message());
 }
 
 fn native_response(answer: Result<Response, HttpError>) -> Response {

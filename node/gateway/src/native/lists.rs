@@ -21,9 +21,12 @@ use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::Sender;
+use super::public::PublicKeys;
 use crate::connection::answer_memory::{AnswerMemory, LIST_BYTES};
 use crate::reply::{HttpError, item, json_body, named, set};
 use crate::request::{ListPage, header};
+use crate::s3::S3Api;
 
 /// Length from which on no further event is added to a piece of the stream.
 const EVENTS_BYTES: usize = 16 << 10;
@@ -35,15 +38,17 @@ const EVENTS: &str = "text/event-stream";
 
 pub(super) async fn list(
     client: &Client,
+    sender: Sender<'_>,
     prefix: Bytes,
     page: &ListPage,
+    s3: &S3Api,
     memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
     if page.from.is_some() && (page.is_reverse || page.after.is_some()) {
         return Err(HttpError::invalid("a list with from takes neither after nor reverse"));
     }
     if let Some(delimiter) = page.delimiter.clone() {
-        return browse(client, prefix, delimiter, page, memory).await;
+        return browse(client, sender, prefix, delimiter, page, &PublicKeys::read(s3).await, memory).await;
     }
     let mut from = Bound::Included(page.from.clone().unwrap_or_default().max(prefix.clone()));
     let mut to = prefix_end(&prefix);
@@ -79,25 +84,35 @@ pub(super) async fn list(
 /// Lists folders, and keys with their write times and content types.
 async fn browse(
     client: &Client,
+    sender: Sender<'_>,
     prefix: Bytes,
     delimiter: Bytes,
     page: &ListPage,
+    public: &PublicKeys,
     memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
     if page.is_reverse {
         return Err(HttpError::invalid("a list with a delimiter cannot be in reverse"));
     }
-    let budget = ListBudget::of_request();
+    // Outside of buckets, the position of an early end could name a key that a signed request must not see.
+    let budget = if sender.sees(&prefix, true) { ListBudget::of_request() } else { ListBudget::default() };
     let rest = KeySpan { from: page.from.clone().unwrap_or_default(), to: None };
     let browse = Browse::prefix(prefix.clone())
         .delimiter(delimiter)
         .within(rest)
         .budget(&budget)
-        .limit(page.limit + 1);
+        .page_entries(page.limit as u32 + 1);
     let mut entries = client.browse(page.after.clone().into_iter().fold(browse, Browse::after));
     let (mut items, mut folders, mut count, mut last, mut next) =
         (String::new(), String::new(), 0, Bytes::new(), None);
     while let Some(entry) = entries.try_next().await? {
+        let is_seen = match &entry {
+            BrowseEntry::Folder(name) => sender.sees(name, true),
+            BrowseEntry::Key(info) => sender.sees(&info.key, false),
+        };
+        if !is_seen {
+            continue;
+        }
         if count == page.limit || items.len() + folders.len() >= LIST_BYTES {
             next = Some(page.next(&prefix, &last));
             break;
@@ -108,6 +123,7 @@ async fn browse(
                 let mut fields = item(&info.key, info.revision, Some((info.value_bytes, info.expires_at)));
                 fields.insert("written_at".into(), info.written_at.into());
                 fields.insert("content_type".into(), info.attributes.content_type().into());
+                public.mark(&info.key, &mut fields);
                 (&mut items, fields, info.key)
             }
         };

@@ -4,7 +4,9 @@ mod batches;
 mod data_browser;
 mod json;
 mod lists;
+mod public;
 mod questions;
+mod sender;
 mod values;
 mod versions;
 
@@ -19,6 +21,7 @@ use kv_client::{Client, Ttl};
 pub(crate) use self::data_browser::DataBrowser;
 pub(crate) use self::lists::has_events;
 use self::questions::Asker;
+pub(crate) use self::sender::Sender;
 use crate::body::RequestBody;
 use crate::connection::answer_memory::AnswerMemory;
 use crate::reply::HttpError;
@@ -56,16 +59,21 @@ impl<'c> NativeApi<'c> {
     pub(crate) async fn route(
         &self,
         head: &Parts,
-        Resource { key, action }: Resource,
-        token: Option<&str>,
+        resource: Resource,
+        sender: Sender<'_>,
         body: &mut RequestBody,
     ) -> Result<Response, HttpError> {
         let GatewayResources { clients, groups, host, .. } = &*self.gateway.resources;
+        let token = sender.token();
         let client = clients.with_token(token)?;
         if !host.is_current() {
             prepare_forwarding(&**host, &client)?;
         }
         let headers = &head.headers;
+        if sender.is_signed() {
+            Box::pin(sender.admit(&client, &resource, headers, body.length)).await?;
+        }
+        let Resource { key, action } = resource;
         // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
         let takes_memory = match action {
             Action::Put { .. } => body.length.is_none_or(|length| length > SMALL_BYTES.into()),
@@ -88,7 +96,7 @@ impl<'c> NativeApi<'c> {
             }
             Action::ListVersions(query) => {
                 let memory = AnswerMemory::new(self.replies.clone());
-                Box::pin(memory.build(|| versions::list(&client, &key, &query, &memory))).await
+                Box::pin(memory.build(|| versions::list(&client, sender, &key, &query, &memory))).await
             }
             Action::Put { ttl: Some(Ttl::Keep), .. } if request::condition(headers)?.is_none() => {
                 Err(HttpError::invalid("ttl=keep needs a condition, such as `If-Match: \"REVISION\"`"))
@@ -100,14 +108,16 @@ impl<'c> NativeApi<'c> {
             Action::Delete => values::delete(&client, key, headers).await,
             Action::List(page) => {
                 let memory = AnswerMemory::new(self.replies.clone());
-                memory.build(|| lists::list(&client, key.clone(), &page, &memory)).await
+                memory
+                    .build(|| lists::list(&client, sender, key.clone(), &page, &self.gateway.s3, &memory))
+                    .await
             }
             Action::Watch { after } => {
                 lists::watch(&client, key, after, headers, self.slot.end_token().clone()).await
             }
             Action::Batch => batches::commit(&client, headers, body, groups, &**host).await,
             Action::Ask(question) => {
-                let asker = Asker { client: &client, token, headers, s3: &self.gateway.s3 };
+                let asker = Asker { client: &client, sender, headers, s3: &self.gateway.s3 };
                 let memory = AnswerMemory::new(self.replies.clone());
                 Box::pin(memory.build(|| asker.answer(question, key.clone(), &memory))).await
             }

@@ -14,6 +14,8 @@ use kv_api::users::OwnUser;
 use kv_client::{Browse, BucketCalls, BucketStatus, Client, KeyDetails, RuleExpiry, own_user};
 use serde_json::{Map, Value, json};
 
+use super::Sender;
+use super::public::PublicKeys;
 use crate::connection::answer_memory::AnswerMemory;
 use crate::reply::{HttpError, item, json_body, named, no_such_key};
 use crate::request::{Question, header};
@@ -22,7 +24,7 @@ use crate::s3::S3Api;
 /// One request with a [`Question`].
 pub(super) struct Asker<'a> {
     pub client: &'a Client,
-    pub token: Option<&'a str>,
+    pub sender: Sender<'a>,
     pub headers: &'a HeaderMap,
     pub s3: &'a S3Api,
 }
@@ -50,7 +52,7 @@ impl Asker<'_> {
             return Ok(json!({ "name": null, "role": "admin", "prefixes": [], "can_share": false }));
         };
         let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| named(prefix)).collect();
-        let can_share = has_secret_key && self.s3.is_enabled();
+        let can_share = self.sender.is_signed() || has_secret_key && self.s3.is_enabled();
         Ok(json!({ "name": user.name, "role": user.role, "prefixes": prefixes, "can_share": can_share }))
     }
 
@@ -71,6 +73,7 @@ impl Asker<'_> {
             RuleExpiry::Never => add("lifecycle", Value::Null),
             RuleExpiry::At(time, rule) => add("lifecycle", json!({ "expires_at": time, "rule": rule })),
         };
+        PublicKeys::read(self.s3).await.mark(&stored.key, &mut fields);
         Ok(fields.into())
     }
 
@@ -92,7 +95,8 @@ impl Asker<'_> {
         let folders = usage
             .groups
             .iter()
-            .filter(|group| group.prefix.len() > prefix.len() && group.prefix.ends_with(b"/"));
+            .filter(|group| group.prefix.len() > prefix.len() && group.prefix.ends_with(b"/"))
+            .filter(|group| self.sender.sees(&group.prefix, true));
         let folders: Vec<_> = folders.map(|group| sum(&group.prefix, group)).collect();
         Ok(json!({ "folders": folders, "total": sum(prefix, &usage.total) }))
     }
@@ -132,7 +136,8 @@ impl Asker<'_> {
                 "a link needs S3, which the setting s3.enabled turns off",
             ));
         }
-        let token = self.token.and_then(|token| token.parse().ok());
+        let token =
+            self.sender.token().filter(|_| !self.sender.is_signed()).and_then(|token| token.parse().ok());
         let signer = Presigner::new(own_user(self.client).await?, token)?;
         let now = self.s3.now();
         let path = signer.path(header(self.headers, HOST).unwrap_or_default(), &key, now, lifetime)?;

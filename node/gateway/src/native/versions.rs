@@ -13,6 +13,7 @@ use kv_client::{Attributes, BrowseVersions, Client, Error, ListBudget, ListPosit
 use percent_encoding::percent_encode;
 use serde_json::{Value, json};
 
+use super::Sender;
 use crate::Gateway;
 use crate::body::upload::StoreBodyError;
 use crate::body::{BodyError, RequestBody};
@@ -23,6 +24,7 @@ use crate::request::{ENCODED, VersionsQuery, condition};
 
 pub(super) async fn list(
     client: &Client,
+    sender: Sender<'_>,
     key: &Bytes,
     query: &VersionsQuery,
     memory: &AnswerMemory,
@@ -31,6 +33,9 @@ pub(super) async fn list(
         if query.is_of_key { BrowseVersions::key(key.clone()) } else { BrowseVersions::prefix(key.clone()) };
     if let Some(after) = query.after.clone() {
         list = list.after(after, query.below);
+    }
+    if let Some(time) = query.at {
+        list = list.at(time);
     }
     let budget = ListBudget::of_request();
     let list =
@@ -44,6 +49,9 @@ pub(super) async fn list(
     let mut last = None;
     let mut next = None;
     while let Some(entry) = entries.try_next().await? {
+        if !sender.sees(&entry.stored.key, entry.stored.is_folder) {
+            continue;
+        }
         if count == query.limit || versions.len() + folders.len() >= LIST_BYTES {
             next = last.map(|(name, id)| next_page(key, query, "after", &name, Some(id)));
             break;
@@ -94,7 +102,8 @@ fn next_page(
     let kind = if query.is_of_key { "history" } else { "versions" };
     let [key, name, delimiter] = [key, name, &query.delimiter].map(|text| percent_encode(text, ENCODED));
     let below = below.map(|id| format!("&below={}", format_id(id))).unwrap_or_default();
-    format!("/?{kind}&key={key}&{parameter}={name}{below}&limit={}&delimiter={delimiter}", query.limit)
+    let at = query.at.map(|time| format!("&at={time}")).unwrap_or_default();
+    format!("/?{kind}&key={key}&{parameter}={name}{below}{at}&limit={}&delimiter={delimiter}", query.limit)
 }
 
 /// Copies a version to its key, with its attributes. That makes a new version, so it can be undone.

@@ -148,6 +148,10 @@ impl S3Error {
         self.status
     }
 
+    pub(super) fn message(&self) -> &str {
+        &self.message
+    }
+
     pub(super) fn write_fields(&self, xml: &mut XmlWriter) {
         xml.field("Code", self.code).field("Message", &self.message);
     }

@@ -15,6 +15,11 @@ pub(super) fn may_be_moment(name: &str) -> bool {
     name.ends_with(['Z', 'z'])
 }
 
+/// Returns true if a name has the form of a bucket at a past moment.
+pub(crate) fn names_moment(name: &str) -> bool {
+    split(name).is_some()
+}
+
 /// Returns the bucket in a name, and its time in seconds since 1970. Some tools allow only lower case in such names.
 fn split(name: &str) -> Option<(&str, u64)> {
     let (bucket, moment) = name.strip_suffix(['Z', 'z'])?.rsplit_once("--at-")?;

@@ -29,7 +29,7 @@ use crate::request::{ENCODED, decode, header};
 
 pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
 /// Maximum length of the key of a new object in its bucket.
-pub(super) const OBJECT_BYTES_MAX: usize = 1 << 10;
+pub(crate) const OBJECT_BYTES_MAX: usize = 1 << 10;
 /// Maximum number of entries in a page.
 pub(super) const LISTED_MAX: u64 = 1_000;
 

@@ -33,6 +33,9 @@ pub(crate) const UNSIGNED_BODY: &str = "UNSIGNED-PAYLOAD";
 /// Word in [`SIGNED_HASH`] for a body in signed chunks. `-TRAILER` may follow.
 pub(crate) const SIGNED_CHUNKS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 
+/// Service in the scope of a request to the native API. Its signature is in the header.
+const NATIVE_SERVICE: &str = "kvnode";
+
 const SHA256_OF_NOTHING: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 /// Maximum difference between the clocks of client and node.
 const SKEW_SECONDS_MAX: u64 = 15 * 60;
@@ -165,6 +168,11 @@ impl Signature {
         &self.access_key
     }
 
+    /// Returns true if the request is signed for the native API, and not for S3.
+    pub(crate) fn is_native(&self) -> bool {
+        matches!(&self.version, SignatureVersion::Four(it) if it.scope.rsplit('/').nth(1) == Some(NATIVE_SERVICE))
+    }
+
     /// Returns true if the signature is in the query.
     pub(crate) fn is_presigned(&self) -> bool {
         match &self.version {
@@ -279,7 +287,7 @@ impl Version4 {
         else {
             return Err(malformed("the credential must be ACCESS_KEY/DATE/REGION/s3/aws4_request"));
         };
-        if service != "s3" {
+        if service != "s3" && (service != NATIVE_SERVICE || url_seconds.is_some()) {
             return Err(SignatureError::Service);
         }
         if timestamp.get(..8) != Some(date.as_bytes()) {

@@ -1,18 +1,22 @@
-// Requests to the HTTP API of the node, with the token that the person has entered.
+// Requests to the HTTP API of the node, with the token or the access key that the person has entered.
 
 import { encoded } from "./keys.js";
+import { followClock, now, signatureHeaders } from "./signing.js";
 
 /**
  * @typedef {import("./keys.js").Named} Named
  * @typedef {{ name: string | null, role: string, prefixes: Named[], can_share: boolean }} User
- * @typedef {Named & { revision: string, value_bytes: number, written_at: number | null, expires_at: number | null }} Item
+ * @typedef {Named & { revision: string, value_bytes: number, written_at: number | null, expires_at: number | null, public?: true }} Item
  * @typedef {{ items: Item[], folders?: Named[], next: string | null }} Page
  * @typedef {Named & { keys: number, value_bytes: number }} Sum
  * @typedef {{ folders: Sum[], total: Sum }} Usage
+ * @typedef {{ token: string } | import("./signing.js").AccessKey} Credential
  */
 
 /** The storage belongs to this tab. Stored files cannot reach it: the node puts each into a sandbox. */
-const TOKEN = "kvnode-token";
+const CREDENTIAL = "kvnode-credential";
+/** Error of this computer's clock from which on it may have caused a refusal, in seconds. */
+const SKEW_SECONDS = 60;
 export const NO_ANSWER = "The node does not answer. Check that it runs, and try again.";
 
 /** A refusal of the node, or its silence: then the status is 0. */
@@ -36,13 +40,34 @@ export class ApiError extends Error {
 /** @param {unknown} error @param {number} status */
 export const hasStatus = (error, status) => error instanceof ApiError && error.status === status;
 
-export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
+/** @returns {Credential | null} */
+const credential = () => JSON.parse(sessionStorage.getItem(CREDENTIAL) ?? "null");
 
-/** @param {string | null} token */
-export const setToken = token => (token === null ? sessionStorage.removeItem(TOKEN) : sessionStorage.setItem(TOKEN, token));
+/** @param {Credential | null} next */
+export const setCredential = next => (next ? sessionStorage.setItem(CREDENTIAL, JSON.stringify(next)) : sessionStorage.removeItem(CREDENTIAL));
 
-/** @returns {Record<string, string>} */
-export const credentials = () => (hasToken() ? { Authorization: `Bearer ${sessionStorage.getItem(TOKEN)}` } : {});
+export const hasCredential = () => credential() !== null;
+
+/** Returns true if the person has entered an access key. The node then allows only what S3 offers. */
+export const isSigned = () => "accessKey" in (credential() ?? {});
+
+/** Returns the key that signs links; null if the user has none. @param {User} user */
+export function linkKey({ name, can_share }) {
+  const own = credential();
+  if (!own || !can_share || name === null) return null;
+  return "token" in own ? { accessKey: name, secretKey: own.token } : own;
+}
+
+/**
+ * Returns the headers of a request, together with its token or signature.
+ * @param {string} method @param {string} path @param {Record<string, string>} headers @param {unknown} body
+ * @returns {Record<string, string>}
+ */
+export function authorized(method, path, headers, body) {
+  const own = credential();
+  if (!own) return headers;
+  return { ...headers, ...("token" in own ? { Authorization: `Bearer ${own.token}` } : signatureHeaders(own, method, path, headers, body)) };
+}
 
 /** Returns the path of a request. The key is in the query, because browsers remove `..` from a path. @param {string} key */
 export const pathOf = (key, query = "") => `/?key=${encoded(key)}${query && `&${query}`}`;
@@ -53,10 +78,18 @@ export const pathOf = (key, query = "") => `/?key=${encoded(key)}${query && `&${
  * @param {Omit<RequestInit, "headers"> & { headers?: Record<string, string> }} options
  */
 export async function request(path, options = {}) {
-  const headers = { ...credentials(), ...options.headers };
-  const answer = await fetch(path, { ...options, headers, cache: "no-store" }).catch(error => {
-    throw options.signal?.aborted ? error : new ApiError(0, NO_ANSWER);
-  });
+  const send = async () => {
+    const headers = authorized(options.method ?? "GET", path, options.headers ?? {}, options.body);
+    const answer = await fetch(path, { ...options, headers, cache: "no-store" }).catch(error => {
+      throw options.signal?.aborted ? error : new ApiError(0, NO_ANSWER);
+    });
+    followClock(answer);
+    return answer;
+  };
+  const signedAt = now();
+  let answer = await send();
+  // The node has done nothing, and its answer has corrected the time.
+  if (answer.status === 401 && isSigned() && Math.abs(now() - signedAt) > SKEW_SECONDS) answer = await send();
   if (!answer.ok) throw ApiError.ofAnswer(answer.status, await answer.text());
   return answer;
 }

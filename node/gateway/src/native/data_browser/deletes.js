@@ -1,11 +1,11 @@
-// Deletes a key or a folder, after a question.
+// Deletes a key, a folder or a selection, after a question.
 
 import { getJson, hasStatus, pathOf, request } from "./api.js";
+import { BulkChange, kindsOf, namesOf, pagesOf } from "./bulk.js";
 import { count, element, fill, openDialog, refresh, size } from "./dom.js";
 import { folderOf, keyOf, listLink, parentOf, shown } from "./keys.js";
 
-/** Number of keys that are deleted at the same time. A batch would be refused if they are in different units. */
-const PARALLEL = 6;
+/** @typedef {import("./selection.js").Entry} Entry */
 
 /** @param {string | null} versioning */
 const finality = versioning => (versioning === "unknown" ? "cannot be undone, unless the bucket keeps versions" : "cannot be undone");
@@ -28,39 +28,61 @@ export function askToDeleteKey(key, revision, versioning) {
 
 /** @param {string} folder @param {string | null} versioning */
 export function askToDeleteFolder(folder, versioning) {
+  const isBucket = !parentOf(folder);
+  const note = isBucket && element("p", { className: "soft" }, "Settings of the bucket stay, if it has any.");
+  askToDeleteAll(`Delete ${shown(folder)}?`, [{ key: folder, isFolder: true }], note, versioning, async signal => {
+    // Without any key, the bucket would leave the list, and with it the way to its deleted files.
+    if (isBucket && (versioning === "enabled" || versioning === "suspended")) {
+      await request(pathOf(folder), { method: "PUT", headers: { "If-None-Match": "*" }, signal }).catch(error => {
+        if (!hasStatus(error, 412)) throw error;
+      });
+    }
+    location.hash = listLink(parentOf(folder));
+  });
+}
+
+/** @param {Entry[]} entries @param {string | null} versioning */
+export const askToDeleteSelected = (entries, versioning) => askToDeleteAll(`Delete ${kindsOf(entries)}?`, entries, namesOf(entries), versioning);
+
+/** @param {string} folder @param {AbortSignal} signal */
+async function* keysIn(folder, signal) {
+  for await (const page of pagesOf(pathOf(folder, "list&delimiter="), signal)) {
+    yield /** @type {import("./api.js").Page} */ (page).items.map(item => ({ key: keyOf(item) }));
+  }
+}
+
+/**
+ * @param {string} title @param {Entry[]} entries @param {import("./dom.js").Child} note @param {string | null} versioning
+ * @param {(signal: AbortSignal) => Promise<void>} [finish]
+ */
+function askToDeleteAll(title, entries, note, versioning, finish) {
   const outlook = versioning === "enabled" ? "but the bucket keeps their versions" : `and ${finality(versioning)}`;
-  const status = element("p", { role: "status" }, `This deletes all keys in it, ${outlook}.`);
-  let deleted = 0;
+  const status = element("p", { role: "status" }, `This deletes all these keys, ${outlook}.`);
+  const bulk = new BulkChange(entries, keysIn);
   const closed = openDialog({
-    title: `Delete ${shown(folder)}?`,
-    content: [status, !parentOf(folder) && element("p", { className: "soft" }, "Settings of the bucket stay, if it has any.")],
+    title,
+    content: [note, status],
     submit: "Delete all",
     isDanger: true,
     async action(signal) {
-      /** @type {string | null} */
-      let path = pathOf(folder, "list");
-      while (path) {
-        /** @type {import("./api.js").Page} */
-        const { items, next } = await getJson(path, signal);
-        for (let at = 0; at < items.length; at += PARALLEL) {
-          const keys = items.slice(at, at + PARALLEL).map(keyOf);
-          await Promise.all(keys.map(key => request(pathOf(key), { method: "DELETE", signal })));
-          deleted += keys.length;
-          fill(status, `Deleted ${count(deleted, "key")}. Cancel keeps the rest.`);
-        }
-        path = next;
-      }
-      // Without any key, the bucket would leave the list, and with it the way to its deleted files.
-      if (!parentOf(folder) && (versioning === "enabled" || versioning === "suspended")) await request(pathOf(folder), { method: "PUT", signal });
-      location.hash = listLink(parentOf(folder));
+      /** @param {Entry} entry */
+      const remove = ({ key, revision }) => request(pathOf(key), { method: "DELETE", headers: revision ? { "If-Match": `"${revision}"` } : {}, signal });
+      await bulk.run(remove, () => fill(status, `Deleted ${count(bulk.done, "key")}. Cancel keeps the rest.`), signal);
+      await finish?.(signal);
     },
   });
-  closed.onabort = () => deleted > 0 && refresh();
-  getJson(pathOf(folder, "usage"), closed).then(
-    (/** @type {import("./api.js").Usage} */ { total }) => {
-      if (deleted === 0) fill(status, `This deletes ${count(total.keys, "key")} with ${size(total.value_bytes)}, ${outlook}.`);
-    },
-    // The question is right without the figures, too.
-    () => {},
-  );
+  closed.onabort = () => bulk.done > 0 && refresh();
+  const preview = async () => {
+    let keys = 0;
+    let bytes = 0;
+    for (const entry of entries) {
+      /** @type {import("./api.js").Usage | false | undefined} */
+      const usage = entry.isFolder && (await getJson(pathOf(entry.key, "usage"), closed));
+      keys += usage ? usage.total.keys : 1;
+      bytes += usage ? usage.total.value_bytes : (entry.bytes ?? 0);
+    }
+    if (bulk.done === 0) fill(status, `This deletes ${count(keys, "key")} with ${size(bytes)}, ${outlook}.`);
+  };
+  // The question is right without the figures, too.
+  preview().catch(() => {});
 }

@@ -36,13 +36,51 @@ export const bar = (...children) => element("div", { className: "bar" }, ...chil
 export const errorBox = error =>
   element("p", { className: "error", role: "alert" }, error instanceof Error ? error.message : String(error));
 
+/** Returns an input below its label. @param {string} label @param {HTMLElement} input @param {Child} [hint] */
+export const field = (label, input, hint) => element("label", { className: "field" }, element("span", {}, label), input, hint && element("small", {}, hint));
+
+/** Returns a text with a button that copies it. @param {string} label @param {string} value */
+export function copyField(label, value) {
+  const input = element("input", { readOnly: true, ariaLabel: label, value });
+  input.onfocus = () => input.select();
+  const copy = button("Copy", () => {
+    input.select();
+    // `navigator.clipboard` exists only with HTTPS or on localhost.
+    if (document.execCommand("copy")) fill(copy, "Copied");
+    copy.focus();
+  });
+  return bar(input, copy);
+}
+
+/** Time after which the page says that it waits, in milliseconds. */
+const PATIENCE_MS = 400;
+/** Number of tasks that have taken longer. */
+let slowTasks = 0;
+
+/** Shows a sign while a task is slow. @template T @param {Promise<T>} task */
+export async function whileBusy(task) {
+  /** @param {number} more */
+  const note = more => fill(byId("busy"), (slowTasks += more) > 0 && "Waiting for the node…");
+  let isSlow = false;
+  const timer = setTimeout(() => {
+    isSlow = true;
+    note(1);
+  }, PATIENCE_MS);
+  try {
+    return await task;
+  } finally {
+    clearTimeout(timer);
+    if (isSlow) note(-1);
+  }
+}
+
 /** Returns links to the folders above a view, and its heading. @param {string} parent @param {string} title */
-export function headingIn(parent, title) {
+export function headingIn(parent, title, linkOf = listLink) {
   const path = element("nav", { ariaLabel: "Folders above" }, element("a", { href: listLink("") }, "Buckets"));
   let folder = "";
   for (const name of folderOf(parent).split("/").slice(0, -1)) {
     folder += `${name}/`;
-    path.append(" / ", element("a", { href: listLink(folder) }, shown(name) || "(no name)"));
+    path.append(" / ", element("a", { href: linkOf(folder) }, shown(name) || "(no name)"));
   }
   return [path, heading(title)];
 }
@@ -72,7 +110,8 @@ export function openDialog({ title, content, submit, isDanger = false, action })
     event.preventDefault();
     confirm.disabled = true;
     try {
-      await action?.(closed.signal);
+      fill(failure);
+      if (action) await whileBusy(action(closed.signal));
       dialog.close();
     } catch (error) {
       fill(failure, errorBox(error));

@@ -2,9 +2,12 @@
 
 import { getJson, hasStatus, pathOf, request } from "./api.js";
 import { describeBuckets, versioningOf } from "./buckets.js";
-import { askToDeleteFolder } from "./deletes.js";
-import { bar, button, date, element, errorBox, fill, heading, headingIn, openDialog, size } from "./dom.js";
+import { askToDeleteFolder, askToDeleteSelected } from "./deletes.js";
+import { bar, button, date, element, errorBox, fill, heading, headingIn, openDialog, size, whileBusy } from "./dom.js";
 import { deletedLink, folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, shown } from "./keys.js";
+import { Selection } from "./selection.js";
+import { downloadCommand } from "./value.js";
+import { pastButton } from "./versions.js";
 
 /** @typedef {import("./main.js").View} View */
 
@@ -21,16 +24,18 @@ class Listing {
   #search = new AbortController();
   /** Fills in what is known about the buckets. */
   #describe;
+  #selection;
 
-  /** @param {View} view @param {string} folder */
-  constructor(view, folder) {
+  /** @param {View} view @param {string} folder @param {Selection | null} selection */
+  constructor(view, folder, selection) {
+    this.#selection = selection;
     this.#view = view;
     this.#folder = folder;
     this.#describe = folder ? null : describeBuckets(view);
   }
 
   get elements() {
-    const names = ["Name", "Size", this.#folder ? "Written" : "Keys"].map(name => element("th", { scope: "col" }, name));
+    const names = [this.#selection?.head("Name") ?? "Name", "Size", this.#folder ? "Written" : "Keys"].map(name => element("th", { scope: "col" }, name));
     return [element("table", {}, element("thead", {}, element("tr", {}, ...names)), this.#rows), this.#end];
   }
 
@@ -42,6 +47,7 @@ class Listing {
     if (allowed.length === 0 || allowed.some(own => prefix.startsWith(own))) {
       return this.#load(pathOf(prefix, `list&delimiter=/&limit=${PAGE_ENTRIES}`), prefix, true);
     }
+    this.#clear();
     fill(this.#rows, ...allowed.filter(own => own.startsWith(prefix)).map(own => this.#folderRow(own)));
     const note = this.#rows.rows.length ? "You may use only these prefixes." : "You may not use the keys here.";
     fill(this.#end, element("p", { className: "soft" }, note));
@@ -53,20 +59,25 @@ class Listing {
     fill(this.#end);
     try {
       /** @type {import("./api.js").Page} */
-      const { folders = [], items, next } = await getJson(path, signal);
+      const { folders = [], items, next } = await whileBusy(getJson(path, signal));
+      if (isFirst) this.#clear();
       // An empty value with the name of the folder only marks it.
       const files = items.filter(item => item.value_bytes > 0 || keyOf(item) !== this.#folder);
       const rows = [...folders.map(keyOf).map(name => this.#folderRow(name)), ...files.map(item => this.#fileRow(item))];
-      if (isFirst) fill(this.#rows);
       this.#rows.append(...rows);
       const more = next && bar(button("Show more", () => this.#load(next, prefix, false)));
       fill(this.#end, more, !more && !this.#rows.rows.length && element("p", { className: "empty" }, this.#emptyText(prefix)));
       if (!isFirst) rows[0]?.querySelector("a")?.focus();
     } catch (error) {
       if (signal.aborted) return;
-      if (isFirst) fill(this.#rows);
+      if (isFirst) this.#clear();
       fill(this.#end, errorBox(error), button("Try again", () => this.#load(path, prefix, isFirst)));
     }
+  }
+
+  #clear() {
+    fill(this.#rows);
+    this.#selection?.reset();
   }
 
   /** @param {string} prefix */
@@ -80,7 +91,8 @@ class Listing {
   #folderRow(name) {
     const text = shown(name.slice(this.#folder.length)) + (name.endsWith("/") ? "" : "…");
     const link = element("a", { href: listLink(name), className: "folder" }, text);
-    const row = element("tr", {}, element("td", {}, link), element("td"), element("td"));
+    const cell = this.#selection?.add({ key: name, isFolder: true }, link) ?? link;
+    const row = element("tr", {}, element("td", {}, cell), element("td"), element("td"));
     this.#describe?.(name, row);
     return row;
   }
@@ -91,7 +103,9 @@ class Listing {
     const link = element("a", { href: keyLink(key) }, shown(key.slice(this.#folder.length)) || "(no name)");
     const expiry = item.expires_at !== null && element("small", {}, `expires ${date(item.expires_at)}`);
     const written = this.#folder && item.written_at !== null && date(item.written_at);
-    const cells = [[link, expiry], [size(item.value_bytes)], [written]];
+    if (item.public) link.append(" ", element("span", { className: "badge" }, "public"));
+    const cell = this.#selection?.add({ key, bytes: item.value_bytes, revision: item.revision }, link, expiry);
+    const cells = [cell ? [cell] : [link, expiry], [size(item.value_bytes)], [written]];
     return element("tr", {}, ...cells.map(content => element("td", {}, ...content)));
   }
 }
@@ -103,14 +117,20 @@ export const mayWrite = ({ role, prefixes }, key) =>
 /** @param {View} view @param {string} prefix A folder, and perhaps the start of the names in it. */
 export async function showFolder(view, prefix) {
   const folder = folderOf(prefix);
-  const listing = new Listing(view, folder);
+  const status = element("div", { role: "status" });
+  /** @param {import("./selection.js").Entry[]} entries @returns {void} */
+  const run = entries => askToDeleteSelected(entries, versioning);
+  const commands = [downloadCommand(view, status), mayWrite(view.user, prefix) && { text: "Delete", run, className: "danger" }];
+  const selection = folder ? new Selection(commands) : null;
+  const listing = new Listing(view, folder, selection);
   const [versioning] = await Promise.all([versioningOf(folder, view.signal), listing.show(prefix)]);
   view.signal.throwIfAborted();
   const name = shown(folder.slice(parentOf(folder).length));
   const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
   const tools = mayWrite(view.user, folder) ? toolsOf(view, folder, versioning) : [];
   const deleted = versioning && button("Deleted files", () => (location.hash = deletedLink(folder)));
-  fill(view.area, ...top, bar(searchField(view, prefix, listing), ...tools, deleted), ...listing.elements);
+  const all = bar(searchField(view, prefix, listing), ...tools, deleted, versioning && pastButton(folder));
+  fill(view.area, ...top, selection?.tools(all) ?? all, status, ...listing.elements);
   if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
 }
 

@@ -9,7 +9,7 @@ const CHARACTER = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][
 const HIDDEN = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\u200b\ufeff]/u;
 
 /** @param {string} byte */
-const hex = byte => byte.charCodeAt(0).toString(16).padStart(2, "0");
+export const hex = byte => byte.charCodeAt(0).toString(16).padStart(2, "0");
 
 /** @param {string} text */
 export const keyOfText = text => Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join("");
@@ -17,11 +17,17 @@ export const keyOfText = text => Array.from(new TextEncoder().encode(text), byte
 /** @param {Named} named */
 export const keyOf = named => (named.key_base64 === undefined ? keyOfText(named.key ?? "") : atob(named.key_base64));
 
+/** @param {string} key */
+const bytesOf = key => Uint8Array.from(key, byte => byte.charCodeAt(0));
+
+/** Returns true if a key is UTF-8. @param {string} key */
+export const isText = key => keyOfText(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(key))) === key;
+
 /** Returns a key as text. Bytes that cannot be shown become \xNN, as in kvadmin. @param {string} key */
 export const shown = key =>
   key.replace(CHARACTER, bytes => {
     try {
-      const text = STRICT.decode(Uint8Array.from(bytes, byte => byte.charCodeAt(0)));
+      const text = STRICT.decode(bytesOf(bytes));
       if (!HIDDEN.test(text)) return text === "\\" ? "\\\\" : text;
     } catch {
       // These bytes are not UTF-8.
@@ -46,6 +52,9 @@ export const listLink = prefix => `#list=${encoded(prefix)}`;
 
 /** @param {string} key */
 export const keyLink = key => `#key=${encoded(key)}`;
+
+/** @param {number} time Seconds since 1970. @param {string} folder */
+export const pastLink = (time, folder) => `#past=${time}/${encoded(folder)}`;
 
 /** @param {string} folder */
 export const deletedLink = folder => `#deleted=${encoded(folder)}`;

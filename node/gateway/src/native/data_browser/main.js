@@ -1,18 +1,35 @@
-// Signs the person in, and shows the view that the fragment of the URL names: `#list=PREFIX`, `#deleted=FOLDER` or `#key=KEY`.
+// Shows the view that the fragment of the URL names, such as `#list=PREFIX`, or else asks the person to sign in.
 
-import { getJson, hasStatus, hasToken, setToken } from "./api.js";
-import { bar, button, byId, element, errorBox, fill, heading } from "./dom.js";
+import { getJson, hasCredential, hasStatus, isSigned, setCredential } from "./api.js";
+import { button, byId, element, errorBox, fill, heading, whileBusy } from "./dom.js";
 import { showFolder } from "./folder.js";
 import { decoded } from "./keys.js";
 import { showObject } from "./object.js";
+import { showPast } from "./past.js";
+import { showSignIn } from "./sign-in.js";
 import { UploadQueue } from "./uploads.js";
 import { showDeleted } from "./versions.js";
 
 /**
- * What each view gets. The signal is aborted when the person leaves the view.
- * @typedef {{ area: HTMLElement, user: import("./api.js").User, uploads: UploadQueue, signal: AbortSignal }} View
+ * @typedef {import("./api.js").User} User
+ * @typedef {{ area: HTMLElement, user: User, uploads: UploadQueue, signal: AbortSignal }} View
+ *   What each view gets. The signal is aborted when the person leaves the view.
  */
 
+/** The views, by the name in the fragment. Each gets the text after the `=`. @type {Map<string, (view: View, key: string) => Promise<void>>} */
+const VIEWS = new Map([
+  ["list", showFolder],
+  ["key", showObject],
+  ["deleted", showDeleted],
+  ["past", showPast],
+]);
+
+/** Links in the header. The first one is current unless the fragment is that of another. @type {{ text: string, href: string, isFor: (user: User) => boolean }[]} */
+const SECTIONS = [
+  { text: "Buckets", href: "#", isFor: () => true },
+];
+
+const area = byId("view");
 const uploads = new UploadQueue(byId("uploads"));
 let shownView = new AbortController();
 
@@ -25,57 +42,51 @@ function nextView() {
 
 async function show() {
   const signal = nextView();
-  const area = byId("view");
+  // The old view stays until the new one is complete, and fades if that takes long.
+  area.ariaBusy = "true";
   try {
-    const user = await getJson("/?user", signal);
-    showAccount(user);
-    const [, kind, key = ""] = location.hash.match(/^#(list|key|deleted)=(.*)/) ?? [];
-    const view = { area, user, uploads, signal };
-    if (kind === "deleted" && key) await showDeleted(view, decoded(key));
-    else await (kind === "key" && key ? showObject(view, decoded(key)) : showFolder(view, decoded(key)));
+    await whileBusy(showView(signal));
   } catch (error) {
     if (signal.aborted) return;
-    if (hasStatus(error, 401)) return showSignIn(hasToken() ? "This node does not know the token." : "");
+    // 501: the node has turned S3 off, and with it all access keys.
+    if (hasStatus(error, 401) || hasStatus(error, 501)) return askToSignIn({ refusal: hasCredential() && error });
     fill(area, heading("No answer"), errorBox(error), button("Try again", show));
   }
+  if (!signal.aborted) area.ariaBusy = null;
 }
 
-/** @param {import("./api.js").User} user */
-function showAccount({ name, role }) {
+/** @param {AbortSignal} signal */
+async function showView(signal) {
+  const user = await getJson("/?user", signal);
+  showHeader(user);
+  const [, name = "", key = ""] = location.hash.match(/^#(\w+)(?:=(.*))?$/) ?? [];
+  const named = location.hash === `#${name}=` ? undefined : VIEWS.get(name);
+  await (named ?? showFolder)({ area, user, uploads, signal }, named ? decoded(key) : "");
+}
+
+/** @param {User} user */
+function showHeader(user) {
+  const sections = SECTIONS.filter(({ isFor }) => isFor(user));
+  const current = sections.find(({ href }) => href === location.hash) ?? sections[0];
+  const links = sections.map(({ text, href }) => element("a", { href, ariaCurrent: href === current.href ? "true" : null }, text));
+  fill(byId("sections"), ...(links.length > 1 ? links : []));
   const signOut = () => {
     uploads.clear();
-    setToken(null);
+    setCredential(null);
     return show();
   };
-  if (name === null) fill(byId("account"), button("Sign in", () => showSignIn("")));
-  else fill(byId("account"), `${name} · ${role}`, button("Sign out", signOut));
+  if (user.name === null) fill(byId("account"), button("Sign in", () => askToSignIn({ isOptional: true })));
+  else fill(byId("account"), `${user.name} · ${user.role}${isSigned() ? " · access key" : ""}`, button("Sign out", signOut));
 }
 
-/** @param {string} refusal */
-function showSignIn(refusal) {
+/** @param {Parameters<typeof showSignIn>[1]} state */
+function askToSignIn(state) {
   nextView();
-  setToken(null);
-  const token = element("input", { type: "password", ariaLabel: "Token", placeholder: "kvnode_…", required: true });
-  const form = element(
-    "form",
-    { className: "sign-in" },
-    heading("Sign in"),
-    element("p", {}, "Enter your token, or your secret key for S3. ", element("code", {}, "kvadmin user add"), " creates one."),
-    bar(token, element("button", { className: "primary" }, "Sign in")),
-    refusal && errorBox(refusal),
-    element("p", { className: "soft" }, "The token stays in this tab until you sign out or close it."),
-  );
-  form.onsubmit = event => {
-    event.preventDefault();
-    if (!/^kvnode_[\da-f]{64}$/i.test(token.value.trim())) {
-      return showSignIn("This is no token. A token consists of kvnode_ and 64 hexadecimal digits.");
-    }
-    setToken(token.value.trim());
-    return show();
-  };
+  setCredential(null);
+  area.ariaBusy = null;
+  fill(byId("sections"));
   fill(byId("account"));
-  fill(byId("view"), form);
-  token.focus();
+  showSignIn(area, state);
 }
 
 // Otherwise a file that is dropped beside a folder would replace the page.
@@ -84,6 +95,6 @@ addEventListener("refresh", show);
 addEventListener("hashchange", async () => {
   await show();
   // Keyboards and screen readers continue at the new heading.
-  if (document.activeElement === document.body) byId("view").querySelector("h1")?.focus();
+  if (document.activeElement === document.body) area.querySelector("h1")?.focus();
 });
 await show();

@@ -1,33 +1,44 @@
-//! Serves the files of the data browser at `/?browse`. The page has no rights: it uses the HTTP API with the token of its visitor.
+//! Serves the files of the data browser at `/?browse`. The page has no rights: it uses the HTTP API with the token or the
+//! signature of its visitor.
 //!
 //! Its policy lets only these scripts run, and no text become markup. Stored files have the same origin, but a sandbox.
 
-use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
+use axum::http::header::{
+    ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, USER_AGENT,
+};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
 use axum::response::Response;
 use serde_json::{Map, json};
 
 use crate::GatewayOptions;
 use crate::reply::{HttpError, set};
+use crate::request::header;
 
 macro_rules! files {
-    ($($name:literal),*) => { [$(($name, include_str!($name))),*] };
+    ($($name:literal,)*) => { &[$(($name, include_str!($name))),*] };
 }
 
-const SCRIPTS: [(&str, &str); 12] = files![
+const SCRIPTS: &[(&str, &str)] = files![
     "api.js",
     "buckets.js",
+    "bulk.js",
     "deletes.js",
     "dom.js",
     "folder.js",
     "keys.js",
     "main.js",
     "object.js",
+    "past.js",
     "preview.js",
+    "restores.js",
+    "selection.js",
+    "sha256.js",
+    "sign-in.js",
+    "signing.js",
     "uploads.js",
     "value.js",
-    "versions.js"
+    "versions.js",
 ];
 
 /// The setting `web.browser`.
@@ -43,6 +54,12 @@ impl DataBrowser {
     /// Returns `None` for a request of something else. Any site may link to the page, because it shows nothing by itself.
     pub(crate) fn answer(&self, head: &Parts) -> Option<Result<Response, HttpError>> {
         let is_read = matches!(head.method, Method::GET | Method::HEAD) && head.uri.path() == "/";
+        if is_read && head.uri.query().is_none() && self.is_enabled && wants_page(&head.headers) {
+            let mut response = Response::default();
+            *response.status_mut() = StatusCode::FOUND;
+            set(&mut response, LOCATION, "/?browse");
+            return Some(Ok(response));
+        }
         let query = head.uri.query().filter(|_| is_read)?;
         let ("browse", name) = query.split_once('=').unwrap_or((query, "")) else { return None };
         let missing = |why| Err(HttpError::new(StatusCode::NOT_FOUND, why));
@@ -56,6 +73,12 @@ impl DataBrowser {
             (_, None) => missing("the data browser has no such file: open /?browse"),
         })
     }
+}
+
+/// Returns true for the request of a browser's address bar. Older versions of Java ask for HTML by default, too.
+fn wants_page(headers: &HeaderMap) -> bool {
+    header(headers, ACCEPT).is_some_and(|types| types.starts_with("text/html"))
+        && !header(headers, USER_AGENT).is_some_and(|agent| agent.starts_with("Java/"))
 }
 
 fn page() -> Response {

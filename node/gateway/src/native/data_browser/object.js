@@ -1,12 +1,13 @@
 // The view of one key: its facts, a preview, its versions, and download, share and delete.
 
-import { getJson, hasStatus, pathOf } from "./api.js";
+import { getJson, hasStatus, linkKey, pathOf } from "./api.js";
 import { versioningOf } from "./buckets.js";
 import { askToDeleteKey } from "./deletes.js";
-import { bar, button, count, date, element, errorBox, fill, headingIn, openDialog, size } from "./dom.js";
+import { bar, button, copyField, count, date, element, errorBox, fill, headingIn, openDialog, size } from "./dom.js";
 import { mayWrite } from "./folder.js";
 import { folderOf, shown } from "./keys.js";
 import { showPreview } from "./preview.js";
+import { now, objectPath, presigned } from "./signing.js";
 import { StoredValue, save } from "./value.js";
 import { versionsOf } from "./versions.js";
 
@@ -16,14 +17,15 @@ import { versionsOf } from "./versions.js";
  *   lifecycle?: { expires_at: number, rule: string } | null }} Facts
  */
 
-const LIFETIMES = { "1h": "1 hour", "1d": "1 day", "7d": "7 days" };
+/** Times for which a shared link can be valid, by their seconds. */
+const LIFETIMES = { 3600: "1 hour", 86400: "1 day", 604800: "7 days" };
 
 /** @param {import("./main.js").View} view @param {string} key */
 export async function showObject(view, key) {
   const { area, user, signal } = view;
   const name = shown(key.slice(folderOf(key).length)) || "(no name)";
   const versioning = await versioningOf(key, signal);
-  const versions = versioning && (await versionsOf(view, key, name));
+  const versions = versioning && (await versionsOf(view, key));
   /** @type {Facts} */
   let facts;
   try {
@@ -36,10 +38,10 @@ export async function showObject(view, key) {
   const value = new StoredValue(key, facts.value_bytes, user, signal);
   const status = element("div", { role: "status" });
   const preview = element("div", { className: "preview" });
-  const download = button("Download", () => save(value, name, download, status), "primary");
+  const download = button("Download", () => save([value], download, status), "primary");
   const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision, versioning), "danger");
   const tools = bar(download, button("Share", () => share(key, user)), remove);
-  fill(area, ...headingIn(key, name), tools, status, element("div", { className: "object" }, preview, factList(facts)), versions);
+  fill(area, ...headingIn(key, name), tools, status, facts.public && publicNote(key), element("div", { className: "object" }, preview, factList(facts)), versions);
   showPreview(preview, value, facts.content_type);
 }
 
@@ -63,31 +65,34 @@ function factList({ value_bytes, content_type, written_at, expires_at, lifecycle
   return element("dl", {}, ...rows.flatMap(([name, text]) => (text ? [element("dt", {}, name), element("dd", {}, text)] : [])));
 }
 
+/** @param {string} key */
+function publicNote(key) {
+  const path = objectPath(key);
+  const text = element("p", {}, element("span", { className: "badge" }, "public"), " Anyone can read this file, without signing in.");
+  return element("section", { className: "public" }, text, path && copyField("Public link", location.origin + path));
+}
+
 /** @param {string} key @param {import("./api.js").User} user */
 function share(key, user) {
   const title = "Share a link";
-  if (!user.can_share) {
-    const command = element("code", {}, "kvadmin user add NAME --s3");
-    openDialog({ title, content: [element("p", {}, "Only an S3 user can share. Sign in with the secret key from ", command, ".")] });
+  const signer = linkKey(user);
+  const path = objectPath(key);
+  if (!signer || !path) {
+    const why = path
+      ? "Only an S3 user can share. Sign in with an access key and its secret key."
+      : "A link needs a key of the form BUCKET/NAME, in UTF-8, and without . or .. between slashes.";
+    openDialog({ title, content: [element("p", {}, why)] });
     return;
   }
-  const options = Object.entries(LIFETIMES).map(([value, text]) => element("option", { value, selected: value === "1d" }, text));
+  const options = Object.entries(LIFETIMES).map(([value, text]) => element("option", { value, selected: text === "1 day" }, text));
   const lifetime = element("select", {}, ...options);
   const result = element("div");
-  const closed = openDialog({ title, content: [element("label", {}, "Valid for ", lifetime), result] });
-  const renew = async () => {
-    try {
-      const { path, expires_at } = await getJson(pathOf(key, `share&ttl=${lifetime.value}`), closed);
-      const link = element("input", { readOnly: true, ariaLabel: "Link", value: location.origin + path });
-      link.onfocus = () => link.select();
-      const copy = button("Copy", () => navigator.clipboard.writeText(link.value).then(() => fill(copy, "Copied")), "primary");
-      const note = `Anyone with this link can read the key until ${date(expires_at)}, or until your user is removed.`;
-      // Browsers allow copying only with HTTPS or on localhost.
-      fill(result, bar(link, isSecureContext && copy), element("p", { className: "soft" }, note));
-    } catch (error) {
-      fill(result, errorBox(error));
-    }
+  const renew = () => {
+    const seconds = Number(lifetime.value);
+    const note = `Anyone with this link can read the file until ${date(now() + seconds)}, or until your secret key changes.`;
+    fill(result, copyField("Link", presigned(signer, path, seconds)), element("p", { className: "soft" }, note));
   };
   lifetime.onchange = renew;
   renew();
+  openDialog({ title, content: [element("label", {}, "Valid for ", lifetime), result] });
 }

@@ -33,7 +33,7 @@ export async function showPreview(area, value, storedType) {
     if (value.bytes === 0) return fill(area, note("The value is empty."));
     if (type === SVG && value.bytes <= SVG_BYTES_MAX) return showSvg(area, value);
     if (!PASSIVE.test(type)) return showStart(area, value);
-    if (value.isShort || (!type.startsWith("image/") && (await value.streamUrl()))) return showMedia(area, value, type);
+    if (value.isShort || (!type.startsWith("image/") && value.streamUrl())) return showMedia(area, value, type);
     fill(area, button(`Load the preview (${size(value.bytes)})`, () => attempt(() => showMedia(area, value, type))));
   });
 }

@@ -1,6 +1,6 @@
 // Uploads files in the background, and shows their progress. It replaces a key only when the person says so.
 
-import { ApiError, credentials, hasStatus, pathOf, request } from "./api.js";
+import { ApiError, authorized, hasStatus, pathOf, request } from "./api.js";
 import { bar, button, count, element, fill, refresh, size } from "./dom.js";
 import { keyOfText, shown } from "./keys.js";
 
@@ -139,8 +139,9 @@ export class UploadQueue {
     }
     signal.throwIfAborted();
     const put = new XMLHttpRequest();
-    put.open("PUT", pathOf(key, file.type && `type=${encodeURIComponent(file.type)}`));
-    const headers = { ...credentials(), ...(replaces ? {} : { "If-None-Match": "*" }) };
+    const path = pathOf(key, file.type && `type=${encodeURIComponent(file.type)}`);
+    put.open("PUT", path);
+    const headers = authorized("PUT", path, replaces ? {} : { "If-None-Match": "*" }, file);
     for (const [name, text] of Object.entries(headers)) put.setRequestHeader(name, text);
     put.upload.onprogress = ({ loaded }) => {
       if (!this.#running.has(upload)) return;

@@ -1,18 +1,24 @@
 // Ways to the bytes of a value. An element such as <video> cannot send a token, and no URL may contain it.
 
-import { ApiError, NO_ANSWER, getJson, hasStatus, hasToken, pathOf, request } from "./api.js";
+import { ApiError, NO_ANSWER, hasCredential, linkKey, pathOf, request } from "./api.js";
 import { element, errorBox, fill } from "./dom.js";
+import { folderOf, shown } from "./keys.js";
+import { objectPath, presigned } from "./signing.js";
 
 /** Length up to which a value is read without a question, in bytes. */
 const SHORT_BYTES = 32 << 20;
 /** Time for which the browser can still save a download after the person has left its view, in milliseconds. */
 const KEPT_MS = 60_000;
+/** Time for which the link of a stream is valid, in seconds. */
+const STREAM_SECONDS = 6 * 3600;
+/** Pause between two downloads, in milliseconds. Browsers drop those that follow each other faster. */
+const DOWNLOAD_PAUSE_MS = 200;
 
 export class StoredValue {
   #user;
   #signal;
   /** Names a version; empty for the current value. */
-  #query;
+  #versionId;
 
   /** @param {string} key @param {number} bytes @param {import("./api.js").User} user @param {AbortSignal} signal */
   constructor(key, bytes, user, signal, versionId = "") {
@@ -20,7 +26,11 @@ export class StoredValue {
     this.bytes = bytes;
     this.#user = user;
     this.#signal = signal;
-    this.#query = versionId && `versionId=${versionId}`;
+    this.#versionId = versionId;
+  }
+
+  get #path() {
+    return pathOf(this.key, this.#versionId && `versionId=${this.#versionId}`);
   }
 
   get isShort() {
@@ -29,22 +39,16 @@ export class StoredValue {
 
   /** Returns the first bytes. @param {number} bytesMax */
   async start(bytesMax) {
-    const answer = await request(pathOf(this.key, this.#query), { headers: { Range: `bytes=0-${bytesMax - 1}` }, signal: this.#signal });
+    const answer = await request(this.#path, { headers: { Range: `bytes=0-${bytesMax - 1}` }, signal: this.#signal });
     return new Uint8Array(await answer.arrayBuffer());
   }
 
   /** Returns a URL from which the browser can stream the value; null if this user has none. */
-  async streamUrl() {
-    if (!hasToken()) return pathOf(this.key, this.#query);
-    // A shared link names the current value.
-    if (this.isShort || this.#query || !this.#user.can_share) return null;
-    try {
-      return String((await getJson(pathOf(this.key, "share&ttl=6h"), this.#signal)).path);
-    } catch (error) {
-      // S3 cannot name this key.
-      if (hasStatus(error, 400)) return null;
-      throw error;
-    }
+  streamUrl() {
+    if (!hasCredential()) return this.#path;
+    const key = linkKey(this.#user);
+    const path = objectPath(this.key);
+    return !this.isShort && key && path ? presigned(key, path, STREAM_SECONDS, this.#versionId) : null;
   }
 
   /**
@@ -53,12 +57,12 @@ export class StoredValue {
    * @param {(bytes: number) => void} onProgress
    */
   async url(type, onProgress) {
-    return (await this.streamUrl()) ?? this.#copy(type, onProgress);
+    return this.streamUrl() ?? this.#copy(type, onProgress);
   }
 
   /** @param {string} type @param {(bytes: number) => void} onProgress */
   async #copy(type, onProgress) {
-    const answer = await request(pathOf(this.key, this.#query), { signal: this.#signal });
+    const answer = await request(this.#path, { signal: this.#signal });
     let bytes = 0;
     const counter = new TransformStream({
       transform(piece, stream) {
@@ -75,18 +79,37 @@ export class StoredValue {
   }
 }
 
-/** @param {StoredValue} value @param {string} name @param {HTMLButtonElement} trigger @param {HTMLElement} status */
-export async function save(value, name, trigger, status) {
-  const progress = element("progress", { max: value.bytes, value: 0, ariaLabel: "Download" });
+/** Saves one value after the other. @param {StoredValue[]} values @param {HTMLButtonElement} trigger @param {HTMLElement} status */
+export async function save(values, trigger, status) {
+  const progress = element("progress", { max: values.reduce((sum, { bytes }) => sum + bytes, 1), value: 0, ariaLabel: "Download" });
+  /** @type {HTMLElement[]} */
+  const failures = [];
+  let before = 0;
   trigger.disabled = true;
   fill(status, progress);
-  try {
-    const href = await value.url("application/octet-stream", bytes => (progress.value = bytes));
-    element("a", { href, download: name }).click();
-    fill(status);
-  } catch (error) {
-    fill(status, errorBox(error));
+  for (const [at, value] of values.entries()) {
+    if (at > 0) await new Promise(resolve => setTimeout(resolve, DOWNLOAD_PAUSE_MS));
+    if (!status.isConnected) return;
+    const name = shown(value.key.slice(folderOf(value.key).length)) || "(no name)";
+    try {
+      const href = await value.url("application/octet-stream", bytes => (progress.value = before + bytes));
+      element("a", { href, download: name }).click();
+    } catch (error) {
+      failures.push(errorBox(`${name} was not saved. ${/** @type {Error} */ (error).message}`));
+    }
+    progress.value = before += value.bytes;
   }
+  fill(status, ...failures);
   trigger.disabled = false;
   trigger.focus();
 }
+
+/**
+ * Returns the command that saves the selected files.
+ * @param {import("./main.js").View} view @param {HTMLElement} status @returns {import("./selection.js").Command}
+ */
+export const downloadCommand = ({ user, signal }, status) => ({
+  text: "Download",
+  needsFiles: true,
+  run: (entries, trigger) => save(entries.map(({ key, bytes = 0, id }) => new StoredValue(key, bytes, user, signal, id)), trigger, status),
+});

@@ -1,9 +1,12 @@
 // Versions of a key, with download and restore, and the deleted files of a folder.
 
 import { getJson, hasStatus, pathOf, request } from "./api.js";
-import { bar, button, date, dateToSecond, element, errorBox, fill, headingIn, openDialog, refresh, size } from "./dom.js";
+import { bar, button, date, dateToSecond, element, errorBox, fill, headingIn, openDialog, refresh, size, whileBusy } from "./dom.js";
 import { mayWrite } from "./folder.js";
-import { deletedLink, keyLink, keyOf, shown } from "./keys.js";
+import { deletedLink, keyLink, keyOf, pastLink, shown } from "./keys.js";
+import { askToRestoreAll } from "./restores.js";
+import { Selection } from "./selection.js";
+import { now } from "./signing.js";
 import { StoredValue, save } from "./value.js";
 
 /**
@@ -14,22 +17,24 @@ import { StoredValue, save } from "./value.js";
  */
 
 const KEY_PAGE_ENTRIES = 50;
-const FOLDER_PAGE_ENTRIES = 1000;
+export const FOLDER_PAGE_ENTRIES = 1000;
 /** Maximum number of pages that one click searches for a row. */
 const PAGES_MAX = 10;
+/** Age of the state that the view of the past shows first. */
+const FIRST_AGE_SECONDS = 3600;
 
 /** @param {import("./dom.js").Child[][]} cells */
-const row = (...cells) => element("tr", {}, ...cells.map(content => element("td", {}, ...content)));
+export const row = (...cells) => element("tr", {}, ...cells.map(content => element("td", {}, ...content)));
 
 /** @param {Version} version */
-const written = ({ written_at }) => (written_at === null ? "an unknown time" : dateToSecond(written_at));
+export const written = ({ written_at }) => (written_at === null ? "an unknown time" : dateToSecond(written_at));
 
 /**
  * Returns a table with the first rows, and a button for more; null if the list has none.
- * @param {string[]} names @param {string} first Path of the first page.
+ * @param {import("./dom.js").Child[]} names @param {string} first Path of the first page.
  * @param {(page: VersionsPage) => HTMLTableRowElement[]} rowsOf @param {AbortSignal} signal
  */
-async function pagedTable(names, first, rowsOf, signal) {
+export async function pagedTable(names, first, rowsOf, signal) {
   const body = element("tbody");
   const end = element("div");
   /** @type {string | null} */
@@ -40,7 +45,7 @@ async function pagedTable(names, first, rowsOf, signal) {
     try {
       for (let pages = 0; path && pages < PAGES_MAX && body.rows.length === before; pages++) {
         /** @type {VersionsPage} */
-        const page = await getJson(path, signal);
+        const page = await whileBusy(getJson(path, signal));
         body.append(...rowsOf(page));
         path = page.next;
       }
@@ -55,14 +60,14 @@ async function pagedTable(names, first, rowsOf, signal) {
   return path || body.rows.length ? element("div", {}, element("table", {}, head, body), end) : null;
 }
 
-/** Returns null if the key has no more than a plain value. @param {View} view @param {string} key @param {string} name */
-export async function versionsOf({ user, signal }, key, name) {
+/** Returns null if the key has no more than a plain value. @param {View} view @param {string} key */
+export async function versionsOf({ user, signal }, key) {
   const status = element("div", { role: "status" });
   /** @param {Version} version */
   const rowOf = version => {
     const { id, current, delete_marker, value_bytes } = version;
     const value = new StoredValue(key, value_bytes, user, signal, id);
-    const download = button("Download", () => save(value, name, download, status));
+    const download = button("Download", () => save([value], download, status));
     const restore = mayWrite(user, key) && button("Restore", () => askToRestore(key, version));
     return row(
       [written(version), element("small", {}, stateOf(version))],
@@ -101,7 +106,12 @@ function askToRestore(key, version) {
 }
 
 /** Also lists all folders, because one whose files are all deleted shows nowhere else. @param {View} view @param {string} folder */
-export async function showDeleted({ area, signal }, folder) {
+export async function showDeleted({ area, user, signal }, folder) {
+  /** @param {import("./selection.js").Entry[]} entries */
+  const run = entries => askToRestoreAll({ entries, outlook: "Each gets the last value that it had.", folder });
+  const selection = mayWrite(user, folder) ? new Selection([{ text: "Restore", run, className: "primary" }]) : null;
+  /** @param {string} key */
+  const nameOf = key => selection?.add({ key }, link(key, keyLink(key))) ?? link(key, keyLink(key));
   /** @param {string} key @param {string} href */
   const link = (key, href, className = "") => element("a", { href, className }, shown(key.slice(folder.length)) || "(no name)");
   /** @param {VersionsPage} page */
@@ -109,10 +119,13 @@ export async function showDeleted({ area, signal }, folder) {
     ...folders.map(keyOf).map(name => row([link(name, deletedLink(name), "folder")], [])),
     ...versions
       .filter(version => version.latest && !version.current)
-      .map(marker => row([link(keyOf(marker), keyLink(keyOf(marker)))], [written(marker)])),
+      .map(marker => row([nameOf(keyOf(marker))], [written(marker)])),
   ];
-  const table = await pagedTable(["Name", "Deleted"], pathOf(folder, `versions&delimiter=/&limit=${FOLDER_PAGE_ENTRIES}`), rowsOf, signal);
-  const hint = element("p", { className: "soft" }, "Open a file to restore it. ", element("code", {}, "kvadmin undo"), " restores a whole folder.");
+  const table = await pagedTable([selection?.head("Name") ?? "Name", "Deleted"], pathOf(folder, `versions&delimiter=/&limit=${FOLDER_PAGE_ENTRIES}`), rowsOf, signal);
+  const tools = bar(element("span", { className: "soft" }, "Open a file to see its versions. For a whole folder, choose a time before its delete:"), pastButton(folder));
   const empty = element("p", { className: "empty" }, "No deleted file of this folder is kept.");
-  fill(area, ...headingIn(folder, "Deleted files"), table ? hint : empty, table);
+  fill(area, ...headingIn(folder, "Deleted files"), selection?.tools(tools) ?? tools, table ?? empty);
 }
+
+/** @param {string} folder */
+export const pastButton = folder => button("Go back in time", () => (location.hash = pastLink(now() - FIRST_AGE_SECONDS, folder)));

@@ -1,113 +1,22 @@
-//! The data browser in Chromium, and the commands of `kvadmin` that do the same.
-
-use std::path::{Path, PathBuf};
+//! Uploads, previews, links and deletes.
 
 use bytes::Bytes;
-use kv_client::{Batch, Client, Scan};
+use kv_client::{Batch, Scan};
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
-use kv_tests::{Launch, Node, files, noise, wait};
-use serde_json::json;
-use tempfile::TempDir;
+use kv_tests::{Launch, files, noise};
 
+use super::Visit;
 use crate::browsers::{GIF, sound};
-use crate::chromium::Browser;
-
-/// A person in front of the page of a node that requires tokens.
-struct Visit {
-    browser: Browser,
-    node: Node,
-    /// Tokens of an administrator, and of the S3 user `ann`, who may write `shop/` and `logs/2026-`.
-    admin: String,
-    ann: String,
-    dir: TempDir,
-}
-
-impl Visit {
-    /// `prepare`: commands of `kvadmin` that run before tokens are required.
-    fn begin(prepare: &[&str]) -> Option<Self> {
-        let dir = tempfile::tempdir().unwrap();
-        let mut browser = Browser::start(&dir.path().join("profile"))?;
-        let node = Node::start(&dir.path().join("data"));
-        let run = |line: &str| node.kvadmin(line.split(' ')).expect_code(0).trim().to_owned();
-        let admin = run("user add root --role admin");
-        let ann = run("user add ann --s3 --role write --prefix shop/ --prefix logs/2026-");
-        prepare.iter().for_each(|line| drop(run(line)));
-        node.terminate().expect_code(0);
-        let node = Launch::new(&dir.path().join("data")).setting("require_tokens", true).start();
-        browser.open(&format!("http://{}/?browse", node.listen));
-        browser.wait_for("Enter your token");
-        Some(Self { browser, node, admin, ann, dir })
-    }
-
-    fn client(&self) -> Client {
-        Client::builder().endpoints([&self.node.listen]).token(&self.admin).build().unwrap()
-    }
-
-    /// Types into the field that has the focus, and presses Enter.
-    fn enter(&mut self, text: &str) {
-        self.browser.wait_until("document.activeElement.tagName === 'INPUT'");
-        self.browser.call("Input.insertText", json!({ "text": text }));
-        self.browser.press("Enter", 13);
-    }
-
-    /// Uses the last visible link or button with this text, by keyboard.
-    #[track_caller]
-    fn choose(&mut self, text: &str) {
-        let all = "[...document.querySelectorAll('a, button')]";
-        let found =
-            format!("{all}.findLast(it => it.checkVisibility() && it.textContent === {})", json!(text));
-        self.browser.wait_until(&format!("({found}.focus(), document.activeElement === {found})"));
-        self.browser.press("Enter", 13);
-    }
-
-    #[track_caller]
-    fn wait_for_heading(&mut self, text: &str) {
-        self.browser.wait_until(&format!("document.querySelector('h1').textContent === {}", json!(text)));
-    }
-
-    fn go_to(&mut self, fragment: &str) {
-        self.browser.value_of(&format!("location.hash = {}", json!(fragment)));
-    }
-
-    fn drop_on_page(&mut self, paths: &[&Path]) {
-        let data = json!({ "items": [], "files": paths, "dragOperationsMask": 1 });
-        for kind in ["dragEnter", "dragOver", "drop"] {
-            self.browser
-                .call("Input.dispatchDragEvent", json!({ "type": kind, "x": 300, "y": 400, "data": data }));
-        }
-    }
-
-    fn file(&self, name: &str, content: &[u8]) -> PathBuf {
-        let path = self.dir.path().join(name);
-        files::make_dir(path.parent().unwrap(), 0o755);
-        files::write(&path, content);
-        path
-    }
-
-    /// Checks that no script has failed, and that neither a token nor a request has gone astray.
-    fn end(mut self) {
-        assert_eq!(self.browser.value_of("document.cookie + localStorage.length"), "0");
-        let own = format!("http://{}/", self.node.listen);
-        for url in self.browser.requested() {
-            assert!(url.trim_start_matches("blob:").starts_with(&own) || url.starts_with("data:"), "{url}");
-            assert!(!url.contains("kvnode_"), "{url}");
-        }
-        for event in &self.browser.events {
-            let is_refused = event["params"]["entry"]["source"] == "security";
-            assert!(event["method"] != "Runtime.exceptionThrown" && !is_refused, "{event}");
-        }
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn person_uploads_previews_shares_and_deletes() {
     let bucket = "bucket set shop --public img/ --expire tmp/ --days 30 --quota 100GiB";
     let Some(mut visit) = Visit::begin(&["put shop/tmp/old 1", "put private/a 1", bucket]) else { return };
-    visit.enter(&format!("kvnode_{}", "0".repeat(64)));
-    visit.browser.wait_for("This node does not know the token.");
+    visit.sign_in(&format!("kvnode_{}", "0".repeat(64)));
+    visit.browser.wait_until("document.querySelector('.error').textContent.includes('token')");
     visit.browser.check_screens("sign-in");
-    visit.enter(&visit.ann.clone());
+    visit.sign_in(&visit.ann.clone());
     visit.browser.wait_for("public: img/* · quota 100 GiB");
     visit.browser.wait_for("logs/2026-…");
     assert_eq!(visit.browser.value_of("document.body.innerText.includes('private')"), false);
@@ -145,11 +54,8 @@ async fn person_uploads_previews_shares_and_deletes() {
     visit.browser.wait_for("Grüße <b>aus</b> Köln");
     visit.browser.wait_for("text/plain");
     visit.browser.check_screens("key");
-    let saved = visit.dir.path().join("saved");
-    visit.browser.call("Browser.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": saved }));
     visit.choose("Download");
-    wait().block_until(|| saved.join("notes.txt").exists(), |is_there| *is_there);
-    assert_eq!(files::read(&saved.join("notes.txt")), files::read(&notes));
+    assert_eq!(visit.saved("notes.txt"), files::read(&notes));
 
     visit.choose("Share");
     visit.browser.wait_for("Anyone with this link");
@@ -178,7 +84,7 @@ async fn person_uploads_previews_shares_and_deletes() {
     visit.go_to("list=private/");
     visit.browser.wait_for("You may not use the keys here.");
     visit.choose("Sign out");
-    visit.browser.wait_for("Enter your token");
+    visit.browser.wait_for("Sign in with the token");
     assert_eq!(visit.browser.value_of("sessionStorage.length"), 0);
     visit.end();
 }
@@ -187,7 +93,7 @@ async fn person_uploads_previews_shares_and_deletes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_can_be_repeated_after_its_node_has_died() {
     let Some(mut visit) = Visit::begin(&[]) else { return };
-    visit.enter(&visit.admin.clone());
+    visit.sign_in(&visit.admin.clone());
     visit.choose("New bucket");
     visit.enter("films");
     visit.wait_for_heading("films/");
@@ -235,7 +141,7 @@ async fn names_and_contents_stay_text() {
         .commit((0..250).fold(batch, |batch, at| batch.put(format!("many/{at:03}"), "1")))
         .await
         .unwrap();
-    visit.enter(&visit.admin.clone());
+    visit.sign_in(&visit.admin.clone());
     visit.browser.wait_for("250 keys");
     visit.browser.check_screens("buckets");
     visit.choose("odd/");
@@ -267,9 +173,9 @@ async fn names_and_contents_stay_text() {
     // A stored page has the origin of the browser, and opens in the tab that has the token.
     let ann = S3Client::new(&visit.node.listen).as_user("ann", &visit.ann);
     visit.client().put("shop/", "").await.unwrap();
-    let page = "<p>harmless<script>document.body.textContent = sessionStorage['kvnode-token']</script>";
+    let page = "<p>harmless<script>document.body.textContent = sessionStorage['kvnode-credential']</script>";
     ann.send("PUT /shop/page.html", &[("content-type", "text/html")], page).await.ok();
-    assert_eq!(visit.browser.value_of("Object.keys(sessionStorage).join()"), "kvnode-token");
+    assert_eq!(visit.browser.value_of("Object.keys(sessionStorage).join()"), "kvnode-credential");
     let link = ann.presigned("GET /shop/page.html");
     visit.browser.open(&link);
     visit.browser.wait_for("harmless");
@@ -314,38 +220,38 @@ async fn kvadmin_shows_the_facts_of_an_object_and_shares_it() {
     share(&["shop/a b", "--ttl", "8d"]).fails_with_code(2, &["7 days"]);
 }
 
-/// Catches: a folder that cannot be reached once all its files are deleted; a download of the wrong version.
+/// Catches: a command that reaches a row which is not selected, or no longer shown; a delete of a value that the person has
+/// not seen; a slow answer without a sign.
 #[tokio::test(flavor = "multi_thread")]
-async fn person_finds_downloads_and_restores_a_deleted_file() {
-    let prepare = [
-        "put shop/kept 1",
-        "bucket set shop --keep-versions 30d",
-        "put shop/docs/a.txt first-draft --content-type text/plain",
-        "put shop/docs/a.txt second",
-        "delete shop/docs/a.txt",
-    ];
-    let Some(mut visit) = Visit::begin(&prepare) else { return };
-    visit.enter(&visit.ann.clone());
-    visit.browser.wait_for("versioning enabled");
-    for text in ["shop/", "Deleted files", "docs/"] {
-        visit.choose(text);
-    }
-    visit.browser.wait_for("a.txt");
-    visit.browser.check_screens("deleted");
-    visit.choose("a.txt");
-    visit.browser.wait_for("This key is deleted.");
-    let saved = visit.dir.path().join("saved");
-    visit.browser.call("Browser.setDownloadBehavior", json!({ "behavior": "allow", "downloadPath": saved }));
+async fn person_downloads_and_deletes_selected_files() {
+    let puts =
+        ["put shop/a.txt A", "put shop/b.txt B", "put shop/c.txt C", "put shop/d/1 1", "put shop/d/2 2"];
+    let Some(mut visit) = Visit::begin(&puts) else { return };
+    visit.sign_in_with_key("ann", &visit.ann.clone());
+    visit.browser.wait_for("shop/");
+    visit.browser.delay_answers(700);
+    visit.choose("shop/");
+    visit.browser.wait_for("Waiting for the node");
+    visit.browser.delay_answers(0);
+    visit.select("shop/c.txt");
+    visit.browser.wait_until("!document.body.innerText.includes('Waiting')");
+    visit.choose("Clear");
+    visit.select("shop/a.txt");
+    visit.select("shop/b.txt");
     visit.choose("Download");
-    wait().block_until(|| saved.join("a.txt").exists(), |is_there| *is_there);
-    assert_eq!(files::read(&saved.join("a.txt")), b"first-draft");
-    visit.choose("Restore");
-    visit.browser.wait_for("becomes the current value");
-    visit.choose("Restore");
-    visit.browser.wait_for("first-draft");
-    visit.browser.wait_for("text/plain");
-    visit.browser.check_screens("versions");
-    visit.go_to("#deleted=shop/docs/");
-    visit.browser.wait_for("No deleted file");
+    assert_eq!([visit.saved("a.txt"), visit.saved("b.txt")], [b"A", b"B"]);
+    visit.select("shop/d/");
+    visit.browser.wait_for("folders cannot be downloaded");
+    visit.browser.check_screens("selection");
+    visit.choose("Delete");
+    visit.browser.wait_for("This deletes 4 keys with 4 B");
+    visit.browser.check_screens("delete-selected");
+    visit.client().put("shop/b.txt", "new").await.unwrap();
+    visit.choose("Delete all");
+    visit.browser.wait_for("1 key failed: shop/b.txt: it has changed meanwhile");
+    visit.choose("Cancel");
+    visit.browser.wait_until("document.querySelectorAll('tbody tr').length === 2");
+    assert_eq!(visit.client().count(Scan::all()).await, Ok(2));
+    assert_eq!(visit.client().get("shop/b.txt").await.unwrap().unwrap().bytes, "new");
     visit.end();
 }
