@@ -48,6 +48,7 @@ async function show() {
     await whileBusy(showView(signal));
   } catch (error) {
     if (signal.aborted) return;
+    if (hasStatus(error, 421)) return askToSignIn({ isHostUnknown: true });
     // 501: the node has turned S3 off, and with it all access keys.
     if (hasStatus(error, 401) || hasStatus(error, 501)) return askToSignIn({ refusal: hasCredential() && error });
     fill(area, heading("No answer"), errorBox(error), button("Try again", show));

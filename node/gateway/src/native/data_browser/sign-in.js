@@ -34,9 +34,9 @@ function formOf(submit, fields, read) {
 
 /**
  * @param {HTMLElement} area
- * @param {{ refusal?: unknown, isOptional?: boolean }} state The reason for which the node has ended the last sign-in.
+ * @param {{ refusal?: unknown, isOptional?: boolean, isHostUnknown?: boolean }} state `refusal`: the reason for which the node has ended the last sign-in.
  */
-export function showSignIn(area, { refusal, isOptional = false }) {
+export function showSignIn(area, { refusal, isOptional = false, isHostUnknown = false }) {
   const accessKey = input("text", "username");
   const secretKey = input("password", "current-password");
   const token = input("password", "off");
@@ -53,8 +53,9 @@ export function showSignIn(area, { refusal, isOptional = false }) {
     throw new Error("This is no token, which consists of kvnode_ and 64 hexadecimal digits. Enter a secret key above, with its access key.");
   });
   const note = element("p", { className: "soft" }, "What you enter stays in this tab until you sign out or close it. A secret key is never sent.");
+  const ofHost = isHostUnknown && element("p", { className: "soft" }, `If this node has no users, open it by its IP address, or add ${location.hostname} to web.hosts.`);
   const back = isOptional && bar(button("Go on without signing in", refresh));
-  const parts = [heading("Sign in"), Boolean(refusal) && errorBox(refusal), withKey, element("p", { className: "or" }, "or"), withToken, note, back];
+  const parts = [heading("Sign in"), Boolean(refusal) && errorBox(refusal), withKey, element("p", { className: "or" }, "or"), withToken, note, ofHost, back];
   fill(area, element("div", { className: "sign-in" }, ...parts));
   accessKey.focus();
 }
