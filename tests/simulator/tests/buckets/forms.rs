@@ -47,6 +47,26 @@ fn form_stores_its_file_with_its_fields() {
     });
 }
 
+/// Catches: the variable itself as the name of a download; a policy that checks a field before it has the name.
+#[test]
+fn name_of_the_file_replaces_its_variable_in_each_field() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let app = writer(&node, 1, "app", "shop/up/").await;
+        let fields =
+            [KEY, ("x-amz-meta-name", "${filename}"), ("redirect", "https://app.example/${filename}")];
+        let post = async |start: &str| {
+            let conditions = format!(
+                r#"{CONDITIONS}, ["starts-with", "$x-amz-meta-name", "{start}"], ["starts-with", "$redirect", ""]"#
+            );
+            node.http(1).send("POST /shop", &HEADERS, app.form(&conditions, &fields, b"12")).await
+        };
+        post("$").await.fails(403, "AccessDenied");
+        assert!(post("cat").await.header("location").unwrap().starts_with("https://app.example/cat.png?"));
+        assert_eq!(s3.ask("HEAD /shop/up/cat.png").await.ok().header("x-amz-meta-name"), Some("cat.png"));
+    });
+}
+
 /// Catches: a file that is stored although it breaks the policy or is cut; a page that signs as `anonymous`.
 #[test]
 fn refused_form_leaves_nothing() {

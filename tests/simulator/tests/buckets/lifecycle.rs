@@ -8,7 +8,7 @@ use kv_api::buckets::{BucketChange, LifecycleRule};
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::{Batch, Client, Revision, Scan};
 use kv_simulator::{SlowPool, simulate};
-use kv_tests::s3::begin;
+use kv_tests::s3::{begin, complete};
 use kv_tests::{noise, wait};
 use kvnode::WorkStage;
 use rand::rngs::StdRng;
@@ -33,6 +33,32 @@ async fn names(client: &Client) -> Vec<String> {
         .scan(Scan::prefix("shop/"))
         .map_ok(|item| String::from_utf8_lossy(&item.key[5..]).into_owned());
     keys.try_collect().await.unwrap()
+}
+
+/// Catches: a write whose answer hides that its object expires; an end that is counted from the list of parts.
+#[test]
+fn each_write_tells_when_its_object_or_upload_ends() {
+    simulate(async |world| {
+        let (_node, s3) = node_with_bucket(world.nodes(1).setting("s3.lifecycle_day_ms", DAY_MS)).await;
+        let actions = "<Prefix>tmp/</Prefix><Expiration><Days>9</Days></Expiration><AbortIncompleteMultipartUpload>\
+                       <DaysAfterInitiation>5</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+        s3.send("PUT /shop?lifecycle", &[], rule(actions)).await.ok();
+        assert_eq!(s3.ask("POST /shop/film?uploads").await.ok().header("x-amz-abort-date"), None);
+        let created = s3.ask("POST /shop/tmp/film?uploads").await.ok();
+        assert_eq!(created.header("x-amz-abort-rule-id"), Some("r"));
+        let upload = format!("/shop/tmp/film?uploadId={}", created.fields("UploadId")[0]);
+        sleep(2 * DAY).await;
+        let end = s3.ask(&format!("GET {upload}")).await.ok().header("x-amz-abort-date").unwrap().to_owned();
+        assert_eq!(created.header("x-amz-abort-date"), Some(&*end));
+        let part = s3.send(&format!("PUT {upload}&partNumber=1"), &[], "1").await.ok();
+        let copy = async |target| s3.send(target, &[("x-amz-copy-source", "shop/tmp/film")], "").await.ok();
+        let completed = complete(&s3, &upload, &[(1, &part.etag())]).await.ok();
+        let repeated = complete(&s3, &upload, &[(1, &part.etag())]).await.ok();
+        for answer in [completed, repeated, copy("PUT /shop/tmp/copy").await] {
+            assert!(answer.header("x-amz-expiration").unwrap().ends_with("rule-id=\"r\""));
+        }
+        assert_eq!(copy("PUT /shop/copy").await.header("x-amz-expiration"), None);
+    });
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod lifecycle_turns;
 mod notifications;
 mod public;
 mod quotas;
+mod setup;
 mod sizes;
 mod tags;
 mod versions;
