@@ -116,6 +116,11 @@ fn rule_that_would_not_work_is_refused() {
             (filtered(&[("suffix", "*.jpg")]), 501, "wildcards"),
             ("<EventBridgeConfiguration/>".into(), 501, "EventBridge"),
             (numbered(101), 400, "100"),
+            (
+                numbered(1) + &queue("arn:minio:sqs::index:webhook", &format!("<Id>0</Id>{CREATED}")),
+                400,
+                "two rules",
+            ),
         ] {
             let refused = s3.send(PUT, &[], configuration(&rules)).await;
             assert!(refused.status == status && refused.text().contains(hint), "{rules}: {}", refused.text());

@@ -1,6 +1,6 @@
 //! The notification configuration of a bucket, and its XML. The rules of each webhook are stored in its feed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv_api::feeds::{NotificationRule, WebhookRules};
 use kv_client::{FeedCalls, UserRole};
@@ -63,6 +63,7 @@ fn write_filter(xml: &mut XmlWriter, rule: &NotificationRule) {
 /// `known`: the names of the webhooks in the settings of this node. The service checks the limits.
 pub(in crate::s3) fn parse(document: &[u8], known: &[&str]) -> Result<Vec<WebhookRules>, S3Error> {
     let mut by_webhook = BTreeMap::<String, Vec<_>>::new();
+    let mut ids = BTreeSet::new();
     read_setting(document, ROOT, |record| {
         let rule = parse_rule(record)?;
         let webhook = webhook_of(&rule.arn).filter(|name| known.contains(name)).ok_or_else(|| {
@@ -73,9 +74,14 @@ pub(in crate::s3) fn parse(document: &[u8], known: &[&str]) -> Result<Vec<Webhoo
         })?;
         let rules = by_webhook.entry(webhook.into()).or_default();
         // `mc event add --ignore-existing` sends an existing rule again, and `mc event rm` removes only one copy.
-        if !rules.contains(&rule) {
-            rules.push(rule);
+        if rules.contains(&rule) {
+            return Ok(());
         }
+        if !rule.id.is_empty() && !ids.insert(rule.id.clone()) {
+            let why = format!("two rules have the Id {:?}: give each its own, or none", shortened(&rule.id));
+            return Err(S3Code::InvalidArgument.because(why));
+        }
+        rules.push(rule);
         Ok(())
     })?;
     Ok(by_webhook.into_iter().map(|(webhook, rules)| WebhookRules { webhook, rules }).collect())
