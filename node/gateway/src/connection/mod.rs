@@ -100,6 +100,7 @@ impl Caller {
             Some(Credential::Signature(Ok(signature))) if signature.is_native() => {
                 Box::pin(self.respond_signed(&head, &signature, &mut body)).await
             }
+            _ if let Some(refusal) = s3::refuse_foreign(&head) => refusal,
             Some(credential) => Box::pin(self.s3.respond(head, credential, &mut body)).await,
             None => Box::pin(self.respond_unsigned(head, &mut body)).await,
         };

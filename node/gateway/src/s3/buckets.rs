@@ -23,7 +23,7 @@ use super::error::{S3Code, S3Error};
 use super::notifications::rules;
 use super::request::url_encoded;
 use super::xml_reader::read_records;
-use super::{locks, past, public, settings, tags, versioning};
+use super::{foreign, locks, past, public, settings, tags, versioning};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::reply::set;
@@ -36,7 +36,8 @@ const ENDS_AT_ONCE: usize = 32;
 const MARKER_PATIENCE: Duration = Duration::from_millis(200);
 
 fn no_such_bucket(bucket: &str) -> S3Error {
-    let advice = past::advice(bucket).unwrap_or_else(|| "create it first".into());
+    let advice =
+        past::advice(bucket).or_else(|| foreign::advice(bucket)).unwrap_or_else(|| "create it first".into());
     S3Code::NoSuchBucket
         .because(format!("there is no bucket {bucket}: {advice}"))
         .with_field("BucketName", bucket)

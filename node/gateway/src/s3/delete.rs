@@ -3,8 +3,9 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, format_id};
-use kv_client::{Batch, Revision, VersionCalls};
+use kv_client::{Batch, Browse, Revision, VersionCalls};
 
 use super::audit::S3Audit;
 use super::buckets::require_bucket;
@@ -16,6 +17,9 @@ use super::metadata::ObjectInfo;
 use super::versioning;
 use super::versions::{check_is_null, with_id};
 use crate::reply::set;
+
+/// Header with which MinIO also removes all versions of an object, and all objects in the folder of that name.
+pub(super) const FORCE_DELETE: &str = "x-minio-force-delete";
 
 /// Result of a delete.
 #[derive(Default)]
@@ -32,6 +36,9 @@ pub(super) async fn delete_object(call: &S3Call, audit: &S3Audit) -> Result<Resp
     let conditions = WriteConditions::of(request)?;
     call.check_may_write(&key)?;
     require_bucket(call, &request.bucket).await?;
+    if request.header(FORCE_DELETE).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
+        Box::pin(check_forced(call, &key)).await?;
+    }
     let DeletedObject { revision, marker } = delete_if(call, key, request.version, conditions, audit).await?;
     let mut response =
         with_id(empty_response(StatusCode::NO_CONTENT), marker.or(request.version).map(format_id));
@@ -42,6 +49,21 @@ pub(super) async fn delete_object(call: &S3Call, audit: &S3Audit) -> Result<Resp
         set(&mut response, DELETE_MARKER, true);
     }
     Ok(response)
+}
+
+/// Refuses a forced delete, unless a plain one does all that it asks for.
+async fn check_forced(call: &S3Call, key: &Bytes) -> Result<(), S3Error> {
+    if versioning::is_set(call, key).await? {
+        let advice = "remove each version by its id, as `mc rm --versions --force` does; for a folder, add --recursive";
+        return Err(S3Error::unsupported("a forced delete in a bucket with versions", advice));
+    }
+    let folder = if key.ends_with(b"/") { key.clone() } else { [key, &b"/"[..]].concat().into() };
+    let first_within = Browse::prefix(folder).after(key.clone()).limit(1);
+    if call.client.browse_stored(first_within).try_next().await?.is_some() {
+        let advice = "delete each object, as `mc rm --recursive --force` does";
+        return Err(S3Error::unsupported("the forced delete of a folder", advice));
+    }
+    Ok(())
 }
 
 pub(super) async fn delete_if(

@@ -13,7 +13,7 @@ use super::xml_writer::{XmlWriter, is_outside_of_xml};
 use crate::body::BodyError;
 use crate::body::coding::CodingError;
 use crate::body::upload::StoreBodyError;
-use crate::reply::{HttpError, bounded_message, http_date, set};
+use crate::reply::{HttpError, bounded_message, http_date, json, set};
 
 /// Header with the revision of an object, for programs that also use watches or the native API.
 pub(super) const REVISION: HeaderName = HeaderName::from_static("kvnode-revision");
@@ -176,6 +176,18 @@ impl S3Error {
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             set(&mut response, RETRY_AFTER, 1);
         }
+        // The answer to `HEAD` has no body, and `mc` begins most commands with one.
+        if self.status == StatusCode::NOT_IMPLEMENTED {
+            set(&mut response, HeaderName::from_static("x-minio-error-code"), self.code);
+            set(&mut response, HeaderName::from_static("x-minio-error-desc"), self.message);
+        }
+        response
+    }
+
+    /// Returns the answer in the form of MinIO's admin API.
+    pub(super) fn into_json_response(self) -> Response {
+        let mut response = json(&serde_json::json!({ "Code": self.code, "Message": self.message }));
+        *response.status_mut() = self.status;
         response
     }
 }

@@ -23,7 +23,7 @@ use super::locks::lock_in;
 use super::public::ACL;
 use super::request::{OBJECT_BYTES_MAX, S3Operation, S3Request, url_encoded};
 use super::signature::{ALGORITHM, SignatureError, day_key};
-use super::tags::{TAGGING, parse_tagging};
+use super::tags::{TAGGING, parse_tagging, tags_as_query};
 use super::write::store_request;
 use super::xml_writer::XmlWriter;
 use crate::body::RequestBody;
@@ -84,6 +84,7 @@ pub(super) async fn receive(
     // A browser sends a form to another site without asking, so it needs no CORS rule.
     let is_invited = true;
     let identity = api.identity(head, user.as_deref(), is_invited)?;
+    super::refusals::check_fields(&fields)?;
     let lengths = FormPolicy::parse(policy)?.check(&fields, api.now())?;
     let request = request.with_headers(headers_of(&fields)?)?;
     body.decode_as_file(&request.headers, file, lengths)?;
@@ -171,9 +172,7 @@ fn headers_of(fields: &Fields) -> Result<HeaderMap, S3Error> {
             "acl" => (ACL, value.clone()),
             "tagging" if !value.is_empty() => {
                 let tags = parse_tagging(value.as_bytes(), OBJECT_TAGS_MAX)?;
-                let pairs =
-                    tags.iter().map(|(key, value)| format!("{}={}", url_encoded(key), url_encoded(value)));
-                (TAGGING, pairs.collect::<Vec<_>>().join("&"))
+                (TAGGING, tags_as_query(&tags).unwrap_or_default())
             }
             name if is_content_header
                 || name == CONTENT_MD5

@@ -12,6 +12,7 @@ use kv_client::{Browse, BrowseVersions, ListBudget, Multipart, Scan, VersionCall
 use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
+use super::list_details::ListDetails;
 use super::list_marker::ListMarker;
 use super::metadata::ObjectInfo;
 use super::multipart::upload_id;
@@ -78,6 +79,7 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
         None => ListMarker::parse(marker.unwrap_or_default()),
     };
     let has_owner = form != ListForm::V2 || request.parameter("fetch-owner") == Some("true");
+    let details = ListDetails::of(call).await?;
     let is_versions = form == ListForm::Versions;
     let mut xml = XmlWriter::new(if is_versions { "ListVersionsResult" } else { "ListBucketResult" });
     // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
@@ -127,6 +129,7 @@ pub(super) async fn list_objects(call: &S3Call, form: ListForm) -> Result<Respon
             if has_owner {
                 xml.owner("Owner");
             }
+            details.write(xml, name, &object);
         });
     }
     let position = budget.rest().filter(|_| !is_full).cloned();

@@ -1,6 +1,7 @@
 //! The S3 API, as `docs/s3.md` and `docs/buckets.md` describe it.
 //!
 //! ```text
+//! foreign        refuses a request for another API of MinIO, such as that of `mc admin`
 //! credential     a request is S3 if it has an AWS signature, is a form, or reads a public bucket
 //! api, form      find the user of the access key, and verify the signature
 //! request        choose the operation; `refusals` has the parameters and headers that promise something else
@@ -24,12 +25,14 @@ mod delete_objects;
 mod encryption;
 mod error;
 mod expiry;
+mod foreign;
 mod form;
 pub(crate) mod form_data;
 mod form_policy;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod lifecycle;
+mod list_details;
 mod list_marker;
 mod lists;
 mod locks;
@@ -73,6 +76,7 @@ use self::cors::CorsGrant;
 pub(super) use self::cors::preflight;
 pub(super) use self::credential::Credential;
 use self::error::{S3Error, outcome};
+pub(super) use self::foreign::refuse_foreign;
 use self::form::ReceivedForm;
 pub(super) use self::past::names_moment;
 pub(super) use self::request::OBJECT_BYTES_MAX;

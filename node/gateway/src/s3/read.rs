@@ -14,7 +14,8 @@ use super::expiry::ExpiryHeader;
 use super::locks::set_lock_headers;
 use super::metadata::{ContentDigests, ObjectInfo, set_checksum, write_part_checksum};
 use super::multipart::part_number;
-use super::request::LISTED_MAX;
+use super::request::{BucketView, LISTED_MAX};
+use super::tags::{TAGGING, tags_as_query};
 use super::versions::{FoundObject, NamedObject, describe_object, with_id};
 use super::xml_writer::XmlWriter;
 use crate::get::{FirstRead, GetAnswer, answer_with_body, set_partial};
@@ -85,6 +86,13 @@ async fn prepare_object(call: &S3Call) -> Result<GetAnswer, S3Error> {
     object.set_content_headers(&mut response, &named.key);
     if request.view.time().is_none() && facts.is_none_or(|facts| facts.replaced_at.is_none()) {
         ExpiryHeader::of(call, || download.stored_info().clone()).set(&mut response);
+    }
+    // An extension of MinIO, by which `mc cp --preserve` learns the tags.
+    if request.header("x-amz-tagging-directive") == Some("ACCESS")
+        && request.view != BucketView::Public
+        && let Some(tags) = tags_as_query(&object.tags)
+    {
+        set(&mut response, HeaderName::from_static(TAGGING), tags);
     }
     set_overrides(call, &mut response)?;
     range.iter().for_each(|range| set_partial(&mut response, range, object.bytes));

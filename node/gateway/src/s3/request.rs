@@ -12,13 +12,14 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use percent_encoding::utf8_percent_encode;
 
+use super::delete::FORCE_DELETE;
 use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error};
 use super::locks::{BUCKET_LOCK, LOCK_HEADERS};
 use super::metadata::CHECKSUM_TYPE;
 use super::notifications::EVENTS;
 use super::public::ACL;
-use super::refusals::{check_header, check_parameter, is_of_link};
+use super::refusals::{check_archives, check_header, check_parameter, is_of_link};
 use super::settings::BucketSetting;
 use super::signature::is_signature_parameter;
 use super::tags::TAGGING;
@@ -185,7 +186,7 @@ static ROUTES: &[S3Route] = {
         PutObject, PUT Object [], &[], [OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS];
         AbortMultipartUpload, DELETE Object ["uploadId"], &[], [];
         DeleteObject, DELETE Object [], &["versionId"],
-            [&["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"]];
+            [&["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time", FORCE_DELETE]];
         CreateMultipartUpload, POST Object ["uploads"], &[],
             [OF_OBJECT, LOCK_HEADERS, &[CHECKSUM_TYPE]];
         CompleteMultipartUpload, POST Object ["uploadId"], &[],
@@ -231,14 +232,15 @@ static ROUTES: &[S3Route] = {
         ListMultipartUploads, GET Bucket ["uploads"],
             &["prefix", "delimiter", "encoding-type", "max-uploads", "key-marker", "upload-id-marker"], [];
         ListObjectVersions, GET Bucket ["versions"],
-            &["prefix", "delimiter", "encoding-type", "max-keys", "key-marker", "version-id-marker"], [];
+            &["prefix", "delimiter", "encoding-type", "max-keys", "key-marker", "version-id-marker", "metadata"], [];
         ListObjectsV2 as ListObjects(ListForm::V2), GET Bucket ["list-type"],
-            &["prefix", "delimiter", "encoding-type", "max-keys", "continuation-token", "start-after", "fetch-owner"], [];
+            &["prefix", "delimiter", "encoding-type", "max-keys", "continuation-token", "start-after", "fetch-owner",
+                "metadata"], [];
         ListObjects as ListObjects(ListForm::V1), GET Bucket [],
-            &["prefix", "delimiter", "encoding-type", "max-keys", "marker"], [];
+            &["prefix", "delimiter", "encoding-type", "max-keys", "marker", "metadata"], [];
         HeadBucket, HEAD Bucket [], &[], [];
         CreateBucket, PUT Bucket [], &[], [&[ACL, BUCKET_LOCK]];
-        DeleteBucket, DELETE Bucket [], &[], [];
+        DeleteBucket, DELETE Bucket [], &[], [&[FORCE_DELETE]];
         DeleteObjects, POST Bucket ["delete"], &[], [];
         PostObject, POST Bucket [], &[], [OF_OBJECT, LOCK_HEADERS];
         ListBuckets, GET Service [], &["prefix", "max-buckets", "continuation-token"], [];
@@ -359,6 +361,7 @@ impl S3Request {
         }
         self.headers = headers;
         self.version = self.parameter("versionId").map(parse_version).transpose()?;
+        check_archives(&self)?;
         Ok(self)
     }
 
@@ -424,6 +427,15 @@ fn parse_query(query: &str) -> Result<Vec<(String, String)>, S3Error> {
         }
     }
     Ok(parameters)
+}
+
+/// Returns true for a parameter that S3 clients send with requests for objects.
+pub(super) fn is_parameter_of_objects(name: &str) -> bool {
+    let knows = |route: &S3Route| route.parameters.contains(&name) || route.selectors.contains(&name);
+    // SDKs add these two, which name the operation and the version of the API.
+    matches!(name, "x-id" | "Version")
+        || is_header_parameter(name)
+        || ROUTES.iter().filter(|route| route.level == PathLevel::Object).any(knows)
 }
 
 fn is_header_parameter(name: &str) -> bool {
@@ -509,10 +521,10 @@ mod tests {
         }
     }
 
-    /// Catches: a list of `mc`, or a link with a version for caches, that gets 501.
+    /// Catches: a list of minio-go, or a link with a version for caches, that gets 501.
     #[test]
     fn parameter_that_asks_for_nothing_is_ignored() {
-        let list = parse("GET", "/b?list-type=2&metadata=true&marker=a", &[]).unwrap();
+        let list = parse("GET", "/b?list-type=2&unsorted=true&marker=a", &[]).unwrap();
         assert_eq!((list.name, list.parameter("marker")), ("ListObjectsV2", None));
         assert_eq!(parse("GET", "/b/k?v=1&v=2&fresh", &[]).unwrap().name, "GetObject");
         assert_eq!(parse("PUT", "/b/k?Version=2006-03-01", &[("x-amz-new", "1")]).unwrap().name, "PutObject");

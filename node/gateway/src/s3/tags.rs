@@ -10,7 +10,7 @@ use super::buckets::missing_object;
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::metadata::ObjectInfo;
-use super::request::decode_text;
+use super::request::{decode_text, url_encoded};
 use super::versioning;
 use super::versions::{describe_object, with_id};
 use super::xml_reader::{XmlRecord, malformed, read_records};
@@ -36,6 +36,12 @@ pub(super) fn tags_in(headers: &HeaderMap) -> Result<Tags, S3Error> {
         }
     }
     checked(tags, OBJECT_TAGS_MAX)
+}
+
+/// Returns tags in the form of [`TAGGING`]; `None` if there are none.
+pub(super) fn tags_as_query(tags: &Tags) -> Option<String> {
+    let pairs = tags.iter().map(|(key, value)| format!("{}={}", url_encoded(key), url_encoded(value)));
+    (!tags.is_empty()).then(|| pairs.collect::<Vec<_>>().join("&"))
 }
 
 /// Returns the tags in a document `Tagging`.

@@ -7,6 +7,7 @@ use kv_client::{BrowseVersions, ListBudget, VersionCalls};
 
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
+use super::list_details::ListDetails;
 use super::list_marker::ListMarker;
 use super::lists::{ListParameters, list_objects, object_name};
 use super::metadata::ObjectInfo;
@@ -26,6 +27,7 @@ pub(super) async fn list_object_versions(call: &S3Call) -> Result<Response, S3Er
         ["key-marker", "version-id-marker"].map(|name| request.parameter(name).unwrap_or_default());
     let ListMarker { name: mut last_name, position } = ListMarker::parse(key_marker);
     let mut last_id = id_before(call, &last_name, id_marker).await?;
+    let details = ListDetails::of(call).await?;
     let budget = ListBudget::of_request();
     // `after` also skips the marker of the bucket. One more entry shows whether there is another page.
     let versions = BrowseVersions::prefix(request.key_of(list.prefix))
@@ -58,7 +60,7 @@ pub(super) async fn list_object_versions(call: &S3Call) -> Result<Response, S3Er
             folder_bytes += 6 * name.len();
             folders.push(name.to_owned());
         } else {
-            write_version(&mut xml, &list.shown(name), &entry);
+            write_version(&mut xml, &list, &details, name, &entry);
         }
     }
     let mut position = budget.rest().filter(|_| !is_full).cloned();
@@ -97,17 +99,20 @@ async fn id_before(call: &S3Call, key_marker: &str, id_marker: &str) -> Result<O
 
 fn write_version(
     xml: &mut XmlWriter,
+    list: &ListParameters<'_>,
+    details: &ListDetails<'_>,
     name: &str,
     ObjectVersion { stored, facts, is_latest }: &ObjectVersion,
 ) {
     let object = ObjectInfo::new(stored);
     xml.element(if facts.is_marker { "DeleteMarker" } else { "Version" }, |xml| {
-        xml.field("Key", name).field("VersionId", facts.shown_id()).field("IsLatest", is_latest);
+        xml.field("Key", list.shown(name)).field("VersionId", facts.shown_id()).field("IsLatest", is_latest);
         xml.time("LastModified", object.modified).owner("Owner");
         if !facts.is_marker {
             xml.field("ETag", object.quoted_etag())
                 .field("Size", object.bytes)
                 .field("StorageClass", "STANDARD");
+            details.write(xml, name, &object);
         }
     });
 }

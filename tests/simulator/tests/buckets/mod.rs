@@ -4,6 +4,7 @@ mod forms;
 mod groups;
 mod lifecycle;
 mod lifecycle_turns;
+mod minio;
 mod notifications;
 mod public;
 mod quotas;
