@@ -5,6 +5,7 @@
 
 use crate::KvError;
 use crate::admin::Problem;
+use crate::feeds::FeedState;
 
 /// Cause of an error, where its variant alone does not tell what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -61,6 +62,12 @@ pub enum Cause {
     /// The bucket cannot be deleted, because it has versions or delete markers.
     #[doc(hidden)]
     BucketNotEmpty,
+    /// Only a member that does not answer may still have the next changes of a watch.
+    #[doc(hidden)]
+    MemberNeeded,
+    /// A feed cannot begin, because a group with some of its keys does not answer.
+    #[doc(hidden)]
+    GroupNeeded,
 }
 
 /// Kind of error in which a text travels.
@@ -158,7 +165,22 @@ impl Cause {
     #[doc(hidden)]
     #[must_use]
     pub fn of_unreachable(why: &str) -> Option<Self> {
+        if why.ends_with(texts::MEMBER_NEEDED) {
+            return Some(Self::MemberNeeded);
+        }
         why.ends_with(texts::GROUP_DOWN).then_some(Self::GroupDown)
+    }
+
+    /// Recognises the stored state of a feed that waits for a node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_feed(state: &FeedState) -> Option<Self> {
+        match state {
+            FeedState::Failing(why) if why == texts::GROUP_NEEDED => Some(Self::GroupNeeded),
+            // The state quotes an error, to which an older consumer may have added its group.
+            FeedState::Failing(why) if why.contains(texts::MEMBER_NEEDED) => Some(Self::MemberNeeded),
+            _ => None,
+        }
     }
 
     /// Recognises the reason why a server is no kvnode.
@@ -216,6 +238,12 @@ pub mod texts {
     pub const NOT_A_MEMBER: &str = "it is not a member of the cluster";
     /// End of a reason with [`GroupDown`](super::Cause::GroupDown), after the name of the group.
     pub const GROUP_DOWN: &str = "is down, or has other addresses: see `kvadmin cluster health`";
+    /// Reason with [`MemberNeeded`](super::Cause::MemberNeeded). The records of feeds store it.
+    pub const MEMBER_NEEDED: &str =
+        "no other node has the next changes; start this one, or remove it from the cluster";
+    /// Reason with [`GroupNeeded`](super::Cause::GroupNeeded). The records of feeds store it.
+    pub const GROUP_NEEDED: &str =
+        "a group with some of its keys does not answer: see `kvadmin cluster health`";
 
     const UPLOADS_ADVICE: &str = "`kvadmin uploads` lists and ends them";
 
@@ -488,6 +516,18 @@ pub mod texts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Catches: a changed text, by which a new consumer would hide why a feed waits.
+    #[test]
+    fn waiting_feeds_are_recognised_as_they_are_stored() {
+        let member = "no other node has the next changes; start this one, or remove it from the cluster";
+        let group = "a group with some of its keys does not answer: see `kvadmin cluster health`";
+        let of = |why: &str| Cause::of_feed(&FeedState::Failing(why.into()));
+        assert_eq!(Cause::of_unreachable(member), Some(Cause::MemberNeeded));
+        assert_eq!(of(&format!("db2: {member}; group 2 is down")), Some(Cause::MemberNeeded));
+        assert_eq!(of(group), Some(Cause::GroupNeeded));
+        assert_eq!(of("status 500"), None);
+    }
 
     /// Catches: a changed start, which programs of other versions would not recognise.
     #[test]

@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::{
+    cause::texts,
     feeds::{FeedProgress, FeedState, IDLE_WRITE_INTERVAL},
     kv::Revision,
     ranges::{GroupId, KeySpan, quoted},
@@ -24,7 +25,7 @@ use tokio::{
 };
 
 use super::stored_position;
-use crate::{Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition, watch::feed::MEMBER_NEEDED};
+use crate::{Cause, Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition};
 
 /// Minimum time between two reports that no caller waits for.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -32,9 +33,8 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// Time after a move of its keys during which each report has a new position. `kvadmin group remove` waits for that.
 const AFTER_MOVE: Duration = Duration::from_secs(60);
-/// Time after which a feed that has not begun shows [`GROUP_NEEDED`].
+/// Time after which a feed that has not begun shows [`Cause::GroupNeeded`].
 const BEGINNING: Duration = Duration::from_secs(5);
-const GROUP_NEEDED: &str = "a group with some of its keys does not answer: see `kvadmin cluster health`";
 /// Number of attempts to take a feed over from a consumer that keeps writing.
 pub(super) const TAKEOVERS_MAX: usize = 10;
 /// Start of the text of a failure that names its change.
@@ -83,7 +83,7 @@ pub(super) fn label(key: &[u8], revision: Revision) -> String {
 }
 
 fn waits_for_node(state: &FeedState) -> bool {
-    matches!(state, FeedState::Failing(why) if why == GROUP_NEEDED || why.contains(MEMBER_NEEDED))
+    matches!(Cause::of_feed(state), Some(Cause::GroupNeeded | Cause::MemberNeeded))
 }
 
 /// Confirms the changes of a [`Feed`](crate::Feed). While that runs, a task stores the progress. Cheap to clone.
@@ -258,7 +258,7 @@ impl FeedReporter {
                 return position.map(|_| watch);
             }
             if !waits_for_node(&feed.state) {
-                self.set_batch_failure(GROUP_NEEDED.into());
+                self.set_batch_failure(texts::GROUP_NEEDED.into());
                 let _ = self.store().await;
                 self.set_failure(None);
             }
@@ -303,9 +303,7 @@ impl FeedReporter {
                 Error::Failed(_) | Error::Invalid(_) | Error::Protocol { .. } => {
                     FeedState::Failing(error.to_string())
                 }
-                Error::Unreachable { last, .. } if last.contains(MEMBER_NEEDED) => {
-                    FeedState::Failing(error.to_string())
-                }
+                _ if error.cause() == Some(Cause::MemberNeeded) => FeedState::Failing(error.to_string()),
                 _ => return error,
             });
             // Without this report, the lag raises the alert.

@@ -16,6 +16,7 @@ use futures::{
 };
 use kv_api::{
     KvError,
+    cause::texts,
     kv::{Consistency, KvRequest, KvResponse, Revision},
     members::BootstrapId,
     ranges::{GroupId, KeySpan},
@@ -47,9 +48,6 @@ const LONG_WAIT: Duration = Duration::from_secs(50);
 pub(crate) const PAGE_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum number of values that a feed reads at a time from the new group of their keys.
 const MOVED_READS_MAX: usize = 16;
-/// Reason why a detailed feed waits for a member that does not answer.
-pub(crate) const MEMBER_NEEDED: &str =
-    "no other node has the next changes; start this one, or remove it from the cluster";
 
 /// A range, and the position up to which its changes were fetched.
 #[derive(Clone)]
@@ -293,7 +291,7 @@ impl ChangeFeed {
         // Behind a port mapping, all members answer under other addresses than their own.
         let is_mapped = silent == members && other_names >= members.len();
         if self.is_detailed && !silent.is_empty() && !is_mapped {
-            return Err(Error::Unreachable { endpoints: silent, last: MEMBER_NEEDED.into() });
+            return Err(Error::Unreachable { endpoints: silent, last: texts::MEMBER_NEEDED.into() });
         }
         Err(Error::Compacted { oldest })
     }
