@@ -1,6 +1,7 @@
 //! Exit codes and error messages.
 
 use kv_api::cause::texts::WAY_IN;
+use kv_client::manage::EditRefusal;
 use kv_client::{Cause, Error, Limit};
 
 /// Exit codes that scripts rely on.
@@ -132,6 +133,16 @@ pub fn failure_of_new_call(error: Error) -> Failure {
             Failure::error(format!("the node is older than this command: upgrade it ({error})"))
         }
         error => error.into(),
+    }
+}
+
+impl From<EditRefusal> for Failure {
+    fn from(refusal: EditRefusal) -> Self {
+        match refusal {
+            EditRefusal::Invalid(why) => Self::new(Exit::Usage, why),
+            EditRefusal::Missing(why) => Self::new(Exit::NotFound, why),
+            EditRefusal::Conflict(why) => Self::new(Exit::Refused, why),
+        }
     }
 }
 

@@ -20,6 +20,13 @@ pub fn message(text: &str) {
     let _ = writeln!(std::io::stderr(), "kvadmin: {text}");
 }
 
+/// Prints each text as a warning.
+pub fn warn(warnings: impl IntoIterator<Item = String>) {
+    for warning in warnings {
+        message(&format!("warning: {warning}"));
+    }
+}
+
 /// Style in which progress is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {

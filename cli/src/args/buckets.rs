@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use kv_api::buckets::{CorsRule, DefaultRetention, RetentionLimit};
+use kv_client::manage::{BucketOptions, KeepVersions, checked_prefix};
 
 use super::keys::large_size;
-use super::versions::{KeepVersions, age, default_retention, keep_versions, retention_limit};
+use super::versions::{age, default_retention, keep_versions, retention_limit};
 
 /// S3 buckets and their settings.
 #[derive(Debug, Subcommand)]
@@ -48,7 +49,7 @@ pub struct PruneBucket {
     #[command(flatten)]
     pub bucket: NamedBucket,
     /// Only versions of the objects with this prefix in the bucket.
-    #[arg(long, value_parser = prefix)]
+    #[arg(long, value_parser = checked_prefix)]
     pub prefix: Option<String>,
     /// Only versions that were replaced or deleted at least so long ago, such as 12h.
     #[arg(long, value_name = "TIME", value_parser = age)]
@@ -86,13 +87,13 @@ pub struct SetBucket {
     #[arg(long, group = "change", conflicts_with = "default_retention")]
     pub no_default_retention: bool,
     /// Let everyone read the objects with this prefix in the bucket, without a key. '' is the whole bucket.
-    #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change")]
+    #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change")]
     pub public: Vec<String>,
     /// Also let everyone list these objects.
     #[arg(long, requires = "public")]
     pub listable: bool,
     /// End all public access to the objects with this prefix.
-    #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change")]
+    #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change")]
     pub private: Vec<String>,
     /// Let the pages of a web site, such as `https://app.example`, use presigned URLs and read public objects (CORS).
     #[arg(long, value_name = "ORIGIN", value_parser = origin, group = "change")]
@@ -101,7 +102,7 @@ pub struct SetBucket {
     #[arg(long, value_name = "ORIGIN", group = "change")]
     pub remove_origin: Vec<String>,
     /// Delete the objects with this prefix --days after their last write. First shows how much is due now.
-    #[arg(long, value_name = "PREFIX", value_parser = prefix, group = "change", requires = "days")]
+    #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change", requires = "days")]
     pub expire: Vec<String>,
     /// Number of days for --expire.
     #[arg(long, requires = "expire")]
@@ -120,16 +121,33 @@ pub struct SetBucket {
     pub yes: bool,
 }
 
+impl SetBucket {
+    /// Returns the wanted changes.
+    pub fn options(self) -> BucketOptions {
+        BucketOptions {
+            keep_versions: self.keep_versions,
+            object_lock: self.object_lock,
+            retention_max: self.retention_max,
+            no_retention_max: self.no_retention_max,
+            default_retention: self.default_retention,
+            no_default_retention: self.no_default_retention,
+            public: self.public,
+            listable: self.listable,
+            private: self.private,
+            allow_origin: self.allow_origin,
+            remove_origin: self.remove_origin,
+            expire: self.expire,
+            days: self.days,
+            keep: self.keep,
+            quota: self.quota,
+            no_quota: self.no_quota,
+        }
+    }
+}
+
 fn bucket_name(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('/').unwrap_or(text);
     kv_api::buckets::check_name(name).map(|()| name.into()).map_err(|error| error.to_string())
-}
-
-fn prefix(text: &str) -> Result<String, String> {
-    if text.ends_with('*') {
-        return Err("a prefix needs no *: leave it out, or give '' for the whole bucket".into());
-    }
-    Ok(text.into())
 }
 
 fn origin(text: &str) -> Result<String, String> {

@@ -24,7 +24,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::output::Format;
 pub use backup_job::BackupJob;
-pub use buckets::{Bucket, PruneBucket, SetBucket};
+pub use buckets::{Bucket, PruneBucket};
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
     ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, Verify,
@@ -46,7 +46,7 @@ pub use lenient::asks_for_json;
 pub use manifest::{DiffEnd, HistoryFilter, Manifest, NumberOrTime, SumPeriod};
 pub use objects::{Origin, Share, Stat};
 pub use ranges::{GroupAction, MoveKeys, RangeAction};
-pub use versions::{KeepVersions, Undo};
+pub use versions::Undo;
 
 /// Reads, writes and inspects a kvnode store. The S3 object NAME in BUCKET is the key BUCKET/NAME.
 ///

@@ -6,6 +6,7 @@ use chrono::{Local, TimeZone as _};
 use clap::Args;
 use kv_api::buckets::{DAY_SECONDS, DefaultRetention, RetentionLimit, RetentionPeriod};
 use kv_api::versions::LockMode;
+use kv_client::manage::KeepVersions;
 
 use super::keys::{Key, duration, key};
 use crate::progress::message;
@@ -114,17 +115,6 @@ fn date_seconds(text: &str) -> Option<u64> {
     let whole =
         format!("{day}T{}:{}:{}Z", clock.get(..2)?, clock.get(2..4)?, clock.get(4..6).unwrap_or("00"));
     Some(humantime::parse_rfc3339(&whole).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
-}
-
-/// Value of `--keep-versions`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeepVersions {
-    /// Old versions expire after so many days.
-    Days(u32),
-    /// They never expire.
-    Forever,
-    /// Versioning is suspended.
-    Off,
 }
 
 pub(super) fn keep_versions(text: &str) -> Result<KeepVersions, String> {

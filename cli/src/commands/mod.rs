@@ -24,7 +24,6 @@ mod key;
 mod key_versions;
 mod manifest;
 mod node;
-mod protection;
 mod put;
 mod ranges;
 mod recover;

@@ -4,17 +4,17 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use kv_api::users::UserChange;
+use kv_client::manage::{SpecialUsers, UserExtras, demotes, last_administrator, user_warnings};
 use kv_client::{Client, Error, Token, User, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
 
-use super::protection;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::local::SecretFile;
 use crate::output::{Align, Base64, TextTable};
-use crate::progress::message;
+use crate::progress::{message, warn};
 use crate::{args, keys, question};
 
 const SHOWN_ONCE: &str = "store this token in a file that only its user can read: it is not shown again";
@@ -37,42 +37,6 @@ struct UserJson<'a> {
     bypass_governance: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     objects_only: bool,
-}
-
-/// Rights of a user beside role and prefixes.
-#[derive(Clone, Copy)]
-struct UserExtras {
-    s3: bool,
-    bypass_governance: bool,
-    objects_only: bool,
-}
-
-/// Names of the users whose rights differ from those of their role.
-struct SpecialUsers {
-    bypassing: Vec<String>,
-    objects_only: Vec<String>,
-}
-
-impl SpecialUsers {
-    async fn read(client: &Client) -> Result<Self, Error> {
-        let known = |names: Result<Vec<String>, Error>| match names {
-            // An older node has no such users.
-            Err(Error::Protocol { .. }) => Ok(Vec::new()),
-            names => names,
-        };
-        Ok(Self {
-            bypassing: known(client.admin().bypassing_users().await)?,
-            objects_only: known(client.admin().objects_only_users().await)?,
-        })
-    }
-
-    fn extras_of(&self, name: &String) -> UserExtras {
-        UserExtras {
-            s3: false,
-            bypass_governance: self.bypassing.contains(name),
-            objects_only: self.objects_only.contains(name),
-        }
-    }
 }
 
 impl<'a> UserJson<'a> {
@@ -129,41 +93,18 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
 /// Adds a user, and returns the token.
 async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<String, Failure> {
     let UserExtras { s3, bypass_governance, objects_only } = extras;
-    let added = if objects_only {
-        client.admin().add_objects_only_user(user, s3).await
-    } else if bypass_governance {
-        client.admin().add_bypassing_user(user, s3).await
-    } else if s3 {
-        client.admin().add_s3_user(user).await
-    } else {
-        client.admin().add_user(user).await
-    };
+    let token = Token::new(rand::random());
     let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
-    let token = added.map_err(|error| match error {
+    client.admin().add_user_with(user, extras, &token).await.map_err(|error| match error {
         Error::Protocol { .. } if s3 || bypass_governance || objects_only => failure_of_new_call(error),
         error => failure_with_advice(error, advice),
     })?;
     if s3 {
         message(&format!("for S3 clients, the access key is {}, and the secret key is the token", user.name));
         message("the cluster and its backups store this token: protect their files");
-        warn_of_open_prefixes(user);
     }
-    if objects_only {
-        protection::warn_of_gaps(client, user).await;
-    }
+    warn(user_warnings(client, user, extras, keys::format).await);
     Ok(token.reveal())
-}
-
-/// Warns of the prefixes of an S3 user that select several buckets.
-fn warn_of_open_prefixes(user: &User) {
-    for prefix in user.prefixes.iter().filter(|prefix| !prefix.contains(&b'/')) {
-        let prefix = keys::format(prefix);
-        message(&format!(
-            "warning: the prefix {prefix} also opens buckets such as {prefix}-private; for one bucket, run `kvadmin user set \
-             {} --prefix {prefix}/`",
-            user.name
-        ));
-    }
 }
 
 async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Result<Exit, Failure> {
@@ -176,11 +117,11 @@ async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Res
         is_objects_only: switch(args.objects_only, args.no_objects_only),
     };
     let name = &args.name;
-    let demotes = change.role.is_some_and(|role| role != UserRole::Admin) || !change.prefixes.is_empty();
-    if demotes && !args.yes && is_last_administrator(&client.admin().users().await?, name) {
-        message(&format!(
-            "{name} is the last administrator of all keys: without one, no token allows to change users and members"
-        ));
+    if demotes(&change)
+        && !args.yes
+        && let Some(why) = last_administrator(client, name).await?
+    {
+        message(&why);
         question::confirm("demote this user").await?;
     }
     // Before the change, by which the caller may demote itself.
@@ -191,17 +132,8 @@ async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Res
     })?;
     let changed = changed.ok_or_else(|| no_such_user(name))?;
     let user = &changed.user;
-    let extras = UserExtras {
-        s3: changed.has_secret_key,
-        bypass_governance: change.bypasses_governance.unwrap_or(before.bypass_governance),
-        objects_only: change.is_objects_only.unwrap_or(before.objects_only),
-    };
-    if extras.s3 {
-        warn_of_open_prefixes(user);
-    }
-    if extras.objects_only {
-        protection::warn_of_gaps(client, user).await;
-    }
+    let extras = before.after(&change, &changed);
+    warn(user_warnings(client, user, extras, keys::format).await);
     let text =
         format!("user {name} now has the role {}, for {}", role_text(user, extras), prefixes_text(user));
     context.out.result(&UserJson::with_extras(user, extras), &text)?;
@@ -339,12 +271,8 @@ fn prefixes_text(user: &User) -> String {
 }
 
 async fn remove(client: &Client, name: &str, yes: bool, context: &mut Context) -> Result<Exit, Failure> {
-    if !yes && is_last_administrator(&client.admin().users().await?, name) {
-        let why = format!(
-            "{name} is the last administrator of all keys: without one, no token allows to change users and \
-             members; add --yes to remove it"
-        );
-        return Err(Failure::new(Exit::Refused, why));
+    if !yes && let Some(why) = last_administrator(client, name).await? {
+        return Err(Failure::new(Exit::Refused, format!("{why}; add --yes to remove it")));
     }
     let removed = client.admin().remove_user(name).await;
     if !removed.map_err(|error| failure_with_advice(error, "see `kvadmin user list`"))? {
@@ -352,35 +280,4 @@ async fn remove(client: &Client, name: &str, yes: bool, context: &mut Context) -
     }
     context.out.result(&json!({ "removed": name }), &format!("removed user {name}"))?;
     Ok(Exit::Ok)
-}
-
-/// Returns true if this user is the only administrator without prefixes, that is, of all keys.
-fn is_last_administrator(users: &[User], name: &str) -> bool {
-    let mut administrators =
-        users.iter().filter(|user| user.role == UserRole::Admin && user.prefixes.is_empty());
-    administrators.next().is_some_and(|user| user.name == name) && administrators.next().is_none()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: an administrator of some keys who counts as one of all keys.
-    #[test]
-    fn the_last_administrator_of_all_keys_is_recognised() {
-        let user = |name: &str, role, prefixes: &[&'static str]| User {
-            name: name.into(),
-            role,
-            prefixes: prefixes.iter().map(|prefix| (*prefix).into()).collect(),
-        };
-        let mut users = vec![
-            user("app", UserRole::Admin, &["app/"]),
-            user("reader", UserRole::Read, &[]),
-            user("root", UserRole::Admin, &[]),
-        ];
-        assert!(is_last_administrator(&users, "root"));
-        assert!(!is_last_administrator(&users, "app") && !is_last_administrator(&users, "reader"));
-        users.push(user("root2", UserRole::Admin, &[]));
-        assert!(!is_last_administrator(&users, "root") && !is_last_administrator(&users, "root2"));
-    }
 }

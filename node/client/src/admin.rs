@@ -30,6 +30,7 @@ use crate::{
     group::endpoints::{Endpoint, Route},
     group::reply::{ReplySlot, TakeReply},
     group::retry::Repeat,
+    manage::UserExtras,
     routing::{PlacedRange, Sought},
     scan::usage::{collect_shares, sum_of},
 };
@@ -373,11 +374,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Invalid`] if there is a user with this name.
     pub async fn add_user(&self, user: &User) -> Result<Token, Error> {
-        let token = Token::new(rand::random());
-        // The call may safely run twice, because each attempt sends the same token.
-        let request = || AdminRequest::AddUser { user: user.clone(), token: token.hash() };
-        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddUser)).await?;
-        Ok(token)
+        self.add_with_new_token(user, UserExtras::default()).await
     }
 
     /// Adds a user who may also use the S3 API: the access key is the name, and the secret key is the returned token. The
@@ -386,10 +383,7 @@ impl Admin {
     /// # Errors
     /// See [`Admin::add_user`]; [`Error::Invalid`] for the role admin.
     pub async fn add_s3_user(&self, user: &User) -> Result<Token, Error> {
-        let token = Token::new(rand::random());
-        let request = || AdminRequest::AddS3User { user: user.clone(), secret: SecretKey::new(&token) };
-        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddS3User)).await?;
-        Ok(token)
+        self.add_with_new_token(user, UserExtras { s3: true, ..UserExtras::default() }).await
     }
 
     /// Adds a user who may bypass a retention of the mode governance.
@@ -398,14 +392,11 @@ impl Admin {
     /// See [`Admin::add_s3_user`].
     #[doc(hidden)]
     pub async fn add_bypassing_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
-        let token = Token::new(rand::random());
-        let request = || AdminRequest::AddBypassingUser {
-            user: user.clone(),
-            token: token.hash(),
-            secret: is_for_s3.then(|| SecretKey::new(&token)),
-        };
-        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddBypassingUser)).await?;
-        Ok(token)
+        self.add_with_new_token(
+            user,
+            UserExtras { s3: is_for_s3, bypass_governance: true, objects_only: false },
+        )
+        .await
     }
 
     /// Returns the names of the users of [`Admin::add_bypassing_user`].
@@ -424,14 +415,48 @@ impl Admin {
     /// See [`Admin::add_s3_user`]; [`Error::Protocol`] from an older node.
     #[doc(hidden)]
     pub async fn add_objects_only_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
+        self.add_with_new_token(
+            user,
+            UserExtras { s3: is_for_s3, bypass_governance: false, objects_only: true },
+        )
+        .await
+    }
+
+    async fn add_with_new_token(&self, user: &User, extras: UserExtras) -> Result<Token, Error> {
         let token = Token::new(rand::random());
-        let request = || AdminRequest::AddObjectsOnlyUser {
-            user: user.clone(),
-            token: token.hash(),
-            secret: is_for_s3.then(|| SecretKey::new(&token)),
+        self.add_user_with(user, extras, &token).await.map(|()| token)
+    }
+
+    /// Adds a user with a token that the caller has made. The call may safely run twice with the same token.
+    ///
+    /// # Errors
+    /// See [`Admin::add_objects_only_user`].
+    #[doc(hidden)]
+    pub async fn add_user_with(&self, user: &User, extras: UserExtras, token: &Token) -> Result<(), Error> {
+        if extras.objects_only && extras.bypass_governance {
+            return Err(Error::Invalid(
+                "an objects-only user cannot bypass governance: choose one of the two".into(),
+            ));
+        }
+        let request = || {
+            let user = user.clone();
+            let secret = extras.s3.then(|| SecretKey::new(token));
+            let token = token.hash();
+            match secret {
+                _ if extras.objects_only => AdminRequest::AddObjectsOnlyUser { user, token, secret },
+                _ if extras.bypass_governance => AdminRequest::AddBypassingUser { user, token, secret },
+                Some(secret) => AdminRequest::AddS3User { user, secret },
+                None => AdminRequest::AddUser { user, token },
+            }
         };
-        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddObjectsOnlyUser)).await?;
-        Ok(token)
+        let take = |response| match response {
+            AdminResponse::AddObjectsOnlyUser(added)
+            | AdminResponse::AddBypassingUser(added)
+            | AdminResponse::AddS3User(added)
+            | AdminResponse::AddUser(added) => Some(added),
+            _ => None,
+        };
+        self.ask_first_group(Repeat::WriteAgain, &request, &take).await
     }
 
     /// Returns the names of the objects-only users.

@@ -72,6 +72,8 @@ mod error;
 mod feed_calls;
 mod group;
 #[doc(hidden)]
+pub mod manage;
+#[doc(hidden)]
 pub mod object;
 mod old_names;
 mod read;

@@ -1,27 +1,25 @@
 //! `bucket create`, `list`, `show`, `set`, `prune`, `pause` and `resume`.
 
-mod edits;
-mod prefixes;
-mod preview;
 mod prune;
 mod removal;
 mod view;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use futures::TryStreamExt as _;
-use kv_api::buckets::{
-    BUCKET_NAME_RULE, BucketChange, BucketEdit, BucketSettings, LifecycleRule, is_bucket_name, prefix_of,
+use kv_api::buckets::{BUCKET_NAME_RULE, BucketChange, ExpirySums, is_bucket_name, prefix_of};
+use kv_api::overview::short_size;
+use kv_client::manage::{
+    BucketPlan, DueKind, bucket_changes, bucket_status, bucket_warnings, existing_bucket, mark_bucket,
+    prefix_warning,
 };
-use kv_client::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
+use kv_client::{BucketCalls, BucketStatus, Client, Error};
 
-use self::preview::RulePreview;
 use self::view::SizedBucket;
-use super::protection;
 use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
-use crate::progress::{Style, message};
+use crate::progress::{ProgressLine, Style, Unit, message, warn};
+use crate::views::count;
 
 /// Runs the command.
 ///
@@ -46,14 +44,18 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
         }
         args::Bucket::Set(args) => {
             let before = find(&client, &args.bucket.name).await?;
-            prefixes::warn_of_slips(&before.name, args.public.iter().chain(&args.expire));
-            change(&client, &before, edits::changes(&args, &before.settings)?, args.yes, style).await?;
-            if args.keep_versions.is_some_and(|time| time != args::KeepVersions::Off) {
-                protection::warn_of_removers(&client, &before.name).await;
-            }
-            if args.object_lock && args.retention_max.or(before.settings.retention_max).is_none() {
-                message(&protection::unlimited_locks(&before.name));
-            }
+            let is_confirmed = args.yes;
+            let options = args.options();
+            warn(
+                options
+                    .public
+                    .iter()
+                    .chain(&options.expire)
+                    .filter_map(|it| prefix_warning(&before.name, it)),
+            );
+            let changes = bucket_changes(&options, &before.name, &before.settings)?;
+            change(&client, &before, changes, is_confirmed, style).await?;
+            warn(bucket_warnings(&client, &before, &options).await);
             before.name
         }
         args::Bucket::Prune(args) => {
@@ -87,7 +89,8 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             bucket.name
         }
     };
-    let changed = SizedBucket { status: settings_of(&client, &name).await?, size: None };
+    let changed =
+        SizedBucket { status: bucket_status(&client, &name).await.map_err(failure_of_new_call)?, size: None };
     view::show(&changed, &mut context.out).map(|()| Exit::Ok)
 }
 
@@ -110,28 +113,9 @@ async fn with_sizes(client: &Client, buckets: Vec<BucketStatus>) -> Vec<SizedBuc
     buckets.into_iter().zip(sizes).map(|(status, size)| SizedBucket { status, size }).collect()
 }
 
-/// Returns the settings of a bucket, which need not exist.
-async fn settings_of(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
-    let listed =
-        BucketCalls::new(client).list_with_limits(Some(name)).await.map_err(failure_of_new_call)?.pop();
-    Ok(listed.unwrap_or_else(|| BucketStatus {
-        name: name.into(),
-        settings: BucketSettings::default(),
-        used_bytes: None,
-    }))
-}
-
-/// Returns the settings of a bucket that exists: one that has settings, or any key.
-async fn look_up(client: &Client, name: &str) -> Result<Option<BucketStatus>, Failure> {
-    let status = settings_of(client, name).await?;
-    let exists = status.settings != BucketSettings::default()
-        || client.browse_stored(Browse::prefix(prefix_of(name)).limit(1)).try_next().await?.is_some();
-    Ok(exists.then_some(status))
-}
-
 /// Refuses a bucket that does not exist, so that a misspelt name changes nothing.
 async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
-    look_up(client, name).await?.ok_or_else(|| {
+    existing_bucket(client, name).await.map_err(failure_of_new_call)?.ok_or_else(|| {
         let why = format!("there is no bucket {name}: create it with `kvadmin bucket create {name}`");
         Failure::new(Exit::NotFound, why)
     })
@@ -139,22 +123,20 @@ async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
 
 /// Writes the empty key `NAME/` unless it exists, as `CreateBucket` of S3 does. Returns true if the bucket is new.
 async fn create(client: &Client, name: &str) -> Result<bool, Failure> {
-    let existed = look_up(client, name).await?.is_some();
+    let existed = existing_bucket(client, name).await.map_err(failure_of_new_call)?.is_some();
     if !existed && !is_bucket_name(name) {
         return Err(Failure::new(
             Exit::Usage,
             format!("cannot create the bucket {name}: {BUCKET_NAME_RULE}"),
         ));
     }
-    let marker = prefix_of(name);
     // A write would fail on a full disk, or over the quota, although nothing is missing.
-    if existed && client.exists(marker.clone()).await? {
+    if existed && client.exists(prefix_of(name)).await? {
         return Ok(false);
     }
     // A bucket that has only objects gets the key, too, so that it remains after the last of them is deleted.
-    match client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
-        Ok(_) => Ok(!existed),
-        Err(Error::Refused { .. }) => Ok(false),
+    match mark_bucket(client, name).await {
+        Ok(is_written) => Ok(is_written && !existed),
         Err(Error::Denied(_)) if existed => Ok(false),
         Err(error) => Err(failure_with_advice(error, "you can repeat the command")),
     }
@@ -168,52 +150,34 @@ async fn change(
     is_confirmed: bool,
     style: Style,
 ) -> Result<(), Failure> {
-    let BucketStatus { name, settings, .. } = before;
+    let name = &before.name;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let edit = BucketEdit::derived_from(settings, changes);
-    let after = edit
-        .clone()
-        .apply(name, settings, now)
-        .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
-    if let Some(why) = after.retention_conflict() {
-        return Err(Failure::new(Exit::Refused, why));
+    let plan = BucketPlan::new(before, changes, now)?;
+    for kind in plan.previews() {
+        let progress = ProgressLine::start(style, "preview", Unit::Entries, None);
+        let mut sums = ExpirySums::default();
+        plan.preview(client, kind, &mut sums, &|entries| progress.advance(entries)).await?;
+        let ExpirySums { selected, due, due_bytes, .. } = sums;
+        let size = short_size(due_bytes);
+        let (note, effect) = match kind {
+            DueKind::Objects => (
+                format!("objects that expire: {selected}; due now: {due}, with {size}"),
+                "delete these objects",
+            ),
+            DueKind::Versions => (
+                format!("due now: {} with {size}", count(due, "old version")),
+                "remove these versions permanently",
+            ),
+        };
+        progress.note(&note);
+        if due > 0 && !is_confirmed {
+            return Err(Failure::new(Exit::Refused, format!("nothing was changed: add --yes to {effect}")));
+        }
     }
-    let is_new =
-        |rule: &&LifecycleRule| rule.deletes_objects() && !settings.active_rules().any(|old| old == *rule);
-    let new_rules: Vec<_> = after.active_rules().filter(is_new).cloned().collect();
-    let preview = RulePreview { client, bucket: name, now, style };
-    if !new_rules.is_empty() && preview.show_objects(&new_rules).await? > 0 && !is_confirmed {
-        return Err(Failure::new(Exit::Refused, "nothing was changed: add --yes to delete these objects"));
-    }
-    let is_stricter = |rule: &&LifecycleRule| {
-        rule.noncurrent_days.is_some()
-            && !settings.active_rules().any(|old| {
-                (&old.filter, old.noncurrent_versions) == (&rule.filter, rule.noncurrent_versions)
-                    && old.noncurrent_days.is_some()
-                    && old.noncurrent_days <= rule.noncurrent_days
-            })
-    };
-    let stricter: Vec<_> = after.active_rules().filter(is_stricter).collect();
-    if settings.versioning.is_some()
-        && !stricter.is_empty()
-        && preview.show_versions(&stricter).await? > 0
-        && !is_confirmed
-    {
-        return Err(Failure::new(
-            Exit::Refused,
-            "nothing was changed: add --yes to remove these versions permanently",
-        ));
-    }
-    BucketCalls::new(client).change(name, &edit).await.map_err(|error| match error {
+    let warning = plan.commit(client).await.map_err(|error| match error {
         Error::Protocol { .. } => failure_of_new_call(error),
         _ => failure_with_advice(error, &format!("`kvadmin bucket show {name}` shows which settings hold")),
     })?;
-    let is_suspended = |settings: &BucketSettings| settings.versioning.is_some_and(|it| it.is_suspended);
-    if is_suspended(&after) && !is_suspended(settings) {
-        message(
-            "warning: from now on, a put or a delete destroys the version null of its key, which may be the value from \
-             before versioning",
-        );
-    }
+    warn(warning.map(String::from));
     Ok(())
 }

@@ -10,18 +10,18 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{AgedVersion, DAY_SECONDS, VersionAges};
 use kv_api::overview::short_size;
 use kv_api::versions::{ObjectLock, ObjectVersion, VersionSubset};
+use kv_client::manage::prefix_warning;
 use kv_client::{Client, Error};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::prefixes::warn_of_slips;
 use super::removal::VersionRemover;
 use crate::args::PruneBucket;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::key_failures::KeyFailures;
 use crate::keys;
-use crate::progress::{ProgressLine, Style, Unit, message};
+use crate::progress::{ProgressLine, Style, Unit, message, warn};
 use crate::question::confirm;
 use crate::store_clock;
 use crate::version_list::list_versions;
@@ -40,9 +40,9 @@ const FAILED_KEYS_MAX: usize = 1 << 20;
 
 /// Numbers of versions. The document of `bucket prune -o json`.
 #[derive(Default, Serialize)]
-pub(super) struct VersionSum {
+struct VersionSum {
     /// Old versions with a value.
-    pub versions: u64,
+    versions: u64,
     bytes: u64,
     markers: u64,
     /// Versions that stay, and do not count above.
@@ -52,7 +52,7 @@ pub(super) struct VersionSum {
 }
 
 impl VersionSum {
-    pub(super) fn add(&mut self, version: &ObjectVersion) {
+    fn add(&mut self, version: &ObjectVersion) {
         if version.facts.is_marker {
             self.markers += 1;
         } else {
@@ -61,7 +61,7 @@ impl VersionSum {
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    fn text(&self) -> String {
         let mut text = format!("{} with {}", count(self.versions, "old version"), short_size(self.bytes));
         if self.locked > 0 {
             text += &format!("; locks keep {} more", self.locked);
@@ -110,7 +110,7 @@ impl PruneScope {
 
 /// Runs `bucket prune`.
 pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exit, Failure> {
-    warn_of_slips(&args.bucket.name, &args.prefix);
+    warn(args.prefix.as_ref().and_then(|prefix| prefix_warning(&args.bucket.name, prefix)));
     let client = context.patient_client()?;
     let scope = PruneScope {
         prefix: format!("{}/{}", args.bucket.name, args.prefix.as_deref().unwrap_or_default()),

@@ -1,17 +1,70 @@
-//! Warns where a stolen token could still destroy versions, or lock them for ever. Each warning follows a change that has
-//! succeeded, so a failed check fails no command.
+//! Warnings: of a prefix with a slip, and where a stolen token could still destroy versions, or lock them for ever. The latter
+//! follow a change that has succeeded, so a failed check is no error.
 
 use kv_api::buckets::{BucketSettings, LifecycleRule, prefix_of, split_key};
-use kv_client::{BucketCalls, Client, Error, User, UserRole};
 
-use crate::keys;
-use crate::progress::message;
+use super::{BucketOptions, KeepVersions, UserExtras};
+use crate::{BucketCalls, BucketStatus, Client, Error, User, UserRole};
 
 /// Maximum number of users that a warning names.
 const NAMED_MAX: usize = 10;
 
+/// Returns a warning for a prefix within a bucket that probably selects other objects than the person means.
+#[must_use]
+pub fn prefix_warning(bucket: &str, prefix: &str) -> Option<String> {
+    let path =
+        prefix.strip_prefix("s3://").or(prefix.strip_prefix("./")).unwrap_or(prefix).trim_start_matches('/');
+    let within = path.strip_prefix(bucket).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    let meant = within.unwrap_or(path).trim_start_matches('/');
+    if meant != prefix {
+        return Some(format!(
+            "a prefix is within the bucket, so '{prefix}' selects the keys that begin with {bucket}/{prefix}: \
+             for {bucket}/{meant}, write '{meant}'"
+        ));
+    }
+    (!prefix.is_empty() && !prefix.ends_with('/')).then(|| {
+        format!(
+            "'{prefix}' has no slash at its end, so it also selects names such as {prefix}-private/a: for a \
+             folder, write '{prefix}/'"
+        )
+    })
+}
+
+/// Returns the warnings after these options have changed a bucket.
+pub async fn bucket_warnings(client: &Client, before: &BucketStatus, options: &BucketOptions) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if options.keep_versions.is_some_and(|time| time != KeepVersions::Off) {
+        warnings.extend(removers(client, &before.name).await);
+    }
+    if options.object_lock && options.retention_max.or(before.settings.retention_max).is_none() {
+        warnings.push(unlimited_locks(&before.name));
+    }
+    warnings
+}
+
+/// Returns the warnings after a user has got these rights. `shown` gives a key its form as text.
+pub async fn user_warnings(
+    client: &Client,
+    user: &User,
+    extras: UserExtras,
+    shown: fn(&[u8]) -> String,
+) -> Vec<String> {
+    let open_prefixes = user.prefixes.iter().filter(|prefix| extras.s3 && !prefix.contains(&b'/'));
+    let mut warnings = Vec::from_iter(open_prefixes.map(|prefix| shown(prefix)).map(|prefix| {
+        format!(
+            "the prefix {prefix} also opens buckets such as {prefix}-private; for one bucket, run `kvadmin user set {} \
+             --prefix {prefix}/`",
+            user.name
+        )
+    }));
+    if extras.objects_only && user.role == UserRole::Write {
+        warnings.extend(gaps_of(client, user, shown).await);
+    }
+    warnings
+}
+
 /// Names the users who can remove the versions of a bucket, other than administrators.
-pub(super) async fn warn_of_removers(client: &Client, bucket: &str) {
+async fn removers(client: &Client, bucket: &str) -> Option<String> {
     let find = async {
         let limited = client.admin().objects_only_users().await?;
         let mut users = client.admin().users().await?;
@@ -19,19 +72,19 @@ pub(super) async fn warn_of_removers(client: &Client, bucket: &str) {
         Ok::<_, Error>(users)
     };
     let who = match find.await {
-        Ok(users) if users.is_empty() => return,
+        Ok(users) if users.is_empty() => return None,
         Ok(users) => {
             let mut names = Vec::from_iter(users.iter().take(NAMED_MAX).map(|user| user.name.as_str()));
             names.extend((users.len() > NAMED_MAX).then_some("..."));
             format!("these users can still remove versions of {bucket}: {}", names.join(", "))
         }
         // An older node has no remedy.
-        Err(Error::Protocol { .. }) => return,
+        Err(Error::Protocol { .. }) => return None,
         Err(_) => {
             format!("each user who may write in {bucket} can remove its versions, unless it is objects-only")
         }
     };
-    message(&format!("warning: {who}. To prevent that, run `kvadmin user set NAME --objects-only`"));
+    Some(format!("{who}. To prevent that, run `kvadmin user set NAME --objects-only`"))
 }
 
 fn writes_in(user: &User, bucket: &str) -> bool {
@@ -41,45 +94,43 @@ fn writes_in(user: &User, bucket: &str) -> bool {
 }
 
 /// Returns the warning for object lock without a limit of retentions.
-pub(super) fn unlimited_locks(bucket: &str) -> String {
+fn unlimited_locks(bucket: &str) -> String {
     format!(
-        "warning: each writer of {bucket} can lock versions until the year 9999, and no administrator can then remove them: \
+        "each writer of {bucket} can lock versions until the year 9999, and no administrator can then remove them: \
          set a limit with `kvadmin bucket set {bucket} --retention-max TIME`"
     )
 }
 
 /// Names the buckets in which an objects-only user can still do lasting harm.
-pub(super) async fn warn_of_gaps(client: &Client, user: &User) {
-    if user.role != UserRole::Write {
-        return;
-    }
+async fn gaps_of(client: &Client, user: &User, shown: fn(&[u8]) -> String) -> Vec<String> {
     let all_keys = user.prefixes.is_empty().then_some(&[][..]);
     let mut warnings = Vec::new();
     for prefix in user.prefixes.iter().map(|prefix| &prefix[..]).chain(all_keys) {
-        match gaps_below(client, prefix).await {
+        match gaps_below(client, prefix, shown).await {
             Ok(found) => warnings.extend(found),
             Err(error) => {
-                return message(&format!("warning: the buckets of the user were not checked: {error}"));
+                return vec![format!("the buckets of the user were not checked: {error}")];
             }
         }
     }
     warnings.sort();
     warnings.dedup();
-    for warning in warnings {
-        message(&warning);
-    }
+    warnings
 }
 
-async fn gaps_below(client: &Client, prefix: &[u8]) -> Result<Vec<String>, Error> {
+async fn gaps_below(
+    client: &Client,
+    prefix: &[u8],
+    shown: fn(&[u8]) -> String,
+) -> Result<Vec<String>, Error> {
     let calls = BucketCalls::new(client);
     if let Some((bucket, names)) = split_key(prefix) {
         let settings = calls.list_with_limits(Some(bucket)).await?.pop().map(|status| status.settings);
         return Ok(gaps(bucket, names, &settings.unwrap_or_default()));
     }
-    let keys =
-        if prefix.is_empty() { "all keys".into() } else { format!("the prefix {}", keys::format(prefix)) };
+    let keys = if prefix.is_empty() { "all keys".into() } else { format!("the prefix {}", shown(prefix)) };
     let mut warnings = vec![format!(
-        "warning: the user may write {keys}, but outside of buckets with --keep-versions, a put or a delete still destroys \
+        "the user may write {keys}, but outside of buckets with --keep-versions, a put or a delete still destroys \
          the value"
     )];
     for bucket in calls.list_with_limits(None).await? {
@@ -96,7 +147,7 @@ fn gaps(bucket: &str, names: &[u8], settings: &BucketSettings) -> Vec<String> {
         let state =
             if settings.versioning.is_some() { "has suspended its versioning" } else { "keeps no versions" };
         return vec![format!(
-            "warning: the bucket {bucket} {state}, so a put or a delete still destroys the value: run `kvadmin bucket set \
+            "the bucket {bucket} {state}, so a put or a delete still destroys the value: run `kvadmin bucket set \
              {bucket} --keep-versions 30d`"
         )];
     };
@@ -113,7 +164,7 @@ fn gaps(bucket: &str, names: &[u8], settings: &BucketSettings) -> Vec<String> {
             None if rule.filter.tags.is_empty() => return None,
             None => "selects by tags, which the user can set to make versions expire sooner".into(),
         };
-        Some(format!("warning: a lifecycle rule of {bucket} {how}: {rule}"))
+        Some(format!("a lifecycle rule of {bucket} {how}: {rule}"))
     };
     let mut warnings = Vec::from_iter(settings.lifecycle.iter().filter_map(weakness));
     warnings

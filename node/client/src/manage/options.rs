@@ -1,26 +1,88 @@
-//! Turns the options of `bucket set` into new settings. An option that would not do what it says is refused.
+//! Turns the options of a person into new settings. An option that would not do what it says is refused.
 
 use kv_api::buckets::{
-    BucketChange, BucketSettings, CorsRule, Expiration, LifecycleRule, NamePattern, ObjectFilter,
-    PublicGrant, PublicPolicy,
+    BucketChange, BucketSettings, CorsRule, DefaultRetention, Expiration, LifecycleRule, NamePattern,
+    ObjectFilter, PublicGrant, PublicPolicy, RetentionLimit,
 };
-
-use crate::args::{KeepVersions, SetBucket};
-use crate::exit::{Exit, Failure};
 
 /// Headers that a page needs to upload in parts, and to read ranges.
 const EXPOSED_HEADERS: [&str; 4] = ["ETag", "Content-Range", "Accept-Ranges", "x-amz-request-id"];
 /// Time for which a browser remembers that its origin is allowed.
 const MAX_AGE_SECONDS: u32 = 600;
 
+/// Wanted changes of a bucket. Each field means what the option of `kvadmin bucket set` with its name does.
+#[derive(Clone, Debug, Default)]
+#[expect(missing_docs, reason = "`kvadmin bucket set --help` describes them")]
+pub struct BucketOptions {
+    pub keep_versions: Option<KeepVersions>,
+    pub object_lock: bool,
+    pub retention_max: Option<RetentionLimit>,
+    pub no_retention_max: bool,
+    pub default_retention: Option<DefaultRetention>,
+    pub no_default_retention: bool,
+    pub public: Vec<String>,
+    pub listable: bool,
+    pub private: Vec<String>,
+    pub allow_origin: Vec<String>,
+    pub remove_origin: Vec<String>,
+    pub expire: Vec<String>,
+    pub days: Option<u32>,
+    pub keep: Vec<String>,
+    pub quota: Option<u64>,
+    pub no_quota: bool,
+}
+
+/// Time for which a bucket keeps old versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeepVersions {
+    /// Old versions expire after so many days.
+    Days(u32),
+    /// They never expire.
+    Forever,
+    /// Versioning is suspended.
+    Off,
+}
+
+/// Reason why a change is not even sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EditRefusal {
+    /// It breaks a rule or a limit.
+    #[error("{0}")]
+    Invalid(String),
+    /// It would remove a setting that the bucket does not have.
+    #[error("{0}")]
+    Missing(String),
+    /// Another setting would defeat it.
+    #[error("{0}")]
+    Conflict(String),
+}
+
+/// Checks a prefix within a bucket, as a person has typed it.
+///
+/// # Errors
+/// The advice, if it ends with a wildcard.
+pub fn checked_prefix(text: &str) -> Result<String, String> {
+    if text.ends_with('*') {
+        return Err("a prefix needs no *: leave it out, or give '' for the whole bucket".into());
+    }
+    Ok(text.into())
+}
+
 /// Returns one change for each setting that the options name.
-pub(super) fn changes(args: &SetBucket, before: &BucketSettings) -> Result<Vec<BucketChange>, Failure> {
+///
+/// # Errors
+/// An option would not do what it says.
+pub fn bucket_changes(
+    args: &BucketOptions,
+    bucket: &str,
+    before: &BucketSettings,
+) -> Result<Vec<BucketChange>, EditRefusal> {
     let mut changes = Vec::new();
     if args.quota.is_some() || args.no_quota {
         changes.push(BucketChange::Quota(args.quota));
     }
     if !args.public.is_empty() || !args.private.is_empty() {
-        changes.push(BucketChange::Policy(PublicPolicy::text_of(&args.bucket.name, &grants(args, before)?)));
+        changes.push(BucketChange::Policy(PublicPolicy::text_of(bucket, &grants(args, before)?)));
     }
     if !args.allow_origin.is_empty() || !args.remove_origin.is_empty() {
         changes.push(BucketChange::Cors(cors_rules(args, before.cors.clone())?));
@@ -48,11 +110,15 @@ pub(super) fn changes(args: &SetBucket, before: &BucketSettings) -> Result<Vec<B
 }
 
 /// Object lock cannot be turned off, so only `--object-lock` turns it on.
-fn object_lock(args: &SetBucket, before: &BucketSettings) -> Result<Option<BucketChange>, Failure> {
+fn object_lock(args: &BucketOptions, before: &BucketSettings) -> Result<Option<BucketChange>, EditRefusal> {
     if !args.object_lock && !before.versioning.is_some_and(|it| it.has_locks) {
         let why =
             "a default retention needs object lock, which cannot be turned off again: add --object-lock";
-        return if args.default_retention.is_some() { Err(Failure::new(Exit::Usage, why)) } else { Ok(None) };
+        return if args.default_retention.is_some() {
+            Err(EditRefusal::Invalid(why.into()))
+        } else {
+            Ok(None)
+        };
     }
     let is_named = args.object_lock || args.default_retention.is_some() || args.no_default_retention;
     let former = before.versioning.and_then(|it| it.default_retention).filter(|_| !args.no_default_retention);
@@ -60,7 +126,10 @@ fn object_lock(args: &SetBucket, before: &BucketSettings) -> Result<Option<Bucke
 }
 
 /// Returns the rules by which all old versions stay for these days; `None`: for ever.
-fn keeping_versions(days: Option<u32>, mut rules: Vec<LifecycleRule>) -> Result<Vec<LifecycleRule>, Failure> {
+fn keeping_versions(
+    days: Option<u32>,
+    mut rules: Vec<LifecycleRule>,
+) -> Result<Vec<LifecycleRule>, EditRefusal> {
     let is_general = |rule: &LifecycleRule| {
         rule.is_enabled && rule.noncurrent_days.is_some() && rule.filter == ObjectFilter::default()
     };
@@ -82,7 +151,7 @@ fn keeping_versions(days: Option<u32>, mut rules: Vec<LifecycleRule>) -> Result<
         let why = format!(
             "another rule would remove old versions sooner, so change it with an S3 client first: {other}"
         );
-        return Err(Failure::new(Exit::Refused, why));
+        return Err(EditRefusal::Conflict(why));
     }
     Ok(rules)
 }
@@ -91,7 +160,7 @@ fn has_action(rule: &LifecycleRule) -> bool {
     rule.upload_days.or(rule.noncurrent_days).is_some() || rule.expiration.is_some()
 }
 
-fn grants(args: &SetBucket, before: &BucketSettings) -> Result<Vec<PublicGrant>, Failure> {
+fn grants(args: &BucketOptions, before: &BucketSettings) -> Result<Vec<PublicGrant>, EditRefusal> {
     let mut grants = before.policy.as_ref().map_or(&[][..], PublicPolicy::grants).to_vec();
     for prefix in &args.private {
         let is_affected = |grant: &PublicGrant| is_within(grant, prefix) || covers(grant, prefix);
@@ -101,7 +170,7 @@ fn grants(args: &SetBucket, before: &BucketSettings) -> Result<Vec<PublicGrant>,
             let why = format!(
                 "nothing with the prefix '{prefix}' is public in this bucket: see `kvadmin bucket show`"
             );
-            return Err(Failure::new(Exit::NotFound, why));
+            return Err(EditRefusal::Missing(why));
         }
         grants.retain(|grant| !is_within(grant, prefix));
     }
@@ -118,7 +187,7 @@ fn grants(args: &SetBucket, before: &BucketSettings) -> Result<Vec<PublicGrant>,
         if let Some(wider) = grants.iter().find(|grant| covers(grant, prefix)).and_then(names_of) {
             let why =
                 format!("{prefix} would be public, because {wider} is: make only narrower prefixes public");
-            return Err(Failure::new(Exit::Refused, why));
+            return Err(EditRefusal::Conflict(why));
         }
     }
     grants.sort();
@@ -143,13 +212,12 @@ fn names_of(grant: &PublicGrant) -> Option<&NamePattern> {
     }
 }
 
-fn cors_rules(args: &SetBucket, mut rules: Vec<CorsRule>) -> Result<Vec<CorsRule>, Failure> {
+fn cors_rules(args: &BucketOptions, mut rules: Vec<CorsRule>) -> Result<Vec<CorsRule>, EditRefusal> {
     for origin in &args.remove_origin {
         if !rules.iter().flat_map(|rule| &rule.origins).any(|allowed| is_same_origin(allowed, origin)) {
-            return Err(Failure::new(
-                Exit::NotFound,
-                format!("no CORS rule names {origin}: see `kvadmin bucket show`"),
-            ));
+            return Err(EditRefusal::Missing(format!(
+                "no CORS rule names {origin}: see `kvadmin bucket show`"
+            )));
         }
         rules.iter_mut().for_each(|rule| rule.origins.retain(|allowed| !is_same_origin(allowed, origin)));
     }
@@ -190,14 +258,17 @@ fn allow_origin(origin: &str, rules: &mut Vec<CorsRule>) {
     rules.extend(later.into_iter().filter(|other| *other != rule));
 }
 
-fn lifecycle_rules(args: &SetBucket, mut rules: Vec<LifecycleRule>) -> Result<Vec<LifecycleRule>, Failure> {
+fn lifecycle_rules(
+    args: &BucketOptions,
+    mut rules: Vec<LifecycleRule>,
+) -> Result<Vec<LifecycleRule>, EditRefusal> {
     let is_within =
         |rule: &LifecycleRule, prefix: &str| rule.deletes_objects() && rule.filter.prefix.starts_with(prefix);
     if let Some(prefix) = args.keep.iter().find(|prefix| !rules.iter().any(|rule| is_within(rule, prefix))) {
         let why = format!(
             "no rule for expiry has the prefix '{prefix}', or a longer one: see `kvadmin bucket show`"
         );
-        return Err(Failure::new(Exit::NotFound, why));
+        return Err(EditRefusal::Missing(why));
     }
     for rule in &mut rules {
         if args.keep.iter().any(|prefix| is_within(rule, prefix)) {
@@ -221,14 +292,14 @@ fn lifecycle_rules(args: &SetBucket, mut rules: Vec<LifecycleRule>) -> Result<Ve
         };
         if let Some(wider) = rules.iter().find(deletes) {
             let why = format!("another rule would still delete objects with the prefix '{prefix}': {wider}");
-            return Err(Failure::new(Exit::Refused, why));
+            return Err(EditRefusal::Conflict(why));
         }
     }
     for prefix in &args.expire {
         if let Some(wider) = rules.iter().find(|rule| deletes_sooner(rule, prefix, days)) {
             let why =
                 format!("another rule would delete all objects with the prefix '{prefix}' sooner: {wider}");
-            return Err(Failure::new(Exit::Refused, why));
+            return Err(EditRefusal::Conflict(why));
         }
     }
     Ok(rules)

@@ -1,0 +1,55 @@
+//! Changes of buckets and users as a person asks for them: checks, previews and warnings. `kvadmin` and the data browser share
+//! them, so that both refuse and ask alike.
+//!
+//! The path of a change: [`BucketOptions`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews -> [`BucketPlan::commit`].
+
+mod options;
+mod plan;
+mod users;
+mod warnings;
+
+use futures::TryStreamExt as _;
+use kv_api::buckets::{BucketSettings, prefix_of};
+
+pub use self::options::{BucketOptions, EditRefusal, KeepVersions, bucket_changes, checked_prefix};
+pub use self::plan::{BucketPlan, DueKind};
+pub use self::users::{SpecialUsers, UserExtras, demotes, last_administrator};
+pub use self::warnings::{bucket_warnings, prefix_warning, user_warnings};
+use crate::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
+
+/// Returns the settings of a bucket, which need not exist.
+///
+/// # Errors
+/// See [`BucketCalls::list`].
+pub async fn bucket_status(client: &Client, name: &str) -> Result<BucketStatus, Error> {
+    let listed = BucketCalls::new(client).list_with_limits(Some(name)).await?.pop();
+    Ok(listed.unwrap_or_else(|| BucketStatus {
+        name: name.into(),
+        settings: BucketSettings::default(),
+        used_bytes: None,
+    }))
+}
+
+/// Returns the settings of a bucket that exists: one that has settings, or any key.
+///
+/// # Errors
+/// See [`BucketCalls::list`].
+pub async fn existing_bucket(client: &Client, name: &str) -> Result<Option<BucketStatus>, Error> {
+    let status = bucket_status(client, name).await?;
+    let exists = status.settings != BucketSettings::default()
+        || client.browse_stored(Browse::prefix(prefix_of(name)).limit(1)).try_next().await?.is_some();
+    Ok(exists.then_some(status))
+}
+
+/// Writes the empty key `NAME/`, as `CreateBucket` of S3 does. Returns false if it exists.
+///
+/// # Errors
+/// See [`Client::put`].
+pub async fn mark_bucket(client: &Client, name: &str) -> Result<bool, Error> {
+    let marker = prefix_of(name);
+    match client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
+        Ok(_) => Ok(true),
+        Err(Error::Refused { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
