@@ -55,6 +55,46 @@ pub(crate) enum Action {
     /// Makes a copy of this version the value of the key.
     RestoreVersion(u64),
     ListVersions(VersionsQuery),
+    Manage(ManageCall),
+}
+
+/// A request about the settings of a bucket, or about users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ManageCall {
+    Settings,
+    CreateBucket,
+    SetBucket,
+    Users,
+    AddUser,
+    SetUser,
+    RotateUser,
+    RemoveUser,
+}
+
+impl ManageCall {
+    const ROUTES: [(Method, &str, Self); 8] = [
+        (Method::GET, "settings", Self::Settings),
+        (Method::POST, "create-bucket", Self::CreateBucket),
+        (Method::POST, "set-bucket", Self::SetBucket),
+        (Method::GET, "users", Self::Users),
+        (Method::POST, "add-user", Self::AddUser),
+        (Method::POST, "set-user", Self::SetUser),
+        (Method::POST, "rotate-user", Self::RotateUser),
+        (Method::POST, "remove-user", Self::RemoveUser),
+    ];
+
+    pub(crate) fn has_bucket(self) -> bool {
+        matches!(self, Self::Settings | Self::CreateBucket | Self::SetBucket)
+    }
+
+    fn parse(method: &Method, key: &[u8], query: &mut Query<'_>) -> Result<Option<Self>, HttpError> {
+        for (own_method, name, call) in Self::ROUTES {
+            if own_method == method && (call.has_bucket() || key.is_empty()) && query.flag(name)? {
+                return Ok(Some(call));
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// Something that a request wants described.
@@ -105,6 +145,7 @@ impl Resource {
             _ => return Err(HttpError::invalid("name the key in the path or with ?key=, not both")),
         };
         let action = match *method {
+            _ if let Some(call) = ManageCall::parse(method, &key, &mut query)? => Action::Manage(call),
             Method::GET | Method::HEAD if query.flag("list")? => Action::List(ListPage {
                 limit: query.text("limit", limit)?.unwrap_or(LISTED),
                 after: query.take("after"),
@@ -151,7 +192,7 @@ impl Resource {
             Method::DELETE => Action::Delete,
             Method::POST if key.is_empty() && query.flag("batch")? => Action::Batch,
             _ => {
-                let why = "use PUT to store a value (curl -T FILE, or -X PUT); POST is only for /?batch";
+                let why = "use PUT to store a value (curl -T FILE, or -X PUT); POST is only for /?batch, buckets and users";
                 return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, why)
                     .with_header(ALLOW, "GET, HEAD, PUT, DELETE"));
             }

@@ -88,13 +88,7 @@ impl BrowserRules {
             );
             return Err(HttpError::new(StatusCode::MISDIRECTED_REQUEST, why));
         }
-        // Both headers are needed: browsers send the first only to HTTPS and localhost, the second not with each request.
-        let is_own_site = matches!(header(headers, "sec-fetch-site"), None | Some("none" | "same-origin"));
-        let is_own = |origin: &str| {
-            origin.split_once("://").zip(host).is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host))
-        };
-        if is_own_site && header(headers, ORIGIN).is_none_or(is_own) || self.listed_origin(headers).is_some()
-        {
+        if is_from_own_site(headers) || self.listed_origin(headers).is_some() {
             return Ok(());
         }
         Err(HttpError::new(
@@ -106,6 +100,17 @@ impl BrowserRules {
     pub(crate) fn listed_origin<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
         headers.get(ORIGIN).filter(|origin| self.origins.iter().any(|listed| listed == *origin))
     }
+}
+
+/// Returns true unless a browser says that a page of another site has sent the request.
+pub(crate) fn is_from_own_site(headers: &HeaderMap) -> bool {
+    // Both headers are needed: browsers send the first only to HTTPS and localhost, the second not with each request.
+    let is_own_site = matches!(header(headers, "sec-fetch-site"), None | Some("none" | "same-origin"));
+    let is_own = |origin: &str| {
+        let hosts = origin.split_once("://").zip(header(headers, HOST));
+        hosts.is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host))
+    };
+    is_own_site && header(headers, ORIGIN).is_none_or(is_own)
 }
 
 /// `origin`: the result of [`BrowserRules::listed_origin`].

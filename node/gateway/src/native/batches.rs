@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base64::Engine as _;
@@ -18,11 +17,11 @@ use kv_client::{Batch, Client, Error, Expect, Revision};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::json::{ListItem, Nested, ObjectList, WholeNumber};
+use super::json::{ListItem, Nested, ObjectList, WholeNumber, require_json};
 use crate::body::RequestBody;
 use crate::body::group_check::GroupCheck;
 use crate::reply::{HttpError, json, shortened, written};
-use crate::request::{condition, header, ttl};
+use crate::request::{condition, ttl};
 
 /// Maximum length of a batch as JSON.
 const BATCH_BYTES_MAX: u32 = 16 << 20;
@@ -81,14 +80,7 @@ pub(super) async fn commit(
     groups: &GroupCheck,
     host: &dyn GatewayHost,
 ) -> Result<Response, HttpError> {
-    // A form of another site cannot send this type.
-    let content_type = header(headers, CONTENT_TYPE).and_then(|text| text.split(';').next());
-    if !content_type.is_some_and(|text| text.trim().eq_ignore_ascii_case("application/json")) {
-        return Err(HttpError::new(
-            StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "a batch needs `Content-Type: application/json`",
-        ));
-    }
+    require_json(headers, "a batch")?;
     if condition(headers)?.is_some() {
         return Err(HttpError::invalid("the conditions of a batch belong into its \"checks\""));
     }

@@ -6,12 +6,25 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 use kv_api::limits::BATCH_OPS_MAX;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::reply::shortened;
+use crate::reply::{HttpError, shortened};
+use crate::request::header;
+
+/// Refuses a body of another type. A form of another site cannot send this one. `subject`: the request, for the error.
+pub(super) fn require_json(headers: &HeaderMap, subject: &str) -> Result<(), HttpError> {
+    let content_type = header(headers, CONTENT_TYPE).and_then(|text| text.split(';').next());
+    if !content_type.is_some_and(|text| text.trim().eq_ignore_ascii_case("application/json")) {
+        let why = format!("{subject} needs `Content-Type: application/json`");
+        return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+    }
+    Ok(())
+}
 
 /// An object or a list.
 pub(super) struct Nested<T>(pub T);

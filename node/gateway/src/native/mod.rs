@@ -4,6 +4,7 @@ mod batches;
 mod data_browser;
 mod json;
 mod lists;
+mod manage;
 mod public;
 mod questions;
 mod sender;
@@ -20,6 +21,7 @@ use kv_client::{Client, Ttl};
 
 pub(crate) use self::data_browser::DataBrowser;
 pub(crate) use self::lists::has_events;
+use self::manage::Manager;
 use self::questions::Asker;
 pub(crate) use self::sender::Sender;
 use crate::body::RequestBody;
@@ -77,7 +79,11 @@ impl<'c> NativeApi<'c> {
         // A stranger must not take memory from users. A short put needs no permit, and its write checks the token.
         let takes_memory = match action {
             Action::Put { .. } => body.length.is_none_or(|length| length > SMALL_BYTES.into()),
-            Action::Batch | Action::List(_) | Action::ListVersions(_) | Action::Ask(_) => true,
+            Action::Batch
+            | Action::List(_)
+            | Action::ListVersions(_)
+            | Action::Ask(_)
+            | Action::Manage(_) => true,
             _ => false,
         };
         if takes_memory && (token.is_some() || host.requires_tokens()) {
@@ -116,6 +122,11 @@ impl<'c> NativeApi<'c> {
                 lists::watch(&client, key, after, headers, self.slot.end_token().clone()).await
             }
             Action::Batch => batches::commit(&client, headers, body, groups, &**host).await,
+            Action::Manage(call) => {
+                let memory = AnswerMemory::new(self.replies.clone());
+                let manager = Manager { gateway: self.gateway, client: &client, sender, headers, memory };
+                Box::pin(manager.answer(call, &key, body)).await
+            }
             Action::Ask(question) => {
                 let asker = Asker { client: &client, sender, headers, s3: &self.gateway.s3 };
                 let memory = AnswerMemory::new(self.replies.clone());

@@ -6,15 +6,17 @@ use axum::http::header::HOST;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_api::buckets::{PublicGrant, PublicPolicy, SIZES_MAX, check_name, split_key};
+use kv_api::buckets::{SIZES_MAX, check_name, prefix_of, split_key};
 use kv_api::overview::{KeyGroup, ROWS_MAX};
 use kv_api::presign::{PresignError, Presigner};
 use kv_api::users::OwnUser;
-use kv_client::{Browse, BucketCalls, BucketStatus, Client, KeyDetails, RuleExpiry, own_user};
+use kv_client::{Browse, BucketCalls, Client, KeyDetails, RuleExpiry, own_user};
 use serde_json::{Map, Value, json};
 
 use super::Sender;
+use super::manage::settings_of;
 use super::public::PublicKeys;
 use crate::connection::answer_memory::AnswerMemory;
 use crate::reply::{HttpError, item, json_body, named, no_such_key};
@@ -109,7 +111,9 @@ impl Asker<'_> {
             split => split.map(|(name, _)| name),
         };
         let buckets = BucketCalls::new(self.client).list(name).await?;
-        Ok(json!({ "buckets": Value::from_iter(buckets.iter().map(settings_of)) }))
+        Ok(
+            json!({ "buckets": Value::from_iter(buckets.iter().map(|bucket| settings_of(bucket, self.sender))) }),
+        )
     }
 
     /// Returns the sizes of the first buckets whose names begin with `prefix`, or of one that is named with its slash.
@@ -125,7 +129,12 @@ impl Asker<'_> {
         let names = folders.iter().filter_map(|folder| Some(split_key(folder)?.0));
         let names = Vec::from_iter(names.filter(|name| check_name(name).is_ok()));
         let sizes = BucketCalls::new(self.client).sizes(&names).await?;
-        let buckets = names.iter().zip(sizes).map(|(name, size)| json!({ "name": name, "size": size }));
+        // The key that marks a bucket is no object.
+        let markers = try_join_all(names.iter().map(|name| self.client.exists(prefix_of(name)))).await?;
+        let buckets = names.iter().zip(sizes).zip(markers).map(|((name, size), is_marked)| {
+            let objects = size.map(|size| size.keys.saturating_sub(is_marked.into()));
+            json!({ "name": name, "size": size, "objects": objects })
+        });
         Ok(json!({ "buckets": Value::from_iter(buckets) }))
     }
 
@@ -144,30 +153,6 @@ impl Asker<'_> {
         self.client.stored_info(key).await?.ok_or_else(no_such_key)?;
         Ok(json!({ "path": path, "expires_at": now + lifetime.as_secs() }))
     }
-}
-
-fn settings_of(BucketStatus { name, settings, .. }: &BucketStatus) -> Value {
-    let mut public_reads = Vec::new();
-    let mut public_lists = Vec::new();
-    for grant in settings.policy.iter().flat_map(PublicPolicy::grants) {
-        match grant {
-            PublicGrant::Read(names) => public_reads.push(names.to_string()),
-            PublicGrant::List(prefixes) => public_lists.push(prefixes.to_string()),
-            PublicGrant::Locate => {}
-        }
-    }
-    json!({
-        "name": name,
-        "public_reads": public_reads,
-        "public_lists": public_lists,
-        "origins": Value::from_iter(settings.cors.iter().flat_map(|rule| rule.origins.clone())),
-        "lifecycle": Value::from_iter(settings.lifecycle.iter().map(ToString::to_string)),
-        "paused": settings.is_paused,
-        "quota_bytes": settings.quota_bytes,
-        "versioning": settings.versioning.map(|it| if it.is_suspended { "suspended" } else { "enabled" }),
-        "object_lock": settings.versioning.is_some_and(|it| it.has_locks),
-        "default_retention": settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
-    })
 }
 
 impl From<PresignError> for HttpError {

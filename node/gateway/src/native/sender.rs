@@ -61,6 +61,8 @@ impl<'a> Sender<'a> {
             Action::List(page) => {
                 page.delimiter.as_ref().is_some_and(|delimiter| name.is_some() || delimiter == "/")
             }
+            // Their handler refuses quotas and users.
+            Action::Manage(_) => true,
             Action::RestoreVersion(_) => is_writable,
             Action::Put { ttl: None, attributes } => {
                 // `CreateBucket` writes this marker.

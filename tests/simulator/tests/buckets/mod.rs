@@ -4,6 +4,7 @@ mod forms;
 mod groups;
 mod lifecycle;
 mod lifecycle_turns;
+mod manage;
 mod minio;
 mod notifications;
 mod public;

@@ -224,7 +224,8 @@ fn sizes_are_shown_over_http_to_those_who_may_read_the_bucket() {
             .await
             .unwrap();
         let sizes = async |path: &str| node.http(1).send(&format!("GET {path}?sizes"), &[], "").await;
-        let shop = r#"{"name":"shop","size":{"keys":2,"old_bytes":0,"old_versions":0,"value_bytes":3}}"#;
+        let shop =
+            r#"{"name":"shop","objects":1,"size":{"keys":2,"old_bytes":0,"old_versions":0,"value_bytes":3}}"#;
         let parsed = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
         let all = parsed(sizes("/").await.ok().text());
         assert_eq!(

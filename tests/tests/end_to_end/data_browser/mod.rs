@@ -1,6 +1,7 @@
 //! The data browser in Chromium, and the commands of `kvadmin` that do the same.
 
 mod access_keys;
+mod management;
 mod objects;
 mod past;
 mod rights;
@@ -66,7 +67,7 @@ impl Visit {
         let has_label =
             format!("(it.ariaLabel ?? it.labels[0]?.textContent)?.trim().startsWith({})", json!(label));
         let found = format!(
-            "[...document.querySelectorAll('input')].findLast(it => it.checkVisibility() && {has_label})"
+            "[...document.querySelectorAll('input, select, textarea')].findLast(it => it.checkVisibility() && {has_label})"
         );
         self.browser.wait_until(&format!("({found}.focus(), document.activeElement === {found})"));
     }

@@ -17,7 +17,7 @@ async fn person_uploads_previews_shares_and_deletes() {
     visit.browser.wait_until("document.querySelector('.error').textContent.includes('token')");
     visit.browser.check_screens("sign-in");
     visit.sign_in(&visit.ann.clone());
-    visit.browser.wait_for("public: img/* · quota 100 GiB");
+    visit.browser.wait_for("Anyone can read files in img/ · Quota of 100 GiB");
     visit.browser.wait_for("logs/2026-…");
     assert_eq!(visit.browser.value_of("document.body.innerText.includes('private')"), false);
     visit.choose("shop/");
@@ -142,7 +142,7 @@ async fn names_and_contents_stay_text() {
         .await
         .unwrap();
     visit.sign_in(&visit.admin.clone());
-    visit.browser.wait_for("250 keys");
+    visit.browser.wait_for("250 objects");
     visit.browser.check_screens("buckets");
     visit.choose("odd/");
     visit.choose("../");

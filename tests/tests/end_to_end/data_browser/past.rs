@@ -18,7 +18,7 @@ async fn person_finds_downloads_and_restores_a_deleted_file() {
     ];
     let Some(mut visit) = Visit::begin(&prepare) else { return };
     visit.sign_in(&visit.ann.clone());
-    visit.browser.wait_for("versioning enabled");
+    visit.browser.wait_for("Keeps old versions");
     for text in ["shop/", "Deleted files", "docs/"] {
         visit.choose(text);
     }

@@ -21,16 +21,18 @@ export const NO_ANSWER = "The node does not answer. Check that it runs, and try 
 
 /** A refusal of the node, or its silence: then the status is 0. */
 export class ApiError extends Error {
-  /** @param {number} status @param {string} message */
-  constructor(status, message) {
+  /** @param {number} status @param {string} message @param {object} [question] The node wants it confirmed. */
+  constructor(status, message, question) {
     super(message);
     this.status = status;
+    this.question = question;
   }
 
   /** @param {number} status @param {string} body */
   static ofAnswer(status, body) {
     try {
-      return new ApiError(status, String(JSON.parse(body).error));
+      const { error, question } = JSON.parse(body);
+      return new ApiError(status, String(error), question);
     } catch {
       return new ApiError(status, `The request has failed with status ${status}.`);
     }

@@ -3,27 +3,13 @@
 import { getJson, pathOf } from "./api.js";
 import { count, element, fill, size } from "./dom.js";
 import { keyOf, keyOfText } from "./keys.js";
+import { summaryOf } from "./words.js";
 
 /**
  * @typedef {import("./api.js").Usage} Usage
  * @typedef {{ keys: number, value_bytes: number }} Size
- * @typedef {{ name: string, public_reads: string[], public_lists: string[], origins: string[], lifecycle: string[],
- *   paused: boolean, quota_bytes: number | null, versioning?: "enabled" | "suspended" | null, object_lock?: boolean }} Settings
+ * @typedef {import("./words.js").Settings} Settings
  */
-
-/** @param {Settings} settings */
-const inWords = ({ public_reads, public_lists, origins, lifecycle, paused, quota_bytes, versioning, object_lock }) =>
-  [
-    public_reads.length > 0 && `public: ${public_reads.join(", ")}`,
-    public_lists.length > 0 && `public lists: ${public_lists.join(", ")}`,
-    quota_bytes !== null && `quota ${size(quota_bytes)}`,
-    versioning && `versioning ${versioning}`,
-    object_lock && "object lock",
-    origins.length > 0 && `CORS: ${origins.join(", ")}`,
-    ...lifecycle.map(rule => (paused ? `${rule} (paused)` : rule)),
-  ]
-    .filter(Boolean)
-    .join(" · ");
 
 /** Pause before the page asks again for the size of a bucket that is being counted, in milliseconds. */
 const COUNTING_MS = 2000;
@@ -33,9 +19,9 @@ const COUNTING_MS = 2000;
  * @param {string} prefix @param {AbortSignal} signal
  */
 async function sizesOf(prefix, signal) {
-  /** @type {{ buckets: { name: string, size: Size | null }[] }} */
+  /** @type {{ buckets: { name: string, size: Size | null, objects: number }[] }} */
   const { buckets } = await getJson(pathOf(prefix, "sizes"), signal);
-  return new Map(buckets.map(bucket => [keyOfText(`${bucket.name}/`), bucket.size]));
+  return new Map(buckets.map(({ name, size, objects }) => [keyOfText(`${name}/`), size && { ...size, keys: objects }]));
 }
 
 /**
@@ -75,7 +61,7 @@ export function describeBuckets({ user, signal }) {
         sum = await sizeOf(name, signal);
       }
       fill(bytes, size(sum.value_bytes));
-      fill(keys, count(sum.keys, "key"));
+      fill(keys, count(sum.keys, "object"));
     } catch {
       fill(bytes, "not counted");
     }
@@ -83,7 +69,7 @@ export function describeBuckets({ user, signal }) {
   return (/** @type {string} */ name, /** @type {HTMLTableRowElement} */ row) => {
     settings.then(known => {
       const bucket = known.get(name);
-      if (bucket) row.cells[0].append(element("small", {}, inWords(bucket)));
+      if (bucket) row.cells[0].append(element("small", {}, summaryOf(bucket)));
     });
     showSize(name, row);
   };

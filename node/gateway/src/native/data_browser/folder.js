@@ -1,10 +1,11 @@
 // The view of a folder: its entries page by page, a search by prefix, and what changes the folder.
 
 import { getJson, hasStatus, pathOf, request } from "./api.js";
+import { askForBucket } from "./bucket-forms.js";
 import { describeBuckets, versioningOf } from "./buckets.js";
 import { askToDeleteFolder, askToDeleteSelected } from "./deletes.js";
 import { bar, button, date, element, errorBox, fill, heading, headingIn, openDialog, size, whileBusy } from "./dom.js";
-import { deletedLink, folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, shown } from "./keys.js";
+import { deletedLink, folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, settingsLink, shown } from "./keys.js";
 import { Selection } from "./selection.js";
 import { downloadCommand } from "./value.js";
 import { pastButton } from "./versions.js";
@@ -35,7 +36,7 @@ class Listing {
   }
 
   get elements() {
-    const names = [this.#selection?.head("Name") ?? "Name", "Size", this.#folder ? "Written" : "Keys"].map(name => element("th", { scope: "col" }, name));
+    const names = [this.#selection?.head("Name") ?? "Name", "Size", this.#folder ? "Written" : "Objects"].map(name => element("th", { scope: "col" }, name));
     return [element("table", {}, element("thead", {}, element("tr", {}, ...names)), this.#rows), this.#end];
   }
 
@@ -111,8 +112,10 @@ class Listing {
 }
 
 /** @param {import("./api.js").User} user @param {string} key */
-export const mayWrite = ({ role, prefixes }, key) =>
-  role !== "read" && (prefixes.length === 0 || prefixes.some(own => key.startsWith(keyOf(own))));
+const mayRead = ({ prefixes }, key) => prefixes.length === 0 || prefixes.some(own => key.startsWith(keyOf(own)));
+
+/** @param {import("./api.js").User} user @param {string} key */
+export const mayWrite = (user, key) => user.role !== "read" && mayRead(user, key);
 
 /** @param {View} view @param {string} prefix A folder, and perhaps the start of the names in it. */
 export async function showFolder(view, prefix) {
@@ -129,7 +132,8 @@ export async function showFolder(view, prefix) {
   const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
   const tools = mayWrite(view.user, folder) ? toolsOf(view, folder, versioning) : [];
   const deleted = versioning && button("Deleted files", () => (location.hash = deletedLink(folder)));
-  const all = bar(searchField(view, prefix, listing), ...tools, deleted, versioning && pastButton(folder));
+  const settings = folder && !parentOf(folder) && mayRead(view.user, folder) && button("Settings", () => (location.hash = settingsLink(folder)));
+  const all = bar(searchField(view, prefix, listing), ...tools, deleted, versioning && pastButton(folder), settings);
   fill(view.area, ...top, selection?.tools(all) ?? all, status, ...listing.elements);
   if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
 }
@@ -154,7 +158,7 @@ function searchField({ signal }, prefix, listing) {
 }
 
 /** @param {View} view @param {string} folder @param {string | null} versioning */
-function toolsOf({ uploads }, folder, versioning) {
+function toolsOf({ uploads, user }, folder, versioning) {
   /** @param {string} text @param {boolean} webkitdirectory */
   const picker = (text, webkitdirectory) => {
     const input = element("input", { type: "file", multiple: true, webkitdirectory, hidden: true });
@@ -167,7 +171,7 @@ function toolsOf({ uploads }, folder, versioning) {
   return [
     ...picker("Upload files", false),
     ...picker("Upload folder", true),
-    button(folder ? "New folder" : "New bucket", () => askForName(folder), folder ? "" : "primary"),
+    folder ? button("New folder", () => askForName(folder)) : button("New bucket", () => askForBucket(user), "primary"),
     folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder, versioning), "danger"),
   ];
 }
@@ -175,10 +179,10 @@ function toolsOf({ uploads }, folder, versioning) {
 /** @param {string} parent */
 function askForName(parent) {
   const name = element("input", { ariaLabel: "Name", required: true, autocapitalize: "none" });
-  const rule = parent ? "The name must have no slash." : "3 to 63 lower-case letters, digits, dots and hyphens, as S3 needs.";
-  Object.assign(name, { pattern: parent ? "[^\\/]+" : "[a-z0-9][a-z0-9.\\-]{1,61}[a-z0-9]", title: rule });
+  const rule = "The name must have no slash.";
+  Object.assign(name, { pattern: "[^\\/]+", title: rule });
   openDialog({
-    title: parent ? "New folder" : "New bucket",
+    title: "New folder",
     content: [bar(name), element("p", { className: "soft" }, rule)],
     submit: "Create",
     async action(signal) {

@@ -58,3 +58,6 @@ export const pastLink = (time, folder) => `#past=${time}/${encoded(folder)}`;
 
 /** @param {string} folder */
 export const deletedLink = folder => `#deleted=${encoded(folder)}`;
+
+/** @param {string} bucket With its slash. */
+export const settingsLink = bucket => `#settings=${encoded(bucket)}`;

@@ -6,8 +6,10 @@ import { showFolder } from "./folder.js";
 import { decoded } from "./keys.js";
 import { showObject } from "./object.js";
 import { showPast } from "./past.js";
+import { showSettings } from "./settings.js";
 import { showSignIn } from "./sign-in.js";
 import { UploadQueue } from "./uploads.js";
+import { showUsers } from "./users.js";
 import { showDeleted } from "./versions.js";
 
 /**
@@ -22,11 +24,14 @@ const VIEWS = new Map([
   ["key", showObject],
   ["deleted", showDeleted],
   ["past", showPast],
+  ["settings", showSettings],
+  ["users", showUsers],
 ]);
 
 /** Links in the header. The first one is current unless the fragment is that of another. @type {{ text: string, href: string, isFor: (user: User) => boolean }[]} */
 const SECTIONS = [
   { text: "Buckets", href: "#", isFor: () => true },
+  { text: "Users", href: "#users", isFor: () => true },
 ];
 
 const area = byId("view");

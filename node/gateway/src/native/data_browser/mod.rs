@@ -21,11 +21,13 @@ macro_rules! files {
 
 const SCRIPTS: &[(&str, &str)] = files![
     "api.js",
+    "bucket-forms.js",
     "buckets.js",
     "bulk.js",
     "deletes.js",
     "dom.js",
     "folder.js",
+    "forms.js",
     "keys.js",
     "main.js",
     "object.js",
@@ -33,12 +35,15 @@ const SCRIPTS: &[(&str, &str)] = files![
     "preview.js",
     "restores.js",
     "selection.js",
+    "settings.js",
     "sha256.js",
     "sign-in.js",
     "signing.js",
     "uploads.js",
+    "users.js",
     "value.js",
     "versions.js",
+    "words.js",
 ];
 
 /// The setting `web.browser`.

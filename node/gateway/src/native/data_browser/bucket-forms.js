@@ -1,0 +1,204 @@
+// Dialogs that create a bucket, and that change its settings. The node checks each change, and asks before one that deletes.
+
+import { hasStatus, pathOf } from "./api.js";
+import { bar, count, element, errorBox, field, fill, openDialog, refresh, size } from "./dom.js";
+import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf } from "./forms.js";
+import { keyOfText, listLink } from "./keys.js";
+import { filesWith, listInWords, readInWords, ruleInWords, selectsAll } from "./words.js";
+
+/**
+ * @typedef {import("./dom.js").Child} Child
+ * @typedef {import("./forms.js").Step} Step
+ * @typedef {{ bucket: import("./words.js").Settings, basis: string, retention: { mode: string, days: number } | null,
+ *   retention_max_seconds: number | null }} Shown The settings that the person sees.
+ * @typedef {{ content: Child[], change: () => object }} Fields
+ * @typedef {{ count: number, bytes: number, read: number, complete: boolean }} Due
+ * @typedef {{ due_objects?: Due, due_versions?: Due, ended_reads?: string[], ended_lists?: string[],
+ *   ended_rules?: import("./words.js").Rule[], rewrites_policy?: boolean }} Question
+ */
+
+const DAY_SECONDS = 86_400;
+const USUAL_DAYS = 30;
+const UNITS = ["MiB", "GiB", "TiB"];
+
+/** @param {(files: string) => string} outlook Says what will happen to the chosen files. */
+function prefixFields(outlook) {
+  const scope = choice({ folder: "One folder", all: "The whole bucket" }, "folder");
+  const folder = element("input", { required: true, autocapitalize: "none", placeholder: "images/" });
+  const prefix = () => (scope.value === "all" ? "" : folder.value);
+  const status = element("p", { role: "status" });
+  scope.oninput = folder.oninput = () => fill(status, (scope.value === "all" || folder.value) && outlook(filesWith(prefix())));
+  const named = shownIf(scope, () => scope.value === "folder", field("Folder", folder, "Without the name of the bucket, and with a slash at its end."));
+  return { prefix, content: [field("Files", scope), named], status };
+}
+
+/** @returns {Fields} */
+export function publicFields() {
+  const { prefix, content, status } = prefixFields(files => `Anyone will be able to read ${files}, without a key.`);
+  const listable = checkbox("Also let anyone list them", false, "Otherwise a reader must know the name of a file.");
+  return { content: [...content, listable.label, status], change: () => ({ public: prefix(), listable: listable.input.checked }) };
+}
+
+/** @returns {Fields} */
+export function expiryFields() {
+  const { prefix, content, status } = prefixFields(files => `The node will delete ${files}, old and new ones, once they have this age.`);
+  const days = daysInput(USUAL_DAYS);
+  return {
+    content: [...content, field("Days after the last write", days), status],
+    change: () => ({ expire: prefix(), days: days.valueAsNumber }),
+  };
+}
+
+/** @param {Shown | null} shown */
+export function versionFields(shown) {
+  const { versioning = null, object_lock = false, rules = [] } = shown?.bucket ?? {};
+  const present = rules.find(rule => rule.enabled && rule.noncurrent_days !== null && selectsAll(rule));
+  const kept = { days: "Keep them for some days", forever: "Keep them forever" };
+  const off = versioning ? "Keep no further ones" : "Keep none";
+  const time = choice(object_lock ? kept : { off, ...kept }, versioning !== "enabled" ? "off" : present ? "days" : "forever");
+  const days = daysInput(present?.noncurrent_days || USUAL_DAYS);
+  const suspension = "Existing versions stay. A put or a delete then destroys the value, unless it was written while versions were kept.";
+  return {
+    time,
+    content: [
+      field("Old versions", time, "They let you restore overwritten and deleted files."),
+      shownIf(time, () => time.value === "days", field("Days to keep them", days)),
+      shownIf(time, () => time.value === "off" && versioning === "enabled", prose(suspension, "warning")),
+    ],
+    change: () => ({ keep_versions: time.value === "days" ? days.valueAsNumber : time.value }),
+  };
+}
+
+/** Sends only what the person has changed: a retention may be in years, and a limit in hours. @param {Shown | null} shown @param {boolean} isAdmin */
+export function lockFields(shown, isAdmin) {
+  const { retention = null, retention_max_seconds: seconds = null } = shown ?? {};
+  const modes = { none: "None", governance: "Governance: an administrator can lift it", compliance: "Compliance: nobody can lift it" };
+  const mode = choice(modes, retention?.mode ?? "none");
+  const days = daysInput(retention?.days ?? USUAL_DAYS);
+  const limit = daysInput(seconds && Math.ceil(seconds / DAY_SECONDS), false);
+  const formerLimit = limit.value;
+  const newRetention = () => {
+    if (mode.value === "none") return { no_default_retention: true };
+    const isSame = mode.value === retention?.mode && days.valueAsNumber === retention.days;
+    return isSame ? {} : { default_retention: { mode: mode.value, days: days.valueAsNumber } };
+  };
+  const newLimit = () => (limit.value ? { retention_max_days: limit.valueAsNumber } : { no_retention_max: true });
+  return {
+    content: [
+      !shown?.bucket.object_lock && prose("Afterwards, neither object lock nor versions can be turned off.", "warning"),
+      field("Lock of each new version", mode),
+      shownIf(mode, () => mode.value !== "none", field("Days of this lock", days)),
+      isAdmin && field("Longest lock, in days", limit, "Only administrators may exceed it. Without it, each writer can lock a version for ever."),
+    ],
+    change: () => ({ object_lock: true, ...newRetention(), ...(limit.value === formerLimit ? {} : newLimit()) }),
+  };
+}
+
+/** @param {number | null} bytes @returns {Fields} */
+export function quotaFields(bytes) {
+  const bytesOf = (/** @type {string} */ unit) => 1024 ** (2 + UNITS.indexOf(unit));
+  const former = bytes === null ? "GiB" : (UNITS.findLast(unit => bytes >= bytesOf(unit)) ?? "MiB");
+  const value = bytes === null ? "" : String(bytes / bytesOf(former));
+  const amount = element("input", { type: "number", min: "0", max: "1000000", step: "any", placeholder: "None", value });
+  const unit = choice(Object.fromEntries(UNITS.map(name => [name, name])), former);
+  const fields = bar(field("Quota", amount), field("Unit", unit));
+  fields.classList.add("pair");
+  return {
+    content: [fields, prose("Uploads are refused once files, old versions and unfinished uploads have this size.", "soft")],
+    change: () => (amount.value ? { quota_bytes: Math.round(amount.valueAsNumber * bytesOf(unit.value)) } : { no_quota: true }),
+  };
+}
+
+/** @param {import("./api.js").User} user */
+export function askForBucket(user) {
+  const isAdmin = user.role === "admin";
+  const rule = "3 to 63 lower-case letters, digits, dots and hyphens, as S3 needs.";
+  const name = element("input", { required: true, autocapitalize: "none", pattern: "[a-z0-9][a-z0-9.\\-]{1,61}[a-z0-9]", title: rule });
+  const versions = versionFields(null);
+  const locks = checkbox("Object lock", false, "Protects versions from deletion for a set time.");
+  const lock = lockFields(null, isAdmin);
+  const quota = quotaFields(null);
+  const hasVersions = () => versions.time.value !== "off";
+  openStep({
+    title: "New bucket",
+    content: [
+      field("Name", name, rule),
+      ...versions.content,
+      shownIf(versions.time, hasVersions, locks.label, shownIf(locks.input, () => locks.input.checked, ...lock.content)),
+      ...(isAdmin ? quota.content : [prose("A quota needs the token of an administrator: see the bucket's settings.", "soft")]),
+    ],
+    submit: "Create",
+    async action(signal) {
+      const folder = keyOfText(`${name.value}/`);
+      const limits = /** @type {{ quota_bytes?: number }} */ (quota.change());
+      const settings = { ...(hasVersions() && versions.change()), ...(hasVersions() && locks.input.checked && lock.change()) };
+      const { warnings } = await post(pathOf(folder, "create-bucket"), { ...settings, quota_bytes: limits.quota_bytes }, signal);
+      return afterWarnings(warnings, () => (location.hash = listLink(folder)));
+    },
+  });
+}
+
+/** @param {Due} due @param {string} noun @param {string} fate */
+function dueInWords({ count: number, bytes, read, complete }, noun, fate) {
+  const found = `${count(number, noun)} with ${size(bytes)}`;
+  if (complete) return `${found} ${number === 1 ? "is" : "are"} due now, and will be ${fate}.`;
+  return (
+    `The preview has ended after ${count(read, "key")}. Of these, ${found} will be ${fate} now, and there may be many more. ` +
+    "`kvadmin bucket set` counts them all."
+  );
+}
+
+/** @param {Shown} shown @param {Question} question @returns {Child[]} */
+function questionInWords({ bucket }, { due_objects, due_versions, ended_reads = [], ended_lists = [], ended_rules = [], rewrites_policy }) {
+  const list = (/** @type {string} */ title, /** @type {string[]} */ lines) =>
+    lines.length ? [element("p", {}, title), element("ul", {}, ...lines.map(line => element("li", {}, line)))] : [];
+  const fate = bucket.versioning === "enabled" ? "deleted (the bucket keeps old versions)" : "deleted permanently";
+  return [
+    due_objects && prose(dueInWords(due_objects, "file", fate), "warning"),
+    due_versions && prose(dueInWords(due_versions, "old version", "removed permanently"), "warning"),
+    ...list("This public access ends:", [...ended_reads.map(readInWords), ...ended_lists.map(listInWords)]),
+    ...list("These rules change or end:", ended_rules.map(rule => `${ruleInWords(rule)} (${rule.id})`)),
+    rewrites_policy && prose("An S3 client has set this bucket's policy. All other access stays, but the text of the policy is written anew."),
+    (rewrites_policy || ended_rules.length > 0) && prose("If a tool such as Terraform manages this bucket, its next run may undo the change.", "soft"),
+  ];
+}
+
+/**
+ * Sends a change, which holds only for the settings that the person has seen. Returns the next step.
+ * @param {Shown} shown @param {object} change @param {AbortSignal} signal @returns {Promise<Step>}
+ */
+async function send(shown, change, signal) {
+  const path = pathOf(keyOfText(`${shown.bucket.name}/`), "set-bucket");
+  const answer = await post(path, { ...change, basis: shown.basis }, signal).catch(error => {
+    if (!hasStatus(error, 412)) throw error;
+  });
+  if (!answer) {
+    const why = "Someone else has changed the settings of this bucket meanwhile. Look at them, and try again.";
+    return () => openDialog({ title: "Nothing was changed", content: [prose(why)] }).addEventListener("abort", refresh);
+  }
+  /** @type {Question | undefined} */
+  const question = answer.question;
+  if (!question) return afterWarnings(answer.warnings, refresh);
+  const isDanger = Boolean(question.due_objects ?? question.due_versions);
+  return () =>
+    openStep({
+      title: isDanger ? "Delete what is due?" : "Change these settings?",
+      content: questionInWords(shown, question),
+      submit: isDanger ? "Save and delete" : "Confirm",
+      isDanger,
+      action: closed => send(shown, { ...change, yes: true }, closed),
+    });
+}
+
+/** @param {Shown} shown @param {string} title @param {Fields} fields */
+export const askForChange = (shown, title, { content, change }, submit = "Save") =>
+  openStep({ title, content, submit, action: signal => send(shown, change(), signal) });
+
+/** Sends a change that needs no form. @param {Shown} shown @param {object} change @param {AbortSignal} signal */
+export async function changeNow(shown, change, signal) {
+  try {
+    (await send(shown, change, signal))();
+  } catch (error) {
+    if (!signal.aborted) openDialog({ title: "The change has failed", content: [errorBox(error)] });
+  }
+}

@@ -1,0 +1,184 @@
+// The view of users. The page makes each new token, and shows it once: the node returns none.
+
+import { getJson, hasStatus, setCredential } from "./api.js";
+import { bar, button, copyField, element, field, fill, heading, openDialog, refresh } from "./dom.js";
+import { afterWarnings, checkbox, choice, openStep, post, prose, shownIf, tokenAdvice, warningBoxes } from "./forms.js";
+import { keyOf, keyOfText, shown } from "./keys.js";
+
+/**
+ * @typedef {import("./forms.js").Step} Step
+ * @typedef {{ role: string, prefixes: import("./keys.js").Named[], bypass_governance: boolean, objects_only: boolean }} Rights
+ * @typedef {Rights & { name: string }} Listed
+ */
+
+/** @type {Record<string, string>} */
+const ROLES = { read: "Reads", write: "Reads and writes", admin: "Administers" };
+
+const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Array(32)), byte => byte.toString(16).padStart(2, "0")).join("")}`;
+
+/** Returns true if the node may have made a change, although its request has failed. @param {unknown} error */
+const mayHaveHappened = error => [0, 502, 504].some(status => hasStatus(error, status));
+
+/** @param {Rights} rights */
+const prefixesOf = ({ prefixes }) => prefixes.map(prefix => shown(keyOf(prefix)));
+
+/** Reverses `shown`. @param {string} text */
+const typedKey = text => keyOfText(text).replace(/\\(?:\\|x([\da-f]{2}))/gi, (_, digits) => (digits ? String.fromCharCode(parseInt(digits, 16)) : "\\"));
+
+/** @param {Rights} rights */
+const inWords = rights =>
+  [
+    `${ROLES[rights.role]} ${prefixesOf(rights).join(", ") || "all keys"}`,
+    rights.objects_only && "objects-only",
+    rights.bypass_governance && "bypasses governance",
+  ]
+    .filter(Boolean)
+    .join(" · ");
+
+/** @param {Rights} former @param {boolean} isLimited True to begin with a list of prefixes. */
+function rightsFields(former, isLimited) {
+  const role = choice({ read: "Read", write: "Read and write", admin: "Administrator" }, former.role);
+  const scope = choice({ some: "Some buckets or folders", all: "All keys" }, isLimited ? "some" : "all");
+  const lines = element("textarea", { required: true, rows: 2, autocapitalize: "none", spellcheck: false, placeholder: "photos/" });
+  lines.value = prefixesOf(former).join("\n");
+  const limits = { usual: "May remove versions and change buckets", objects_only: "Objects-only: may do neither", bypass: "May also bypass governance locks" };
+  const limit = choice(limits, former.objects_only ? "objects_only" : former.bypass_governance ? "bypass" : "usual");
+  const hint = "One on each line, with a slash at its end.";
+  const content = [
+    field("Role", role),
+    field("Access to", scope),
+    shownIf(scope, () => scope.value === "some", field("Buckets or folders", lines, hint)),
+    shownIf(role, () => role.value === "write", field("Versions and settings", limit, "Objects-only suits applications: a stolen token destroys no version.")),
+  ];
+  /** @returns {Rights} */
+  const rights = () => {
+    const prefixes = scope.value === "all" ? [] : lines.value.split("\n").filter(line => line.trim());
+    // No prefix would mean all keys.
+    if (scope.value === "some" && prefixes.length === 0) throw new Error("Name a bucket or a folder.");
+    const has = (/** @type {string} */ value) => role.value !== "admin" && limit.value === value;
+    const named = prefixes.map(line => ({ key_base64: btoa(typedKey(line)) }));
+    return { role: role.value, prefixes: named, objects_only: has("objects_only"), bypass_governance: has("bypass") };
+  };
+  return { role, content, rights };
+}
+
+/** @param {string} name @param {string} token @param {{ s3: boolean, warnings: string[] }} answer @returns {Step} */
+const showingToken = (name, token, { s3, warnings }) => () => {
+  const content = [
+    s3 && copyField("Access key", name),
+    copyField(s3 ? "Secret key and token" : "Token", token),
+    prose("Store it now, in a place that only its user can read. It is not shown again."),
+    s3 && prose("The cluster and its backups store this token: protect their files.", "soft"),
+    ...warningBoxes(warnings),
+  ];
+  openDialog({ title: `Token of ${name}`, content }).addEventListener("abort", refresh);
+};
+
+/** @param {import("./api.js").User} own */
+function askToAdd(own) {
+  const rule = "Up to 64 letters, digits, and characters of . _ - @";
+  const name = element("input", { required: true, autocapitalize: "none", pattern: "[\\w.@\\-]{1,64}", title: rule });
+  const { role, content, rights } = rightsFields({ role: "write", prefixes: own.prefixes, objects_only: false, bypass_governance: false }, true);
+  const s3 = checkbox("Allow S3 clients", true, "The name is then the access key, and the token is the secret key.");
+  openStep({
+    title: "Add a user",
+    content: [field("Name", name, rule), ...content, shownIf(role, () => role.value !== "admin", s3.label)],
+    submit: "Add",
+    async action() {
+      const user = { name: name.value, token: newToken(), s3: s3.input.checked && role.value !== "admin", ...rights() };
+      const answer = await post("/?add-user", user).catch(error => {
+        if (!mayHaveHappened(error)) throw error;
+        return { s3: user.s3, warnings: ["the node has not confirmed the change. This token is valid only if the list shows the user."] };
+      });
+      return showingToken(user.name, user.token, answer);
+    },
+  });
+}
+
+/** Sends a change, and asks first if it concerns the last administrator. @param {string} path @param {object} change @param {string} submit @returns {Promise<Step>} */
+async function send(path, change, submit) {
+  const { question, warnings } = await post(path, change);
+  if (!question) return afterWarnings(warnings, refresh);
+  const content = [prose(`${question.last_administrator}.`, "warning")];
+  return () => openStep({ title: "Do without an administrator?", content, submit, isDanger: true, action: () => send(path, { ...change, yes: true }, submit) });
+}
+
+/** @param {Listed} user */
+function askToChange(user) {
+  const { content, rights } = rightsFields(user, user.prefixes.length > 0);
+  const former = Object.entries(rights()).map(entry => JSON.stringify(entry));
+  openStep({
+    title: `Change ${user.name}`,
+    content: [...content, prose("The token stays. The change also holds on open connections.", "soft")],
+    submit: "Save",
+    async action() {
+      // The other rights stay as they are now, also if someone else has changed them meanwhile.
+      const changed = Object.entries(rights()).filter(entry => !former.includes(JSON.stringify(entry)));
+      return send("/?set-user", { name: user.name, ...Object.fromEntries(changed) }, "Demote");
+    },
+  });
+}
+
+/** @param {string} name @param {boolean} isOwn */
+function askToRotate(name, isOwn) {
+  openStep({
+    title: `Replace the token of ${name}?`,
+    content: [prose("The old token or password stops working at once, and so do the links that were shared with it. Name and rights stay.")],
+    submit: "Replace",
+    isDanger: true,
+    async action() {
+      const token = newToken();
+      try {
+        const answer = await post("/?rotate-user", { name, token });
+        if (isOwn) setCredential({ token });
+        return showingToken(name, token, answer);
+      } catch (error) {
+        if (!mayHaveHappened(error)) throw error;
+        const doubt = "the node has not confirmed the change. Keep the old and the new token, and try which one works.";
+        return showingToken(name, token, { s3: false, warnings: [doubt] });
+      }
+    },
+  });
+}
+
+/** @param {string} name @param {boolean} isOwn */
+function askToRemove(name, isOwn) {
+  openStep({
+    title: `Remove ${name}?`,
+    content: [prose("Its token and its shared links stop working at once. Its files stay."), isOwn && prose("You are signed in as this user.", "warning")],
+    submit: "Remove",
+    isDanger: true,
+    action: () => send("/?remove-user", { name }, "Remove"),
+  });
+}
+
+/** @param {Listed} user @param {import("./api.js").User} own */
+function rowOf(user, own) {
+  const { name } = user;
+  const isOwn = name === own.name;
+  const tool = (/** @type {string} */ text, /** @type {() => void} */ open, className = "") =>
+    Object.assign(button(text, open, className), { ariaLabel: `${text}: ${name}` });
+  const tools = bar(
+    tool("Change", () => askToChange(user)),
+    tool("New token", () => askToRotate(name, isOwn)),
+    tool("Remove", () => askToRemove(name, isOwn), "danger"),
+  );
+  const facts = element("span", {}, element("b", {}, name), isOwn && " (you)", element("small", {}, inWords(user)));
+  // An administrator of some keys can only add users.
+  return element("li", {}, facts, own.prefixes.length === 0 && tools);
+}
+
+/** @param {import("./main.js").View} view */
+export async function showUsers({ area, user, signal }) {
+  if (user.role !== "admin") return fill(area, element("nav"), heading("Users"), ...tokenAdvice("Users"));
+  /** @type {{ users: Listed[] }} */
+  const { users } = await getJson("/?users", signal);
+  fill(
+    area,
+    element("nav"),
+    heading("Users"),
+    user.name === null && prose("This node gives all rights to clients without a token. Add an administrator, and then set `require_tokens = true`.", "warning"),
+    bar(button("Add user", () => askToAdd(user), "primary")),
+    users.length ? element("ul", { className: "users" }, ...users.map(listed => rowOf(listed, user))) : prose("There are no users yet.", "empty"),
+  );
+}

@@ -1,0 +1,115 @@
+//! Creates and changes buckets and users, with the checks and questions of `kvadmin`. The service decides each right.
+
+mod bucket_json;
+mod buckets;
+mod users;
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use kv_client::Client;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+pub(super) use self::bucket_json::settings_of;
+use super::json::{Nested, require_json};
+use super::sender::Sender;
+use crate::Gateway;
+use crate::body::RequestBody;
+use crate::connection::answer_memory::AnswerMemory;
+use crate::reply::{HttpError, json_body};
+use crate::request::{ManageCall, condition};
+use crate::web_rules::is_from_own_site;
+
+/// Maximum length of a body. The longest prefixes that a user can have fit into it as Base64.
+const BODY_BYTES_MAX: u32 = 128 << 10;
+
+/// One request with a [`ManageCall`].
+pub(super) struct Manager<'a> {
+    pub gateway: &'a Gateway,
+    pub client: &'a Client,
+    pub sender: Sender<'a>,
+    pub headers: &'a HeaderMap,
+    pub memory: AnswerMemory,
+}
+
+/// Result of a request that has met no error.
+enum Managed {
+    Done(Value),
+    /// Nothing was changed, because the person must first confirm this.
+    Question(Value),
+}
+
+impl Manager<'_> {
+    /// `key`: the name of the bucket with its slash, if the call has one.
+    pub(super) async fn answer(
+        &self,
+        call: ManageCall,
+        key: &[u8],
+        body: &mut RequestBody,
+    ) -> Result<Response, HttpError> {
+        // `web.origins` opens the keys to a site. A user that it added would outlast that, and a later `require_tokens`.
+        if matches!(self.sender, Sender::Token(None)) && !is_from_own_site(self.headers) {
+            let why = "another web site needs a token for this request, even if it is in web.origins";
+            return Err(HttpError::new(StatusCode::FORBIDDEN, why));
+        }
+        if !call.has_bucket() {
+            self.require_token("users")?;
+        }
+        let managed = match call {
+            ManageCall::Settings => buckets::show(self, key).await?,
+            ManageCall::CreateBucket => buckets::create(self, key, self.read(body).await?).await?,
+            ManageCall::SetBucket => buckets::set(self, key, self.read(body).await?).await?,
+            ManageCall::Users => users::list(self.client).await?,
+            ManageCall::AddUser => users::add(self.client, self.read(body).await?).await?,
+            ManageCall::SetUser => users::set(self.client, self.read(body).await?).await?,
+            ManageCall::RotateUser => users::rotate(self.client, self.read(body).await?).await?,
+            ManageCall::RemoveUser => users::remove(self.client, self.read(body).await?).await?,
+        };
+        let (status, document) = match managed {
+            Managed::Done(document) => (StatusCode::OK, document),
+            Managed::Question(question) => {
+                let error =
+                    "nothing was changed: read the question, and repeat the request with \"yes\": true";
+                (
+                    StatusCode::CONFLICT,
+                    json!({ "error": error, "may_have_happened": false, "question": question }),
+                )
+            }
+        };
+        let text = format!("{document}\n");
+        self.memory.reserve(text.len()).await?;
+        let mut response = json_body(self.memory.finish(text)?.into());
+        *response.status_mut() = status;
+        Ok(response)
+    }
+
+    /// Refuses a signed request for something that S3 does not offer. Its access key may be that of an administrator.
+    fn require_token(&self, subject: &str) -> Result<(), HttpError> {
+        if self.sender.is_signed() {
+            let why = format!(
+                "{subject} need the token of an administrator, and no access key: see docs/browser.md"
+            );
+            return Err(HttpError::new(StatusCode::FORBIDDEN, why));
+        }
+        Ok(())
+    }
+
+    async fn read<T: DeserializeOwned>(&self, body: &mut RequestBody) -> Result<T, HttpError> {
+        let text = self.read_text(body).await?;
+        let parsed = serde_json::from_slice(&text).map(|Nested(parsed)| parsed);
+        parsed.map_err(|error| HttpError::invalid(format!("the body is not valid (docs/http.md): {error}")))
+    }
+
+    async fn read_text(&self, body: &mut RequestBody) -> Result<bytes::Bytes, HttpError> {
+        require_json(self.headers, "this request")?;
+        if condition(self.headers)?.is_some() {
+            return Err(HttpError::invalid("this request takes no condition in a header"));
+        }
+        let text = body.read(BODY_BYTES_MAX + 1).await?;
+        if text.len() > BODY_BYTES_MAX as usize {
+            let why = format!("the body may have {BODY_BYTES_MAX} bytes");
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, why));
+        }
+        Ok(text)
+    }
+}

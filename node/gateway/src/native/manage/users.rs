@@ -1,0 +1,158 @@
+//! Lists and changes users. The sender makes each new token, so that no answer has one, and none is lost with an answer.
+
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use kv_api::users::{OwnUser, UserChange};
+use kv_client::manage::{SpecialUsers, UserExtras, demotes, last_administrator, user_warnings};
+use kv_client::{Client, Token, User, UserRole};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::Managed;
+use crate::reply::{HttpError, named, shortened};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct JsonNewUser {
+    name: String,
+    token: String,
+    role: UserRole,
+    /// Required, so that a slip does not open all keys.
+    prefixes: Vec<JsonPrefix>,
+    #[serde(default)]
+    s3: bool,
+    #[serde(default)]
+    bypass_governance: bool,
+    #[serde(default)]
+    objects_only: bool,
+}
+
+/// A missing field keeps its value.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct JsonUserChange {
+    name: String,
+    role: Option<UserRole>,
+    prefixes: Option<Vec<JsonPrefix>>,
+    bypass_governance: Option<bool>,
+    objects_only: Option<bool>,
+    #[serde(default)]
+    yes: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct JsonRotation {
+    name: String,
+    token: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct JsonRemoval {
+    name: String,
+    #[serde(default)]
+    yes: bool,
+}
+
+/// The form that [`named`] gives.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum JsonPrefix {
+    Key(String),
+    KeyBase64(String),
+}
+
+pub(super) async fn list(client: &Client) -> Result<Managed, HttpError> {
+    let users = client.admin().users().await?;
+    let special = SpecialUsers::read(client).await?;
+    let listed = |User { name, role, prefixes }: &User| {
+        let extras = special.extras_of(name);
+        json!({
+            "name": name,
+            "role": role,
+            "prefixes": Value::from_iter(prefixes.iter().map(|prefix| named(prefix))),
+            "bypass_governance": extras.bypass_governance,
+            "objects_only": extras.objects_only,
+        })
+    };
+    Ok(Managed::Done(json!({ "users": Value::from_iter(users.iter().map(listed)) })))
+}
+
+pub(super) async fn add(client: &Client, new: JsonNewUser) -> Result<Managed, HttpError> {
+    let JsonNewUser { name, token, role, prefixes, s3, bypass_governance, objects_only } = new;
+    let user = User { name, role, prefixes: decoded(prefixes)? };
+    user.validate().map_err(HttpError::invalid)?;
+    let extras = UserExtras { s3, bypass_governance, objects_only };
+    client.admin().add_user_with(&user, extras, &parsed(&token)?).await?;
+    Ok(changed(client, &user, extras).await)
+}
+
+pub(super) async fn set(client: &Client, wanted: JsonUserChange) -> Result<Managed, HttpError> {
+    let name = &wanted.name;
+    let change = UserChange {
+        role: wanted.role,
+        replaces_prefixes: wanted.prefixes.is_some(),
+        prefixes: decoded(wanted.prefixes.unwrap_or_default())?,
+        bypasses_governance: wanted.bypass_governance,
+        is_objects_only: wanted.objects_only,
+    };
+    if demotes(&change)
+        && !wanted.yes
+        && let Some(why) = last_administrator(client, name).await?
+    {
+        return Ok(Managed::Question(json!({ "last_administrator": why })));
+    }
+    // Before the change, by which the sender may demote itself.
+    let before = SpecialUsers::read(client).await?.extras_of(name);
+    let own = client.admin().change_user(name, &change).await?.ok_or_else(|| no_such_user(name))?;
+    Ok(changed(client, &own.user, before.after(&change, &own)).await)
+}
+
+pub(super) async fn rotate(
+    client: &Client,
+    JsonRotation { name, token }: JsonRotation,
+) -> Result<Managed, HttpError> {
+    let rotated = client.admin().rotate_user(&name, &parsed(&token)?).await?;
+    let OwnUser { has_secret_key, .. } = rotated.ok_or_else(|| no_such_user(&name))?;
+    Ok(Managed::Done(json!({ "s3": has_secret_key, "warnings": [] })))
+}
+
+pub(super) async fn remove(
+    client: &Client,
+    JsonRemoval { name, yes }: JsonRemoval,
+) -> Result<Managed, HttpError> {
+    if !yes && let Some(why) = last_administrator(client, &name).await? {
+        return Ok(Managed::Question(json!({ "last_administrator": why })));
+    }
+    if !client.admin().remove_user(&name).await? {
+        return Err(no_such_user(&name));
+    }
+    Ok(Managed::Done(json!({ "warnings": [] })))
+}
+
+async fn changed(client: &Client, user: &User, extras: UserExtras) -> Managed {
+    let warnings = user_warnings(client, user, extras, |key| String::from_utf8_lossy(key).into()).await;
+    Managed::Done(json!({ "s3": extras.s3, "warnings": warnings }))
+}
+
+fn decoded(prefixes: Vec<JsonPrefix>) -> Result<Vec<Bytes>, HttpError> {
+    let bytes = |prefix| match prefix {
+        JsonPrefix::Key(text) => Ok(Bytes::from(text)),
+        JsonPrefix::KeyBase64(text) => BASE64_STANDARD
+            .decode(text)
+            .map(Bytes::from)
+            .map_err(|error| HttpError::invalid(error).at("key_base64")),
+    };
+    prefixes.into_iter().map(bytes).collect()
+}
+
+fn parsed(token: &str) -> Result<Token, HttpError> {
+    token.parse().map_err(HttpError::invalid)
+}
+
+fn no_such_user(name: &str) -> HttpError {
+    HttpError::new(StatusCode::NOT_FOUND, format!("there is no user {}", shortened(name)))
+}
