@@ -1,0 +1,72 @@
+{{/* Refuses values that do not fit together. values.schema.json checks each value alone. */}}
+{{- define "kvnode.checkValues" }}
+{{- $name := include "kvnode.name" . }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" $name) }}
+{{- fail (printf "%s must begin with a letter, and have no dot and at most 45 characters. Choose another name for the release" $name) }}
+{{- end }}
+{{- if and .Values.tls.shared (not .Values.tls.secret) }}
+{{- fail "tls.shared needs tls.secret, the name of the Secret with the certificate" }}
+{{- end }}
+{{- $disks := list }}
+{{- range .Values.valueDisks }}
+{{- if has .name $disks }}
+{{- fail (printf "valueDisks has the name %s twice. Give each disk its own" .name) }}
+{{- end }}
+{{- $disks = append $disks .name }}
+{{- end }}
+{{- with .Values.backup }}
+{{- if and (hasPrefix "/" .target) (not .claim) }}
+{{- fail "backup.target is a directory, so it needs backup.claim: the volume claim to mount at /backup" }}
+{{- end }}
+{{- if and (not .target) (or .claim .filesSecret .envSecret .encrypt .keep) }}
+{{- fail "backup.target is empty, so there would be no backups. Set it, or remove the other values of backup" }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Refuses changes that do not fit what exists. `lookup` finds nothing in `helm template`. Kubernetes then still refuses
+another `nodes`, because the claim templates, which cannot change, have that number.
+*/}}
+{{- define "kvnode.checkChange" }}
+{{- $name := include "kvnode.name" . }}
+{{- $replicas := include "kvnode.replicas" . | int }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if $live }}
+{{- $claims := $live.spec.volumeClaimTemplates }}
+{{- $nodes := dig "metadata" "annotations" "kvnode/first-nodes" "" (first $claims) }}
+{{- if not $nodes }}
+{{- fail (printf "the StatefulSet %s is not from this chart. Delete it, which keeps its volumes, or choose another name for the release" $name) }}
+{{- end }}
+{{- if ne $nodes (toString .Values.nodes) }}
+{{- fail (printf "this cluster began with nodes=%s, and that value must stay. For another size, set resizeTo=%v: see docs/helm.md" $nodes .Values.nodes) }}
+{{- end }}
+{{- $existing := dig "metadata" "annotations" "kvnode/volumes" "" $live }}
+{{- $wanted := include "kvnode.volumes" . }}
+{{- if ne $existing $wanted }}
+{{- fail (printf "Kubernetes cannot change the volumes of a StatefulSet, here from %q to %q. First run `kubectl delete statefulset %s --cascade=orphan`: see docs/helm.md" $existing $wanted $name) }}
+{{- end }}
+{{- if and (not .Values.resizeTo) (ne $replicas (int $live.spec.replicas)) (gt (int $live.spec.replicas) 0) }}
+{{- fail (printf "this cluster has %v nodes, not %d. Set resizeTo=%v to keep them" $live.spec.replicas $replicas $live.spec.replicas) }}
+{{- end }}
+{{- if gt (dig "status" "readyReplicas" 0 $live | int) $replicas }}
+{{- fail "nodes 2 and 3 are still members, so node 1 alone would have no majority. First run `kvadmin cluster remove-node` for each: see docs/helm.md" }}
+{{- end }}
+{{- if and (gt (int $live.spec.replicas) 1) (ne (empty .Values.tls.secret) (contains "KVNODE_INSECURE_PLAINTEXT" (toJson $live.spec.template))) }}
+{{- fail (printf "all nodes must turn TLS on or off together. First run `kubectl scale statefulset %s --replicas=0`, and wait until the pods have ended" $name) }}
+{{- end }}
+{{- else if and (gt $replicas 1) (not .Values.resizeTo) }}
+{{- $first := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-1" $name) }}
+{{- $second := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-2" $name) }}
+{{- $third := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-3" $name) }}
+{{- if and $first (not $second) (not $third) }}
+{{- fail (printf "only node 1 has a volume, data-%s-1, so nodes 2 and 3 could begin an empty cluster. Set nodes=1, and then resizeTo=3" $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The volumes as the values spell them. In a claim template, Kubernetes writes 1024Gi as 1Ti. */}}
+{{- define "kvnode.volumes" }}
+{{- printf "data %s %s" .Values.storage.size (.Values.storage.storageClass | default "") | trim }}
+{{- range .Values.valueDisks }}, {{ printf "%s %s %s" .name .size (.storageClass | default "") | trim }}{{ end }}
+{{- end }}

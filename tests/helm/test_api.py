@@ -1,0 +1,126 @@
+"""The chart with the real API server and controllers of Kubernetes. No machine runs the pods."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from chart import CHART, NAMESPACE, VARIANTS, Json, attempt, fails, helm, render, run, run_tests, succeeds, wait_until
+
+FOLDER = Path("/run/kubernetes")
+
+
+def kubectl(line: str, given: str = "") -> str:
+    return run("kubectl", "--namespace", NAMESPACE, *line.split(), given=given)
+
+
+def start(line: str) -> None:
+    with open(FOLDER / f"{line.split()[0]}.log", "w") as log:
+        subprocess.Popen(line.split(), stdout=log, stderr=log)
+
+
+def start_kubernetes() -> None:
+    FOLDER.mkdir()
+    os.chdir(FOLDER)
+    os.environ.update(HOME=str(FOLDER), KUBECONFIG=str(FOLDER / "config"))
+    run("openssl", "genrsa", "-out", "accounts.key", "2048")
+    Path("tokens").write_text("test,admin,1,system:masters\n")
+    start("etcd --data-dir=etcd")
+    start("""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=certs --token-auth-file=tokens
+        --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none
+        --service-account-issuer=test --service-account-key-file=accounts.key
+        --service-account-signing-key-file=accounts.key --service-cluster-ip-range=10.0.0.0/24""")
+    run(*"kubectl config set-cluster test --server=https://127.0.0.1:6443 --insecure-skip-tls-verify".split())
+    run(*"kubectl config set-credentials test --token=test".split())
+    run(*"kubectl config set-context test --cluster=test --user=test".split())
+    run(*"kubectl config use-context test".split())
+    wait_until("the API server is ready", lambda: attempt("kubectl", "get", "--raw=/readyz").returncode == 0)
+    start("kube-controller-manager --kubeconfig=config --leader-elect=false --secure-port=0")
+    kubectl(f"create namespace {NAMESPACE}")
+    kubectl(f"label namespace {NAMESPACE} pod-security.kubernetes.io/enforce=restricted")
+    wait_until("the controllers work", lambda: kubectl("get serviceaccounts -o name"))
+
+
+def upgrade(values: Json) -> subprocess.CompletedProcess[str]:
+    return helm(values, "upgrade", "--install", "kvnode", CHART)
+
+
+def wait_for_pods(count: int) -> None:
+    names = [f"pod/kvnode-{number + 1}" for number in range(count)]
+    wait_until(f"there are {count} pods", lambda: kubectl("get pods -o name").split() == names)
+
+
+def uninstall() -> None:
+    run("helm", "uninstall", "--namespace", NAMESPACE, "kvnode")
+    wait_for_pods(0)
+
+
+def set_readiness(number: int, is_ready: bool, ready_count: int) -> None:
+    status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+    kubectl(f"patch pod kvnode-{number} --subresource=status --patch-file=/dev/stdin", json.dumps({"status": status}))
+    count = "get statefulset kvnode -o jsonpath={.status.readyReplicas}"
+    wait_until(f"{ready_count} pods are ready", lambda: kubectl(count) == str(ready_count))
+
+
+def each_variant_is_valid_and_restricted() -> None:
+    """Catches: an unknown field; a pod that the security level `restricted` refuses."""
+    for values in VARIANTS:
+        # The definitions of the Prometheus Operator are not installed.
+        objects = [one for one in render(values).values() if not one["apiVersion"].startswith("monitoring.")]
+        for job in [one["spec"]["jobTemplate"]["spec"] for one in objects if one["kind"] == "CronJob"]:
+            objects.append(
+                {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job"}, "spec": job["template"]["spec"]}
+            )
+        items = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
+        kubectl("create --dry-run=server --validate=strict --warnings-as-errors -f -", items)
+
+
+def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
+    """Catches: a second, empty cluster beside a single node; a lost majority; volumes that go with the release."""
+    succeeds(upgrade({"nodes": 1}))
+    wait_for_pods(1)
+    fails(upgrade({"nodes": 3}), "set resizeTo=3")
+    # As a tool does that only renders the chart.
+    rendered = json.dumps(render({"nodes": 3})["StatefulSet/kvnode"])
+    fails(attempt("kubectl", "replace", "-f", "-", given=rendered), "Forbidden")
+    uninstall()
+    fails(upgrade({"nodes": 3}), "only node 1 has a volume")
+
+    grown: Json = {"nodes": 1, "resizeTo": 3}
+    succeeds(upgrade({"nodes": 1}))
+    succeeds(upgrade(grown))
+    wait_for_pods(3)
+    fails(upgrade({"nodes": 1}), "Set resizeTo=3 to keep them")
+    with_disk = grown | {"valueDisks": [{"name": "d1", "size": "1Ti"}]}
+    fails(upgrade(with_disk), "--cascade=orphan")
+    fails(upgrade(grown | {"storage": {"size": "30Gi"}}), "--cascade=orphan")
+    kubectl("delete statefulset kvnode --cascade=orphan")
+    succeeds(upgrade(with_disk))
+    uninstall()
+
+    succeeds(upgrade(grown))
+    wait_for_pods(3)
+    grown["tls"] = {"secret": "tls"}
+    fails(upgrade(grown), "--replicas=0")
+    kubectl("scale statefulset kvnode --replicas=0")
+    wait_for_pods(0)
+    succeeds(upgrade(grown))
+    wait_for_pods(3)
+    for number in 1, 2, 3:
+        set_readiness(number, True, number)
+    fails(upgrade(grown | {"resizeTo": 1}), "remove-node")
+    for number in 3, 2:
+        set_readiness(number, False, number - 1)
+    succeeds(upgrade(grown | {"resizeTo": 1}))
+    wait_for_pods(1)
+    uninstall()
+    claims = json.loads(kubectl("get persistentvolumeclaims data-kvnode-1 data-kvnode-2 data-kvnode-3 -o json"))
+    assert not any({"ownerReferences", "deletionTimestamp"} & set(claim["metadata"]) for claim in claims["items"])
+
+
+try:
+    start_kubernetes()
+except AssertionError:
+    print(run("tail", *FOLDER.glob("*.log")))
+    raise
+run_tests(each_variant_is_valid_and_restricted, dangerous_upgrades_are_refused_and_volumes_stay)
