@@ -113,9 +113,15 @@ fn run(program: &str, arguments: &[&Path]) -> bool {
     Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
 }
 
-/// Limits the resources of one process, until this is dropped.
+const CGROUPS: &str = "/sys/fs/cgroup";
+
+/// Limits the resources of one process, until this is dropped. Works with both versions of control groups.
 #[derive(Debug)]
-pub struct Limit(PathBuf);
+pub struct Limit {
+    group: PathBuf,
+    /// Group that the process had before.
+    former: PathBuf,
+}
 
 impl Limit {
     /// Allows the process no further threads. Returns `None` if this system does not allow that.
@@ -127,31 +133,59 @@ impl Limit {
     /// Allows the process at most 1 MiB of further memory. Returns `None` if this system does not allow that.
     #[must_use]
     pub fn memory(process: u32) -> Option<Self> {
-        Self::set("memory", "memory.limit_in_bytes", "memory.usage_in_bytes", process, 1 << 20)
+        if is_cgroup_v2() {
+            Self::set("memory", "memory.max", "memory.current", process, 1 << 20)
+        } else {
+            Self::set("memory", "memory.limit_in_bytes", "memory.usage_in_bytes", process, 1 << 20)
+        }
     }
 
     /// Puts the process into a new control group, whose `limit` is what it uses there now, or `at_least`.
     fn set(controller: &str, limit: &str, usage: &str, process: u32, at_least: u64) -> Option<Self> {
-        let group = PathBuf::from(format!("/sys/fs/cgroup/{controller}/kvnode-test-{process}"));
-        fs::create_dir(&group).ok()?;
-        let group = Self(group);
-        let file = |name: &str| group.0.join(name);
-        fs::write(file("cgroup.procs"), process.to_string()).ok()?;
-        let used: u64 = fs::read_to_string(file(usage)).ok()?.trim().parse().ok()?;
-        fs::write(file(limit), used.max(at_least).to_string()).ok()?;
-        Some(group)
+        let set = || {
+            let this = Self::enter(controller, process)?;
+            let used: u64 = fs::read_to_string(this.group.join(usage)).ok()?.trim().parse().ok()?;
+            fs::write(this.group.join(limit), used.max(at_least).to_string()).ok()?;
+            Some(this)
+        };
+        set().or_else(|| {
+            report_skipped(&format!("cannot set {limit} of a control group"));
+            None
+        })
+    }
+
+    fn enter(controller: &str, process: u32) -> Option<Self> {
+        // Version 2 has one hierarchy, without a name, in which a group gets the controllers that its parent passes on.
+        let hierarchy = if is_cgroup_v2() { "" } else { controller };
+        let root = Path::new(CGROUPS).join(hierarchy);
+        if is_cgroup_v2() {
+            fs::write(root.join("cgroup.subtree_control"), format!("+{controller}")).ok()?;
+        }
+        let groups = fs::read_to_string(format!("/proc/{process}/cgroup")).ok()?;
+        let former = groups
+            .lines()
+            .find_map(|line| line.split_once(':')?.1.strip_prefix(&format!("{hierarchy}:/")))?;
+        // A container may see only its own group, as the root.
+        let former = Some(root.join(former)).filter(|group| group.exists()).unwrap_or_else(|| root.clone());
+        let this = Self { group: root.join(format!("kvnode-test-{process}")), former };
+        fs::create_dir(&this.group).ok()?;
+        fs::write(this.group.join("cgroup.procs"), process.to_string()).ok()?;
+        Some(this)
     }
 }
 
 impl Drop for Limit {
     fn drop(&mut self) {
         // A group can be removed once its processes are in another one.
-        let parent = self.0.parent().unwrap().join("cgroup.procs");
-        for process in fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default().lines() {
-            let _ = fs::write(&parent, process);
+        for process in fs::read_to_string(self.group.join("cgroup.procs")).unwrap_or_default().lines() {
+            let _ = fs::write(self.former.join("cgroup.procs"), process);
         }
-        let _ = fs::remove_dir(&self.0);
+        let _ = fs::remove_dir(&self.group);
     }
+}
+
+fn is_cgroup_v2() -> bool {
+    Path::new(CGROUPS).join("cgroup.controllers").exists()
 }
 
 /// Says that the running test checks nothing on this machine. `.ci/run` repeats these lines at its end.
