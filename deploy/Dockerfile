@@ -28,6 +28,11 @@ VOLUME /var/lib/kvnode
 EXPOSE 7400 7480
 # Asks only this node: a restart of the container would not bring back a lost majority. The node writes its address to
 # the file LOCK. With TLS, set KVADMIN_TLS_CA. If tokens are required without an S3 key, set KVADMIN_TOKEN_FILE.
-HEALTHCHECK --start-period=5m CMD kvadmin stats --timeout 5s --endpoints "$(sed -E \
+# A flag may name another directory than the variable, so the open files of the first process and its children decide.
+HEALTHCHECK --start-period=5m CMD for pid in 1 $(cat /proc/1/task/1/children 2>/dev/null); do \
+    for lock in $(find /proc/$pid/fd -lname '*/LOCK' 2>/dev/null); do \
+    if grep -q ' listening on ' $lock; then export KVNODE_DATA_DIR="$(dirname "$(readlink $lock)")"; break 2; fi; \
+    done; done; \
+    kvadmin stats --timeout 5s --endpoints "$(sed -E \
     's/.* listening on ([^ ]+) .*/\1/; s/^(0\.0\.0\.0|\[::\]):/127.0.0.1:/' "$KVNODE_DATA_DIR/LOCK")"
 ENTRYPOINT ["kvnode"]

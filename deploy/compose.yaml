@@ -28,6 +28,7 @@ services:
       # Nothing is encrypted. Turn on TLS before you open the port to other machines: see docs/security.md.
       - 127.0.0.1:7400:7400
     volumes:
+      # For a folder instead, such as ./data, first run: sudo install -d -m 700 -o 740 -g 740 data
       - data:/var/lib/kvnode
       # For KVNODE_VALUE_DIRS: see docs/disks.md. With rslave, the node sees a disk that is mounted later.
       # - /mnt/kvnode:/mnt/kvnode:rslave

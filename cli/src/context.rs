@@ -267,7 +267,7 @@ pub fn first_answering<'a>(
 /// Prepares a client. `timeout` applies unless the user has set one; `None`: the default of the client.
 ///
 /// # Errors
-/// The file with the token cannot be used.
+/// The file with the token, or a file for TLS, cannot be used.
 fn builder(global: &Global, timeout: Option<Duration>) -> Result<Builder, Failure> {
     let timeout = global.timeout.or(timeout);
     // A command can create several clients, but needs only one message.
@@ -275,6 +275,11 @@ fn builder(global: &Global, timeout: Option<Duration>) -> Result<Builder, Failur
     ANNOUNCED.call_once(|| {
         tokio::spawn(announce_wait(global.clone(), timeout.unwrap_or(TIMEOUT)));
     });
+    let tls_files = [&global.tls_ca, &global.tls_cert, &global.tls_key];
+    let advice = kv_vfs::denial::advice_to_read_all(tls_files.into_iter().flatten());
+    if global.tls_ca.is_some() && !advice.is_empty() {
+        return Err(Failure::new(Exit::Usage, format!("cannot read a file for TLS{advice}")));
+    }
     let mut builder = nodes(global);
     if let Some(timeout) = timeout {
         builder = builder.deadline(timeout);
@@ -294,7 +299,17 @@ fn token_text(global: &Global) -> Result<Option<String>, Failure> {
 
 /// Returns the file that a node with an S3 key has written, if this program runs in its container.
 fn token_file_of_node() -> Option<PathBuf> {
-    Some(directory_of_node()?.join(ADMIN_TOKEN)).filter(|file| RealVfs.exists(file).unwrap_or(false))
+    // A command can create several clients, but needs only one message.
+    static WARNED: Once = Once::new();
+    let file = directory_of_node()?.join(ADMIN_TOKEN);
+    let exists = RealVfs.exists(&file);
+    if exists.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
+        let name = file.display();
+        let advice =
+            "if the node requires a token, run the command as the user of the node, or add --token-file";
+        WARNED.call_once(|| message(&format!("this user may not read {name}: {advice}")));
+    }
+    exists.unwrap_or(false).then_some(file)
 }
 
 /// Creates the client. Sends no request, so every error comes from the command line.

@@ -314,9 +314,13 @@ pub fn require_existing(path: &Path) -> Result<(), Failure> {
         return Err(Failure::error(format!("{}: there is no such directory", path.display())));
     }
     let read = RealVfs.open_read(&path.join(names::CURRENT), kv_vfs::IoMode::Buffered);
-    if let Some(owner) =
-        local::owner(path).filter(|_| read.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied))
+    if let Some(owner) = local::owner(path)
+        .filter(|_| read.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied))
     {
+        // A mount of a container belongs to root, and `sudo` is of no use there.
+        if let (0, Err(error)) = (owner, read) {
+            return Err(error.into());
+        }
         let (path, user) = (path.display(), rustix::process::geteuid().as_raw());
         return Err(Failure::error(format!(
             "{path} belongs to user {owner}, and user {user} may not read its files: run the command with sudo -u '#{owner}'"

@@ -23,6 +23,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use kv_manifest::DirectoryIdentity;
 use kv_manifest::names::{self, DIRECTORY_IDENTITY, FileName, RESERVE, temporary_name};
+use kv_vfs::denial::commands_to_close;
 use kv_vfs::{Clock as _, DirLock, FileIdentity, IoMode, LockError, Vfs, is_link_impossible};
 
 /// Number of foreign names that a message lists.
@@ -54,7 +55,7 @@ pub enum DataDirError {
         holder: String,
     },
     /// Other users can write to the directory, and could replace its files.
-    #[error("data directory {0} has permissions {mode:04o}, open to other users; run: chmod 700 {0}", path.display())]
+    #[error("data directory {0} has permissions {mode:04o}, open to other users; run: {1}", path.display(), commands_to_close(path))]
     TooOpen {
         /// The directory.
         path: PathBuf,
@@ -105,8 +106,14 @@ pub enum DataDirError {
         found: String,
     },
     /// An operation of the file system failed. The message names the operation and the path.
-    #[error("cannot use the data directory: {0}")]
+    #[error("cannot use the data directory: {0}{advice}", advice = advice_if_read_only(.0))]
     Io(#[from] io::Error),
+}
+
+fn advice_if_read_only(error: &io::Error) -> &'static str {
+    let advice =
+        "; mount it for writing, or name another with --data-dir. In a container, it must be on a volume";
+    if error.kind() == io::ErrorKind::ReadOnlyFilesystem { advice } else { "" }
 }
 
 /// Description of the process that holds the lock. It is stored in the lock file, for the error message of a
@@ -157,21 +164,21 @@ impl DataDir {
         if others_can_write {
             return Err(DataDirError::TooOpen { path: path.into(), mode });
         }
-        let only_owner_has_access = mode & 0o077 == 0;
-        if !only_owner_has_access {
-            // Not an error: `mkdir`, systemd and Kubernetes create such directories, some of them at each
-            // mount. Only the owner can read the files of kvnode in them.
-            tracing::info!(
-                "data directory {0} has permissions {mode:04o}, open to other users; `chmod 700 {0}` closes \
-                 it",
-                path.display()
-            );
-        }
         let lock = match vfs.lock(&path.join(names::LOCK), &holder.to_string()) {
             Ok(lock) => lock,
             Err(LockError::Held { holder }) => return Err(DataDirError::InUse { path: path.into(), holder }),
             Err(LockError::Io(e)) => return Err(e.into()),
         };
+        let only_owner_has_access = mode & 0o077 == 0;
+        if !only_owner_has_access {
+            // Not an error: `mkdir`, systemd and Kubernetes create such directories, some of them at each
+            // mount. Only the owner can read the files of kvnode in them.
+            tracing::info!(
+                "data directory {0} has permissions {mode:04o}, open to other users; `{1}` closes it",
+                path.display(),
+                commands_to_close(path)
+            );
+        }
         // List the directory again under the lock: before, another process may have been creating its first
         // files.
         let listing = list_directory(vfs, path)?;

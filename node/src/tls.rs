@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use kv_api::admin::Problem;
 use kv_api::transport::{Tls, TlsContext};
+use kv_vfs::denial::advice_to_read_all;
 
 use crate::config::{Settings, TlsSettings};
 use crate::process::ExitError;
@@ -27,7 +28,11 @@ pub fn load(settings: &Settings) -> Result<Option<TlsContext>, ExitError> {
         tls = tls.public_files(certificate, key);
     }
     let context = TlsContext::node(tls, settings.node_id);
-    context.map(Some).map_err(|why| ExitError::config(format!("cannot use TLS: {why}")))
+    context.map(Some).map_err(|why| {
+        let public = settings.tls.public_cert.iter().chain(&settings.tls.public_key);
+        let advice = advice_to_read_all([ca, certificate, key].into_iter().chain(public));
+        ExitError::config(format!("cannot use TLS: {why}{advice}"))
+    })
 }
 
 /// A certificate whose expiry is reported, with the path of its file.

@@ -15,6 +15,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream};
+use kv_vfs::denial::{with_read_advice, with_write_advice};
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use tokio::sync::oneshot;
@@ -98,7 +99,7 @@ pub enum TargetDirectory {
 /// # Errors
 /// The directory cannot be created or read, or the path is not a directory.
 pub fn prepare_target(directory: &Path) -> io::Result<TargetDirectory> {
-    fs::create_dir_all(directory)?;
+    fs::create_dir_all(directory).map_err(|error| with_write_advice(error, directory))?;
     let names: Vec<OsString> = list(directory)?.into_iter().map(|(name, _)| name).collect();
     let has = |wanted: &str| names.iter().any(|name| name == OsStr::new(wanted));
     Ok(match names.is_empty() {
@@ -183,7 +184,7 @@ pub type Input = Box<dyn Read + Send>;
 /// The file cannot be opened.
 pub fn open_input(path: Option<&Path>) -> io::Result<Input> {
     Ok(match path {
-        Some(path) => Box::new(File::open(path)?),
+        Some(path) => Box::new(File::open(path).map_err(|error| with_read_advice(error, path))?),
         None => Box::new(io::stdin()),
     })
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use kv_vfs::denial::with_write_advice;
 use kv_vfs::{RealVfs, Vfs as _};
 
 /// A file that appears under its name only when it is complete. Dropping it before [`Self::commit`] deletes
@@ -72,7 +73,7 @@ impl AtomicFile {
                     return Ok(sink);
                 }
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                Err(error) => return Err(error),
+                Err(error) => return Err(with_write_advice(error, &temporary)),
             }
         }
     }
@@ -198,7 +199,12 @@ pub struct NewFile {
 pub fn create_all(files: &[NewFile]) -> io::Result<()> {
     let mut created = Vec::new();
     for NewFile { path, text, mode } in files {
-        let opened = OpenOptions::new().write(true).create_new(true).mode(*mode).open(path);
+        let opened = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(*mode)
+            .open(path)
+            .map_err(|error| with_write_advice(error, path));
         let written = opened.and_then(|mut file| {
             created.push(path);
             file.write_all(text.as_bytes())?;
@@ -227,7 +233,12 @@ impl SecretFile {
     /// # Errors
     /// The path exists, or cannot be written.
     pub fn create(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)
+            .map_err(|error| with_write_advice(error, path))?;
         unfinished().insert(path.to_owned());
         let created = Self { file, path: path.to_owned(), is_written: false };
         // Otherwise a power loss could take the only copy of a token that the cluster already requires.

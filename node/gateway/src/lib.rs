@@ -6,6 +6,7 @@
 //! ```text
 //! connection   accepts a request, limits its time and memory, and chooses the API
 //! native, s3   parse it, make the calls with a client from `clients`, and write the answer
+//! probes       answers the health probes of MinIO
 //! body, get    stream a value in and out, for both APIs
 //! webhooks     sends the events of buckets to their receivers
 //! ```
@@ -16,6 +17,7 @@ mod connection;
 mod get;
 mod native;
 mod options;
+mod probes;
 mod reply;
 mod request;
 mod resources;
@@ -32,6 +34,7 @@ use kv_api::transport::{Connection, Dialer};
 use self::clients::Clients;
 use self::native::DataBrowser;
 pub use self::options::GatewayOptions;
+use self::probes::HealthProbes;
 use self::resources::GatewayResources;
 use self::s3::S3Api;
 #[cfg(fuzzing)]
@@ -44,23 +47,28 @@ pub struct Gateway {
     resources: Arc<GatewayResources>,
     s3: Arc<S3Api>,
     data_browser: DataBrowser,
+    probes: HealthProbes,
 }
 
 impl Gateway {
     /// Returns the gateway of the node `host`, which others know as `address`. `dialer` reaches the other nodes.
+    /// `is_ready` says whether a load balancer may send requests to this node, and must not block.
     #[must_use]
     pub fn new(
         options: &GatewayOptions,
         host: Arc<dyn GatewayHost>,
         address: String,
         dialer: Arc<dyn Dialer>,
+        is_ready: Box<dyn Fn() -> bool + Send + Sync>,
     ) -> Arc<Self> {
+        let probes = HealthProbes::new(host.clone(), is_ready);
         let clients = Clients::new(options, host.clone(), address, dialer);
         let resources = Arc::new(GatewayResources::new(options, host, clients));
         Arc::new(Self {
             s3: Arc::new(S3Api::new(options, resources.clone())),
             resources,
             data_browser: DataBrowser::new(options),
+            probes,
         })
     }
 

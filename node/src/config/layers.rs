@@ -110,7 +110,7 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path);
     let read = file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    read.map_err(|error| error.to_string())?;
+    read.map_err(|error| format!("{error}{}", kv_vfs::denial::advice_to_read(path)))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err("it is longer than 1 MiB".into());
     }

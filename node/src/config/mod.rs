@@ -50,8 +50,8 @@ pub struct Loaded {
     pub settings: Settings,
     /// Source of each setting.
     pub origins: Origins,
-    /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks, `~` or a pattern; or if
-    /// only a variable of MinIO names an access key.
+    /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks, `~` or a pattern. Also if it
+    /// overrides another directory, or if only a variable of MinIO names an access key.
     pub warning: Option<String>,
 }
 
@@ -120,9 +120,16 @@ fn merge_layers(
     assignments.extend(args.assignments());
     let (mut settings, mut origins) = (Settings::default(), Origins::default());
     let mut missing_units = BTreeMap::new();
+    let mut overridden = None;
     for assignment in assignments {
         missing_units.insert(assignment.spec.key, assignment.missing_unit());
+        let former_origin = origins.of("data_dir").clone();
+        let former_dir = settings.data_dir.clone();
         assignment.apply(&mut settings, &mut origins)?;
+        if former_dir != settings.data_dir {
+            overridden =
+                override_warning(&former_origin, &former_dir, origins.of("data_dir"), &settings.data_dir);
+        }
     }
     settings.apply_defaults_of_value_disks(&|key| *origins.of(key) == Origin::Default);
     // Remove quotes and blanks around the path, and replace `~`, unless the path as typed holds a store.
@@ -157,12 +164,29 @@ fn merge_layers(
              and KVNODE_S3_SECRET_KEY"
         )
     });
-    let warning = warning
+    let warning = [warning, overridden, unused_key]
         .into_iter()
-        .chain(unused_key)
-        .chain(missing_units.into_values().flatten())
+        .chain(missing_units.into_values())
+        .flatten()
         .reduce(|first, second| format!("{first}. {second}"));
     Ok(Loaded { settings, origins, warning })
+}
+
+/// Returns a warning if the variable for `data_dir` disagrees with a file or a flag. The container image sets it unseen.
+fn override_warning(former_origin: &Origin, former: &Path, origin: &Origin, dir: &Path) -> Option<String> {
+    let former = former.display();
+    let dir = dir.display();
+    match (former_origin, origin) {
+        (Origin::File { .. }, Origin::Environment(name)) => Some(format!(
+            "data_dir is {dir} from the variable {name}, not {former} from {former_origin}: to use that one, set {name} to \
+             it. The container image has this variable"
+        )),
+        (Origin::Environment(name), Origin::Flag(flag)) => Some(format!(
+            "data_dir is {dir} from --{flag}, but kvadmin looks for node-admin.token in {former}, which the variable {name} \
+             names: set the variable in place of the flag. In a container, the directory must be on a volume"
+        )),
+        _ => None,
+    }
 }
 
 /// Sets `secret` from the file that the setting `key` names.

@@ -174,6 +174,15 @@ fn check_serves(raft: &RaftNode) -> Result<(), String> {
     raft.check_caught_up()
 }
 
+/// Like [`check_serves`], but also fails while a client might miss the key or a bucket of the settings.
+fn check_ready(raft: &RaftNode, first_start: &FirstStart) -> Result<(), String> {
+    check_serves(raft)?;
+    if first_start.is_pending() {
+        return Err("the node creates the user and the buckets of its settings".into());
+    }
+    Ok(())
+}
+
 /// Returns true if the status page may be served at this address although the node requires tokens. It asks for none.
 fn is_page_exempt(settings: &Settings, http: SocketAddr) -> bool {
     settings.public_status_page || http.ip().to_canonical().is_loopback()
@@ -299,11 +308,7 @@ impl HealthSource for NodeHealth {
         if self.shutdown.is_triggered() {
             return Err("the node is stopping".into());
         }
-        check_serves(&self.shared.raft)?;
-        if self.first_start.is_pending() {
-            return Err("the node creates the user and the buckets of its settings".into());
-        }
-        Ok(())
+        check_ready(&self.shared.raft, &self.first_start)
     }
 
     fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {

@@ -225,7 +225,12 @@ impl RunningNode {
         let ended = CancellationToken::new();
         let host = service::gateway_host(shared.clone(), ended.clone());
         let options = gateway_options(settings);
-        let gateway = Gateway::new(&options, host, address, world.dialer);
+        let is_ready = {
+            let shared = shared.clone();
+            let first_start = first_start.clone();
+            Box::new(move || super::check_ready(&shared.raft, &first_start).is_ok())
+        };
+        let gateway = Gateway::new(&options, host, address, world.dialer, is_ready);
         let webhooks = WebhookSender::new(&gateway, &options.webhooks, &transport);
         let serving = spawn(serve(
             acceptor,

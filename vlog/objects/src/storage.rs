@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
+use kv_vfs::denial::advice_to_write;
 use kv_vfs::{ObjectEntry, ObjectError, ObjectErrorKind, Patience, RealVfs, Vfs as _, Yielder};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -307,10 +308,16 @@ impl ObjectStorage {
         name: &str,
         result: Result<T, Failed>,
     ) -> Result<T, ObjectError> {
-        result.map_err(|Failed { kind, cause, .. }| ObjectError {
-            kind,
-            request: format!("{operation} {}/{name}", self.url),
-            cause,
+        result.map_err(|Failed { kind, mut cause, .. }| {
+            if let (Place::Directory(directory), ObjectErrorKind::Denied) = (&self.place, kind) {
+                // The top first: one command for it covers all files.
+                let mut advice =
+                    [directory.clone(), directory.join(name)].into_iter().map(|path| advice_to_write(&path));
+                let advice =
+                    advice.find(|advice| !advice.is_empty()).filter(|advice| !cause.contains(advice));
+                cause.extend(advice);
+            }
+            ObjectError { kind, request: format!("{operation} {}/{name}", self.url), cause }
         })
     }
 

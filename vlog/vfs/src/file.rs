@@ -388,15 +388,18 @@ pub fn is_exhausted(error: &io::Error) -> bool {
 
 /// Adds the operation and the path to an error, and keeps its kind.
 pub(crate) fn in_context(op: &str, path: &Path, e: io::Error) -> io::Error {
-    io::Error::new(e.kind(), PathError { op: op.to_string(), path: path.to_path_buf(), source: e })
+    let advice =
+        if crate::denial::is_denial(&e) { crate::denial::advice_to_write(path) } else { String::new() };
+    io::Error::new(e.kind(), PathError { op: op.to_string(), path: path.to_path_buf(), source: e, advice })
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{op} {}: {source}", path.display())]
+#[error("{op} {}: {source}{advice}", path.display())]
 struct PathError {
     op: String,
     path: PathBuf,
     source: io::Error,
+    advice: String,
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@
 //! [`frame`] and [`varint`], and [`Histogram`] for the statistics of all layers.
 
 mod aligned_buf;
+#[doc(hidden)]
+pub mod denial;
 mod dirs;
 mod encoding;
 pub mod exec;

@@ -300,7 +300,8 @@ impl DiskAccess {
 /// Returns the note of a disk that is absent because of this error.
 pub(super) fn unreadable(error: &io::Error) -> String {
     if error.kind() == ErrorKind::PermissionDenied {
-        return format!("{error}; give the directory to the user of the node");
+        // The error has the advice.
+        return error.to_string();
     }
     if error.kind() == ErrorKind::ReadOnlyFilesystem {
         return format!(

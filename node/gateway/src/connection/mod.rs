@@ -27,6 +27,7 @@ use self::departure::{AttendedIo, BodyArrival, ObservedBody};
 use self::pacing::PacedIo;
 use crate::body::RequestBody;
 use crate::native::{self, NativeApi, Sender};
+use crate::probes::HealthProbe;
 use crate::reply::{HttpError, http_date, set, shortened};
 use crate::request::{Action, Resource};
 use crate::s3::signature::Signature;
@@ -102,7 +103,12 @@ impl Caller {
             }
             _ if let Some(refusal) = s3::refuse_foreign(&head) => refusal,
             Some(credential) => Box::pin(self.s3.respond(head, credential, &mut body)).await,
-            None => Box::pin(self.respond_unsigned(head, &mut body)).await,
+            None => match HealthProbe::of(&self.gateway.s3, &head) {
+                Some(probe) => {
+                    self.gateway.probes.answer(probe, Box::pin(self.respond_unsigned(head, &mut body))).await
+                }
+                None => Box::pin(self.respond_unsigned(head, &mut body)).await,
+            },
         };
         // The client got no `100 Continue`: its body may still come. After an empty body, botocore would also take this
         // status for that of its next request.
