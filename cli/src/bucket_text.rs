@@ -1,6 +1,6 @@
 //! Settings of a bucket as text, for `bucket` and for the commands that read a data directory.
 
-use kv_api::buckets::ObjectFilter;
+use kv_api::buckets::{BucketExtras, ObjectFilter};
 use kv_api::overview::short_size;
 use kv_client::BucketStatus;
 
@@ -9,8 +9,11 @@ use crate::views::count;
 /// Returns name and text of each setting.
 pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
     let settings = &bucket.settings;
-    let mut lines =
-        vec![("bucket", bucket.name.clone()), ("public", public(bucket)), ("quota", quota(bucket))];
+    let mut lines = vec![("bucket", bucket.name.clone()), ("public", public(bucket))];
+    let ignored = settings.policy.as_ref().filter(|_| settings.effective_policy().is_none());
+    lines.extend(ignored.map(|policy| ("policy", format!("without effect, because of the block: {policy}"))));
+    lines.extend(access_lines(&settings.extras));
+    lines.push(("quota", quota(bucket)));
     if let Some(versioning) = settings.versioning {
         lines.push(("versions", versions(bucket)));
         lines.extend(versioning.default_retention.map(|retention| ("retention", retention.to_string())));
@@ -36,9 +39,18 @@ pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
     lines
 }
 
+/// Returns name and text of the ownership controls and the block of public access, as far as they are set.
+pub fn access_lines(extras: &BucketExtras) -> Vec<(&'static str, String)> {
+    let state = if extras.allows_acls() { "allowed" } else { "off" };
+    let acls = extras.ownership.map(|ownership| ("acls", format!("{state} ({})", ownership.name())));
+    acls.into_iter().chain(extras.block.map(|block| ("block", block.to_string()))).collect()
+}
+
 /// Formats what everyone may read and list.
-pub fn public(bucket: &BucketStatus) -> String {
-    bucket.settings.policy.as_ref().map_or("no".into(), ToString::to_string)
+pub fn public(BucketStatus { settings, .. }: &BucketStatus) -> String {
+    let by_acls = settings.honours_acls().then(|| "read objects with the ACL public-read".to_owned());
+    let grants = settings.effective_policy().map(ToString::to_string).into_iter().chain(by_acls);
+    grants.reduce(|all, more| format!("{all}, {more}")).unwrap_or_else(|| "no".into())
 }
 
 /// Formats how long old versions are kept.

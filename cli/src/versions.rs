@@ -60,7 +60,8 @@ pub fn no_such_version(key: &[u8], id: u64, is_marker: bool) -> Failure {
 pub fn attributes_of_copy(encoded: &[u8], id: u64) -> Option<Bytes> {
     let named = ObjectLabels::with_etag_revision(encoded, id);
     let attributes = Attributes::decode(named.as_deref().unwrap_or(encoded)).ok()?;
-    let labels = ObjectLabels { log_time: None, restored_at: None, ..ObjectLabels::of(&attributes) };
+    let labels =
+        ObjectLabels { log_time: None, restored_at: None, acl: None, ..ObjectLabels::of(&attributes) };
     (labels.etag_revision.is_some() || !labels.digests.is_empty())
         .then(|| labels.store_in(attributes).encode())
 }

@@ -92,9 +92,21 @@ pub struct SetBucket {
     /// Also let everyone list these objects.
     #[arg(long, requires = "public")]
     pub listable: bool,
-    /// End all public access to the objects with this prefix.
+    /// Remove this prefix from the policy. Objects with the ACL public-read stay public.
     #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change")]
     pub private: Vec<String>,
+    /// Let each writer publish single objects with the ACL public-read of S3.
+    #[arg(long, group = "change")]
+    pub allow_acls: bool,
+    /// Refuse that ACL, and ignore the stored ones until --allow-acls.
+    #[arg(long, group = "change", conflicts_with = "allow_acls")]
+    pub no_acls: bool,
+    /// Block all public access, by policy and by ACL. Both stay stored.
+    #[arg(long, group = "change", conflicts_with_all = ["public", "allow_acls"])]
+    pub block_public: bool,
+    /// Remove the block of public access.
+    #[arg(long, group = "change", conflicts_with = "block_public")]
+    pub no_block_public: bool,
     /// Let the pages of a web site, such as `https://app.example`, use presigned URLs and read public objects (CORS).
     #[arg(long, value_name = "ORIGIN", value_parser = origin, group = "change")]
     pub allow_origin: Vec<String>,
@@ -134,6 +146,10 @@ impl SetBucket {
             public: self.public,
             listable: self.listable,
             private: self.private,
+            allow_acls: self.allow_acls,
+            no_acls: self.no_acls,
+            block_public: self.block_public,
+            no_block_public: self.no_block_public,
             allow_origin: self.allow_origin,
             remove_origin: self.remove_origin,
             expire: self.expire,

@@ -73,6 +73,12 @@ async fn of_version(
         attributes: Attributes::decode(&stored.attributes).unwrap_or_default(),
         group: owner.unwrap_or(FIRST_GROUP),
         rule_expiry: RuleExpiry::Unknown,
+        // An old version is never public.
+        is_public: if facts.is_current() {
+            KeyDetails::read(client, key).await?.and_then(|it| it.is_public)
+        } else {
+            Some(false)
+        },
         stored,
     };
     Ok((details, Some(facts)))
@@ -83,7 +89,7 @@ pub(super) fn no_such_key(key: &[u8]) -> Failure {
 }
 
 fn as_json(details: &KeyDetails, facts: Option<&VersionFacts>) -> Value {
-    let KeyDetails { stored, attributes, group, rule_expiry } = details;
+    let KeyDetails { stored, attributes, group, rule_expiry, is_public } = details;
     json!({
         "key": Base64(&stored.key),
         "revision": stored.revision,
@@ -100,13 +106,14 @@ fn as_json(details: &KeyDetails, facts: Option<&VersionFacts>) -> Value {
         "headers": Value::from_iter(details.other_headers()),
         "metadata": Value::from_iter(attributes.all_metadata()),
         "tags": details.tags(),
+        "public": is_public,
         "group": group,
         "version": facts.map(version_json),
     })
 }
 
 fn lines(details: &KeyDetails) -> Vec<(&'static str, String)> {
-    let KeyDetails { stored, attributes, group, rule_expiry } = details;
+    let KeyDetails { stored, attributes, group, rule_expiry, is_public } = details;
     let shown = |text: &str| keys::format(text.as_bytes());
     let field = |name: &str, text: &str| format!("{}: {}", shown(name), shown(text));
     let by_rule = match rule_expiry {
@@ -130,6 +137,7 @@ fn lines(details: &KeyDetails) -> Vec<(&'static str, String)> {
     lines.extend(
         stored.expires_at.map(views::seconds).into_iter().chain(by_rule).map(|text| ("expires", text)),
     );
+    lines.extend((*is_public == Some(true)).then(|| ("public", "everyone may read it".into())));
     lines.push(("group", group.to_string()));
     lines.extend(details.other_headers().map(|(name, text)| ("header", field(name, text))));
     lines.extend(attributes.all_metadata().map(|(name, text)| ("metadata", field(name, text))));

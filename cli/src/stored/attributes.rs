@@ -1,7 +1,7 @@
 //! Attributes of a version, under the names that `stat` has for them.
 
 use kv_api::attributes::{Attributes, ContentHeader};
-use kv_api::buckets::{ObjectLabels, etag_of};
+use kv_api::buckets::{AclMark, ObjectLabels, etag_of};
 use kv_lsm::VersionMetadata;
 use serde_json::{Map, Value, json};
 
@@ -56,6 +56,7 @@ impl StoredFacts {
         lines.extend(other_headers(attributes).map(|(name, text)| ("header", field(name, text))));
         lines.extend(attributes.all_metadata().map(|(name, text)| ("metadata", field(name, text))));
         lines.extend(ObjectLabels::of(attributes).tags.iter().map(|(name, text)| ("tag", field(name, text))));
+        lines.extend(acl_of(attributes).map(|acl| ("acl", acl.into())));
         lines
     }
 
@@ -77,10 +78,16 @@ impl StoredFacts {
             ("headers", other_headers(&attributes).collect()),
             ("metadata", attributes.all_metadata().collect()),
             ("tags", json!(ObjectLabels::of(&attributes).tags)),
+            ("acl", json!(acl_of(&attributes))),
         ];
         let present = fields.into_iter().filter(|(_, value)| !value.is_null() && *value != json!({}));
         present.map(|(name, value)| (name.to_owned(), value)).collect()
     }
+}
+
+/// Returns the stored ACL. The settings of its bucket decide whether it has an effect.
+fn acl_of(attributes: &Attributes) -> Option<&'static str> {
+    matches!(ObjectLabels::of(attributes).acl, Some(AclMark::Granted(_))).then_some("public-read")
 }
 
 fn other_headers(attributes: &Attributes) -> impl Iterator<Item = (&str, &str)> {

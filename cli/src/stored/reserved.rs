@@ -1,7 +1,7 @@
 //! Keys that are reserved for the system, and their values. `docs/dev/format/objects.md` has the bytes.
 
 use bytes::Bytes;
-use kv_api::buckets::{BucketSettings, RetentionLimit};
+use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
 use kv_api::users::UserRole;
 use kv_lsm::Fork;
@@ -16,7 +16,7 @@ use super::UNKNOWN_FORMAT;
 use super::group::group_lines;
 use super::kept::{key_text, rule_lines};
 use super::uploads::{RECORD, decode_record, role_in_upload};
-use crate::bucket_text::bucket_lines;
+use crate::bucket_text::{access_lines, bucket_lines};
 use crate::keys;
 use crate::views::count;
 
@@ -87,6 +87,11 @@ fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {
     if let Some(bucket) = str::from_utf8(name).ok().and_then(RetentionLimit::bucket_of) {
         let limit = RetentionLimit::decode(value)?;
         return Some(format!("bucket {}; retention at most {limit}", keys::format(bucket.as_bytes())));
+    }
+    if let Some(bucket) = str::from_utf8(name).ok().and_then(BucketExtras::bucket_of) {
+        let lines = access_lines(&BucketExtras::decode(value)?);
+        let texts = String::from_iter(lines.iter().map(|(name, text)| format!("; {name} {text}")));
+        return Some(format!("bucket {}; further settings{texts}", keys::format(bucket.as_bytes())));
     }
     let settings = BucketSettings::decode(value).ok()?;
     let bucket =

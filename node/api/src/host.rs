@@ -112,6 +112,15 @@ pub trait BucketLookup: Send + Sync {
     /// Returns the policy of a bucket, if it has an effect on this node.
     fn policy(&self, bucket: &str) -> Option<&PublicPolicy>;
 
+    /// Returns true if the ACL `public-read` of an object in this bucket has an effect on this node.
+    fn honours_acls(&self, bucket: &str) -> bool;
+
+    /// Returns the seal for the mark of an object that gets the ACL `public-read` now.
+    ///
+    /// # Errors
+    /// The setting of the bucket or of this node that forbids it.
+    fn seal_for_new_acl(&self, bucket: &str) -> Result<u64, String>;
+
     /// Returns the token with which a gateway reads for the public.
     fn public_token(&self) -> Option<Token>;
 

@@ -238,7 +238,7 @@ pub enum VersionEdit {
     },
     /// Sets or lifts its legal hold.
     Hold(bool),
-    /// Replaces its [encoded tags](crate::buckets::ObjectLabels::encode_tags).
+    /// Applies an encoded [`LabelEdit`](crate::buckets::LabelEdit).
     Retag(Bytes),
     /// Removes it permanently, unless it is locked, is the current value, or is the delete marker that hides all others.
     /// None of these is an error. Older nodes do not know this edit.

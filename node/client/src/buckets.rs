@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use kv_api::{
     buckets::{
-        BucketEdit, BucketSettings, BucketSize, ExpirySums, LifecycleRule, ListedBucket, ObjectLabels,
-        SIZES_MAX, Tags, prefix_of,
+        BucketEdit, BucketExtras, BucketSettings, BucketSize, ExpirySums, LabelEdit, LifecycleRule,
+        ListedBucket, SIZES_MAX, Tags, prefix_of,
     },
     kv::{KvRequest, KvResponse},
     listing::ListRequest,
@@ -51,7 +51,8 @@ impl<'a> BucketCalls<'a> {
         Self { client }
     }
 
-    /// Returns all buckets that have settings, or only the one with this name. Leaves out the limits of retentions.
+    /// Returns all buckets that have settings, or only the one with this name. Leaves out the limits of retentions, and
+    /// the [further settings](BucketSettings::extras), which decide what is public.
     ///
     /// # Errors
     /// See [`Client::get`].
@@ -66,12 +67,15 @@ impl<'a> BucketCalls<'a> {
         listed.into_iter().map(decode).collect()
     }
 
-    /// Like [`BucketCalls::list`], but also asks for [`BucketSettings::retention_max`].
+    /// Like [`BucketCalls::list`], but also asks for [`BucketSettings::retention_max`] and [`BucketSettings::extras`].
     ///
     /// # Errors
     /// See [`Client::get`].
     pub async fn list_with_limits(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
         let mut buckets = self.list(name).await?;
+        if buckets.is_empty() {
+            return Ok(buckets);
+        }
         let request = || KvRequest::RetentionLimits { name: name.map(str::to_owned) };
         let asking = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(RetentionLimits));
         let limits = match asking.await {
@@ -79,7 +83,17 @@ impl<'a> BucketCalls<'a> {
             Err(Error::Protocol { .. }) => BTreeMap::new(),
             limits => BTreeMap::from_iter(limits?),
         };
+        let request = || KvRequest::BucketExtras { name: name.map(str::to_owned) };
+        let asking = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(BucketExtras));
+        let extras = match asking.await {
+            Err(Error::Protocol { .. }) => BTreeMap::new(),
+            extras => BTreeMap::from_iter(extras?),
+        };
         for bucket in &mut buckets {
+            bucket.settings.extras = extras
+                .get(&bucket.name)
+                .map(|record| BucketExtras::decode_or_block(record))
+                .unwrap_or_default();
             bucket.settings.retention_max = limits.get(&bucket.name).copied();
         }
         Ok(buckets)
@@ -135,7 +149,15 @@ impl<'a> BucketCalls<'a> {
     /// # Errors
     /// See [`Client::put`].
     pub async fn retag(self, key: &Bytes, tags: &Tags) -> Result<bool, Error> {
-        let request = || KvRequest::Retag { key: key.clone(), tags: ObjectLabels::encode_tags(tags) };
+        self.relabel(key, &LabelEdit::Tags(tags.clone())).await
+    }
+
+    /// Replaces the tags or the ACL of a key. Returns false if it does not exist.
+    ///
+    /// # Errors
+    /// See [`Client::put`].
+    pub async fn relabel(self, key: &Bytes, edit: &LabelEdit) -> Result<bool, Error> {
+        let request = || KvRequest::Retag { key: key.clone(), tags: edit.encode() };
         self.ask(Sought::Key(key), Repeat::WriteOnce, &request, reply_of!(Retag)).await
     }
 

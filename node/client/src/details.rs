@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::{
     attributes::{Attributes, ContentHeader},
-    buckets::{DAY_SECONDS, ObjectLabels, Tags, etag_of, first_expiry, split_key},
+    buckets::{BucketSettings, DAY_SECONDS, ObjectLabels, Tags, etag_of, first_expiry, split_key},
     kv::KvRequest,
     listing::ListedKey,
     ranges::{FIRST_GROUP, GroupId},
@@ -45,6 +45,8 @@ pub struct KeyDetails {
     pub group: GroupId,
     /// Expiry by the rules of its bucket.
     pub rule_expiry: RuleExpiry,
+    /// True if the settings of its bucket let everyone read it; `None` if the user may not read them, or they have not arrived.
+    pub is_public: Option<bool>,
 }
 
 impl KeyDetails {
@@ -54,11 +56,14 @@ impl KeyDetails {
     /// See [`Client::get`].
     pub async fn read(client: &Client, key: Bytes) -> Result<Option<Self>, Error> {
         let Some(stored) = client.stored_info(key).await? else { return Ok(None) };
+        let settings = settings_of(client, &stored.key).await;
+        let name = split_key(&stored.key).unwrap_or_default().1;
         Ok(Some(Self {
             attributes: Attributes::decode(&stored.attributes).unwrap_or_default(),
             // A client has no map while it uses only keys of the first group.
             group: client.router.owner(Sought::Key(&stored.key)).id().max(FIRST_GROUP),
-            rule_expiry: rule_expiry(client, &stored).await,
+            rule_expiry: settings.as_ref().map_or(RuleExpiry::Unknown, |it| rule_expiry(it, &stored)),
+            is_public: settings.map(|it| it.is_public(name, &stored.attributes)),
             stored,
         }))
     }
@@ -82,19 +87,20 @@ impl KeyDetails {
     }
 }
 
+/// Returns the settings that hold for a key; `None` if they are not known.
 #[inline(never)]
-fn rule_expiry<'a>(client: &'a Client, stored: &'a ListedKey) -> BoxFuture<'a, RuleExpiry> {
+fn settings_of<'a>(client: &'a Client, key: &'a [u8]) -> BoxFuture<'a, Option<BucketSettings>> {
     Box::pin(async move {
-        let Some((name, _)) = split_key(&stored.key) else { return RuleExpiry::Never };
-        let Ok(buckets) = BucketCalls::new(&client.with_deadline(SETTINGS_TIME)).list(Some(name)).await
-        else {
-            return RuleExpiry::Unknown;
-        };
-        let first = buckets
-            .first()
-            .and_then(|bucket| first_expiry(bucket.settings.active_rules(), stored, DAY_SECONDS));
-        first.map_or(RuleExpiry::Never, |(time, rule)| RuleExpiry::At(time, rule.id.clone()))
+        let Some((name, _)) = split_key(key) else { return Some(BucketSettings::default()) };
+        let client = client.with_deadline(SETTINGS_TIME);
+        let bucket = BucketCalls::new(&client).list_with_limits(Some(name)).await.ok()?.pop();
+        Some(bucket.map(|bucket| bucket.settings).unwrap_or_default())
     })
+}
+
+fn rule_expiry(settings: &BucketSettings, stored: &ListedKey) -> RuleExpiry {
+    let first = first_expiry(settings.active_rules(), stored, DAY_SECONDS);
+    first.map_or(RuleExpiry::Never, |(time, rule)| RuleExpiry::At(time, rule.id.clone()))
 }
 
 /// Returns the user of a client; `None` if it has no token.

@@ -1,7 +1,8 @@
 //! Prints the settings of buckets.
 
 use kv_api::buckets::{
-    BucketSize, CorsRule, Expiration, LifecycleRule, ObjectFilter, PublicGrant, PublicPolicy, Tags,
+    BucketSize, CorsRule, Expiration, LifecycleRule, ObjectFilter, ObjectOwnership, PublicAccessBlock,
+    PublicGrant, PublicPolicy, Tags,
 };
 use kv_api::overview::short_size;
 use kv_client::BucketStatus;
@@ -39,6 +40,10 @@ struct BucketJson<'a> {
     object_lock: bool,
     default_retention: Option<String>,
     retention_max_seconds: Option<u64>,
+    /// True if everyone may read the objects with the ACL `public-read`.
+    public_acls: bool,
+    ownership: Option<ObjectOwnership>,
+    public_access_block: Option<PublicAccessBlock>,
 }
 
 #[derive(Serialize)]
@@ -60,7 +65,7 @@ impl<'a> BucketJson<'a> {
         let BucketStatus { name, settings, used_bytes } = status;
         let mut public_reads = Vec::new();
         let mut public_lists = Vec::new();
-        for grant in settings.policy.iter().flat_map(PublicPolicy::grants) {
+        for grant in settings.effective_policy().into_iter().flat_map(PublicPolicy::grants) {
             match grant {
                 PublicGrant::Read(names) => public_reads.push(names.to_string()),
                 PublicGrant::List(prefixes) => public_lists.push(prefixes.to_string()),
@@ -79,7 +84,7 @@ impl<'a> BucketJson<'a> {
         };
         Self {
             name,
-            public: settings.policy.is_some(),
+            public: settings.effective_policy().is_some() || settings.honours_acls(),
             public_reads,
             public_lists,
             cors: &settings.cors,
@@ -93,6 +98,9 @@ impl<'a> BucketJson<'a> {
             object_lock: settings.versioning.is_some_and(|it| it.has_locks),
             default_retention: settings.versioning.and_then(|it| Some(it.default_retention?.to_string())),
             retention_max_seconds: settings.retention_max.map(|limit| limit.seconds),
+            public_acls: settings.honours_acls(),
+            ownership: settings.extras.ownership,
+            public_access_block: settings.extras.block,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::{ObjectLabels, split_key};
+use kv_api::buckets::{AclMark, ObjectLabels, split_key};
 use kv_api::ranges::{KeySpan, STILL_LOST, SpanSet};
 use kv_api::versions::{NULL_ID, VersionChoice, VersionTerms};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
@@ -171,7 +171,10 @@ impl Copier {
                 }
                 let content = self.content(key, &head);
                 // The times of an earlier write or restore do not hold for this one.
-                let undated = |labels| ObjectLabels { log_time: None, restored_at: None, ..labels };
+                let undated = |labels: ObjectLabels| {
+                    let acl = labels.acl.and_then(AclMark::for_restore);
+                    ObjectLabels { log_time: None, restored_at: None, acl, ..labels }
+                };
                 let attributes =
                     ObjectLabels::changed_in(&head.attributes, &undated).unwrap_or(head.attributes.clone());
                 let written = if self.may_destroy_null_version(key).await? {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::stream::{self, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
+use kv_api::buckets::{AclMark, BucketSettings, ObjectLabels, split_key};
 use kv_api::listing::ListedKey;
 use kv_api::ranges::{KeySpan, STILL_LOST};
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, VersionTerms};
@@ -362,7 +362,12 @@ impl<'a> VersionCopy<'a> {
             // The ETag of a native value must not depend on a new id, and the next run must recognise the version.
             let label = |labels: ObjectLabels| {
                 let etag_revision = labels.etag_revision.or(Some(version.facts.id));
-                ObjectLabels { etag_revision, restored_at, ..labels }
+                ObjectLabels {
+                    etag_revision,
+                    restored_at,
+                    acl: labels.acl.and_then(AclMark::for_restore),
+                    ..labels
+                }
             };
             let attributes =
                 ObjectLabels::changed_in(&head.attributes, &label).unwrap_or(head.attributes.clone());

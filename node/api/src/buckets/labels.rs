@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::AclMark;
 use crate::attributes::{ATTRIBUTES_BYTES_MAX, Attributes};
 use crate::kv::Revision;
 
@@ -38,6 +39,44 @@ pub struct ObjectLabels {
     /// programs ignore it.
     #[serde(skip)]
     pub restored_at: Option<u32>,
+    /// The ACL `public-read`. It is stored last, and older programs ignore it, too.
+    #[serde(skip)]
+    pub acl: Option<AclMark>,
+}
+
+/// Change of the labels of an existing version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LabelEdit {
+    /// Replaces its tags.
+    Tags(Tags),
+    /// Ends its ACL `public-read`. Older nodes refuse this edit, and the following one.
+    Private,
+    /// Gives it that ACL.
+    PublicRead,
+}
+
+impl LabelEdit {
+    /// Returns the edit as a client sends it: tags; or no tags, and one more byte.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        match self {
+            Self::Tags(tags) => ObjectLabels::encode_tags(tags),
+            Self::Private => Bytes::from_static(&[0, 0]),
+            Self::PublicRead => Bytes::from_static(&[0, 1]),
+        }
+    }
+
+    /// Decodes and checks the result of [`LabelEdit::encode`].
+    ///
+    /// # Errors
+    /// [`KvError::Invalid`](crate::KvError::Invalid), which names the rule.
+    pub fn decode(bytes: &[u8]) -> Result<Self, crate::KvError> {
+        match bytes {
+            [0, 0] => Ok(Self::Private),
+            [0, 1] => Ok(Self::PublicRead),
+            _ => ObjectLabels::decode_tags(bytes).map(Self::Tags),
+        }
+    }
 }
 
 impl ObjectLabels {
@@ -46,7 +85,10 @@ impl ObjectLabels {
     pub fn of(attributes: &Attributes) -> Self {
         match attributes.digests().split_first() {
             Some((&MARK, layer)) => match postcard::take_from_bytes(layer) {
-                Ok((labels, rest)) => Self { restored_at: postcard::from_bytes(rest).ok(), ..labels },
+                Ok((labels, rest)) => {
+                    let (time, acl) = AclMark::split_off(rest);
+                    Self { restored_at: postcard::from_bytes(time).ok(), acl, ..labels }
+                }
                 Err(_) => Self::default(),
             },
             _ => Self { digests: attributes.digests().clone(), ..Self::default() },
@@ -57,11 +99,16 @@ impl ObjectLabels {
     #[must_use]
     pub fn store_in(self, attributes: Attributes) -> Attributes {
         let has_times = self.log_time.is_some() || self.restored_at.is_some();
-        attributes.with_digests(match self.restored_at {
-            _ if self.tags.is_empty() && self.etag_revision.is_none() && !has_times => self.digests,
-            None => super::encode(&(MARK, self)),
-            Some(restored_at) => super::encode(&(MARK, self, restored_at)),
-        })
+        let has_labels =
+            !self.tags.is_empty() || self.etag_revision.is_some() || has_times || self.acl.is_some();
+        // Without their layer, digests that look like labels would become those, with a mark that no leader has granted.
+        if !has_labels && self.digests.first() != Some(&MARK) {
+            return attributes.with_digests(self.digests);
+        }
+        let mut layer = Vec::from(super::encode(&(MARK, &self)));
+        layer.extend(self.restored_at.iter().flat_map(super::encode));
+        layer.extend(self.acl.into_iter().flat_map(AclMark::encode));
+        attributes.with_digests(layer.into())
     }
 
     /// Returns encoded attributes with changed labels; `None` if they are invalid, or would be too long.

@@ -1,7 +1,9 @@
 //! Settings of S3 buckets, and what they mean. `docs/dev/format/objects.md` describes their bytes.
 
+mod acl_mark;
 mod cors;
 mod etag;
+mod extras;
 mod labels;
 mod lifecycle;
 mod old_versions;
@@ -17,9 +19,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+pub use self::acl_mark::AclMark;
 pub use self::cors::CorsRule;
 pub use self::etag::{etag_of, etag_of_content, etag_of_native};
-pub use self::labels::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
+pub use self::extras::{BucketExtras, ObjectOwnership, PublicAccessBlock};
+pub use self::labels::{LabelEdit, OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
 pub use self::lifecycle::{
     DAY_SECONDS, Expiration, ExpirySums, LifecycleRule, LifecycleTime, ObjectFilter, due_rule, first_expiry,
     is_outside_of_xml,
@@ -78,6 +82,9 @@ pub struct BucketSettings {
     /// Limit for the retentions of others than administrators. [`BucketSettings::encode`] leaves it out: it has its own record.
     #[serde(skip)]
     pub retention_max: Option<RetentionLimit>,
+    /// Further settings. They have their own record, too.
+    #[serde(skip)]
+    pub extras: BucketExtras,
 }
 
 /// Each variant is a version of the format.
@@ -112,6 +119,12 @@ pub enum BucketChange {
     Delete,
     /// See [`BucketSettings::retention_max`]. Nodes of commit fe6043cd do not know this change.
     RetentionMax(Option<RetentionLimit>),
+    /// See [`BucketExtras::ownership`]. Older nodes do not know this change, nor the following ones.
+    Ownership(Option<ObjectOwnership>),
+    /// See [`BucketExtras::block`].
+    PublicBlock(Option<PublicAccessBlock>),
+    /// See [`BucketExtras::lifecycle_spelling`]. Each [`BucketChange::Lifecycle`] clears it.
+    LifecycleSpelling(Bytes),
 }
 
 /// Changes of one bucket, which all take effect, or none.
@@ -220,6 +233,7 @@ impl BucketSettings {
             }
             BucketChange::Lifecycle(rules) => {
                 self.lifecycle = lifecycle::adopt(rules, &self.lifecycle, now).map_err(KvError::Invalid)?;
+                self.extras.lifecycle_spelling.clear();
             }
             BucketChange::Pause(is_paused) => self.is_paused = is_paused,
             BucketChange::Tags(tags) => {
@@ -236,6 +250,15 @@ impl BucketSettings {
             }
             BucketChange::Delete => self = Self::default(),
             BucketChange::RetentionMax(limit) => self.retention_max = limit,
+            BucketChange::Ownership(ownership) => self.extras.ownership = ownership,
+            BucketChange::PublicBlock(block) => self.extras.block = block,
+            BucketChange::LifecycleSpelling(spelling) if spelling.len() > extras::SPELLING_BYTES_MAX => {
+                let max = extras::SPELLING_BYTES_MAX;
+                return Err(KvError::Invalid(format!(
+                    "the spelling of lifecycle rules may have {max} bytes"
+                )));
+            }
+            BucketChange::LifecycleSpelling(spelling) => self.extras.lifecycle_spelling = spelling,
         }
         check_length(&self.encode()).map(|()| self)
     }
@@ -346,6 +369,14 @@ impl fmt::Display for BucketChange {
             Self::Delete => f.write_str("delete the bucket"),
             Self::RetentionMax(Some(limit)) => write!(f, "limit retentions to {limit}"),
             Self::RetentionMax(None) => f.write_str("remove the limit of retentions"),
+            Self::Ownership(Some(ownership)) => {
+                let state = if ownership.allows_acls() { "on" } else { "off" };
+                write!(f, "set the ownership {}: ACLs are {state}", ownership.name())
+            }
+            Self::Ownership(None) => f.write_str("remove the ownership controls: ACLs are off"),
+            Self::PublicBlock(Some(block)) => write!(f, "set the block of public access: {block}"),
+            Self::PublicBlock(None) => f.write_str("remove the block of public access"),
+            Self::LifecycleSpelling(_) => f.write_str("keep the spelling of the lifecycle rules"),
         }
     }
 }

@@ -165,6 +165,21 @@ impl PublicPolicy {
         (!grants.is_empty()).then(|| json!({"Version": "2012-10-17", "Statement": statements}).to_string())
     }
 
+    /// Returns the JSON of the policy for which the ACL `public-read` of a bucket stands.
+    #[must_use]
+    pub fn text_of_acl(bucket: &str) -> Option<String> {
+        let all = || NamePattern::starting_with("");
+        Self::text_of(bucket, &[PublicGrant::Read(all()), PublicGrant::List(all()), PublicGrant::Locate])
+    }
+
+    /// Returns true if the policy has exactly the text of [`PublicPolicy::text_of_acl`].
+    #[must_use]
+    pub fn is_acl(&self) -> bool {
+        let bucket = self.text.split_once(ARN).and_then(|(_, rest)| rest.split_once('/'));
+        self.grants.len() == 3
+            && bucket.and_then(|(bucket, _)| Self::text_of_acl(bucket)).as_ref() == Some(&self.text)
+    }
+
     /// Returns the JSON as it was sent.
     #[must_use]
     pub fn text(&self) -> &str {

@@ -95,7 +95,7 @@ pub trait Kv {
     async fn change_bucket(name: String, change: Bytes) -> Result<(), KvError>;
     /// Switches the feature `buckets` on in all groups. Only then may objects get tags.
     async fn prepare_buckets() -> Result<(), KvError>;
-    /// Replaces the tags of a key, and keeps its value, write time and expiry. Returns false if it does not exist.
+    /// Replaces the tags or the ACL of a key, and keeps its value, write time and expiry. Returns false if it does not exist.
     async fn retag(key: Bytes, tags: Bytes) -> Result<bool, KvError>;
     /// Returns the user whose token the connection has; `None` without a token.
     async fn own_user() -> Result<Option<crate::users::OwnUser>, KvError>;
@@ -154,4 +154,7 @@ pub trait Kv {
         webhooks: Vec<WebhookRules>,
         position: String,
     ) -> Result<(), KvError>;
+    /// Returns the buckets with encoded [further settings](crate::buckets::BucketExtras), or only the one with this name. Older
+    /// nodes do not know this call.
+    async fn bucket_extras(name: Option<String>) -> Result<Vec<(String, Bytes)>, KvError>;
 }

@@ -2,7 +2,7 @@
 
 use kv_api::buckets::{
     BucketChange, BucketSettings, CorsRule, DefaultRetention, Expiration, LifecycleRule, NamePattern,
-    ObjectFilter, PublicGrant, PublicPolicy, RetentionLimit,
+    ObjectFilter, ObjectOwnership, PublicAccessBlock, PublicGrant, PublicPolicy, RetentionLimit,
 };
 
 /// Headers that a page needs to upload in parts, and to read ranges.
@@ -23,6 +23,10 @@ pub struct BucketOptions {
     pub public: Vec<String>,
     pub listable: bool,
     pub private: Vec<String>,
+    pub allow_acls: bool,
+    pub no_acls: bool,
+    pub block_public: bool,
+    pub no_block_public: bool,
     pub allow_origin: Vec<String>,
     pub remove_origin: Vec<String>,
     pub expire: Vec<String>,
@@ -84,6 +88,7 @@ pub fn bucket_changes(
     if !args.public.is_empty() || !args.private.is_empty() {
         changes.push(BucketChange::Policy(PublicPolicy::text_of(bucket, &grants(args, before)?)));
     }
+    changes.extend(access(args, bucket, before)?);
     if !args.allow_origin.is_empty() || !args.remove_origin.is_empty() {
         changes.push(BucketChange::Cors(cors_rules(args, before.cors.clone())?));
     }
@@ -105,6 +110,35 @@ pub fn bucket_changes(
     changes.extend(object_lock(args, before)?);
     if args.retention_max.is_some() || args.no_retention_max && before.retention_max.is_some() {
         changes.push(BucketChange::RetentionMax(args.retention_max));
+    }
+    Ok(changes)
+}
+
+/// Returns the changes of the ownership controls and of the block. Refuses to open what the block would keep closed.
+fn access(
+    args: &BucketOptions,
+    bucket: &str,
+    before: &BucketSettings,
+) -> Result<Vec<BucketChange>, EditRefusal> {
+    let block = if args.no_block_public { PublicAccessBlock::default() } else { before.extras.blocked() };
+    let is_like_acl = args.listable && args.public.contains(&String::new());
+    let blocks_policy =
+        block.block_public_policy || block.restrict_public_buckets || block.ignore_public_acls && is_like_acl;
+    let refusal = |what| EditRefusal::Conflict(PublicAccessBlock::refusal(bucket, what));
+    if !args.public.is_empty() && blocks_policy {
+        return Err(refusal("a public policy"));
+    }
+    if args.allow_acls && (block.block_public_acls || block.ignore_public_acls) {
+        return Err(refusal("public ACLs"));
+    }
+    let mut changes = Vec::new();
+    let allows_acls = before.extras.allows_acls();
+    if args.allow_acls && !allows_acls || args.no_acls && allows_acls {
+        changes
+            .push(BucketChange::Ownership(args.allow_acls.then_some(ObjectOwnership::BucketOwnerPreferred)));
+    }
+    if args.block_public || args.no_block_public && before.extras.block.is_some() {
+        changes.push(BucketChange::PublicBlock(args.block_public.then_some(PublicAccessBlock::ALL)));
     }
     Ok(changes)
 }
@@ -168,7 +202,8 @@ fn grants(args: &BucketOptions, before: &BucketSettings) -> Result<Vec<PublicGra
             && !args.public.iter().any(|new| prefix.starts_with(new))
         {
             let why = format!(
-                "nothing with the prefix '{prefix}' is public in this bucket: see `kvadmin bucket show`"
+                "nothing with the prefix '{prefix}' is public in this bucket{}: see `kvadmin bucket show`",
+                if before.honours_acls() { ", except by its ACL" } else { "" }
             );
             return Err(EditRefusal::Missing(why));
         }

@@ -39,6 +39,19 @@ pub async fn bucket_warnings(client: &Client, before: &BucketStatus, options: &B
     if options.object_lock && options.retention_max.or(before.settings.retention_max).is_none() {
         warnings.push(unlimited_locks(&before.name));
     }
+    if !options.private.is_empty()
+        && before.settings.honours_acls()
+        && !options.no_acls
+        && !options.block_public
+    {
+        warnings.push(
+            "the bucket allows ACLs, so objects with the ACL public-read stay public: --no-acls ends that"
+                .into(),
+        );
+    }
+    if options.allow_acls && !before.settings.extras.allows_acls() && before.settings.extras.seal.is_some() {
+        warnings.push("the objects that have the ACL public-read from earlier are public again".into());
+    }
     warnings
 }
 

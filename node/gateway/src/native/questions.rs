@@ -60,7 +60,7 @@ impl Asker<'_> {
 
     async fn stat(&self, key: Bytes) -> Result<Value, HttpError> {
         let details = KeyDetails::read(self.client, key).await?.ok_or_else(no_such_key)?;
-        let KeyDetails { stored, attributes, group, rule_expiry } = &details;
+        let KeyDetails { stored, attributes, group, rule_expiry, .. } = &details;
         let mut fields = item(&stored.key, stored.revision, Some((stored.value_bytes, stored.expires_at)));
         let mut add = |name: &str, value: Value| fields.insert(name.into(), value);
         add("written_at", stored.written_at.into());

@@ -23,7 +23,7 @@ use super::error::{S3Code, S3Error};
 use super::notifications::rules;
 use super::request::url_encoded;
 use super::xml_reader::read_records;
-use super::{foreign, locks, past, public, settings, tags, versioning};
+use super::{access_controls, foreign, locks, past, public, settings, tags, versioning};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::reply::set;
@@ -127,6 +127,7 @@ pub(super) async fn head_bucket(call: &S3Call) -> Result<Response, S3Error> {
 pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
     let tags = tags_of_creation(&call.read_document(body, BodyRole::Document).await?)?;
     let is_public = public::asks_for_public(&call.request)?;
+    let ownership = access_controls::asked_ownership(&call.request, is_public)?;
     let has_locks = locks::asks_for_locks(&call.request)?;
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     // Tools create the bucket before they write, also one that native keys or the prefix of their user have made.
@@ -144,6 +145,9 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         require_tags(call, &tags).await?;
     }
     let mut changes = Vec::from_iter((!exists && !tags.is_empty()).then_some(BucketChange::Tags(tags)));
+    if let Some(ownership) = ownership {
+        access_controls::create_with(call, ownership, exists).await?;
+    }
     if has_locks && exists {
         // Object lock cannot be turned off, so a tool that only makes sure of its bucket must not turn it on.
         locks::require_locks(call).await?;
@@ -165,11 +169,10 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
     if is_public && !exists {
         public::set_bucket_acl(call).await?;
-    } else if is_public && call.api.newest_settings().await?.policy(bucket).is_none() {
-        let advice = format!(
-            "the bucket exists, and stays private: see `kvadmin bucket set {bucket} --public PREFIX`"
-        );
-        return Err(S3Error::unsupported("an ACL in the creation of an existing bucket", &advice));
+    } else if is_public && !public::is_open(&*call.api.newest_settings().await?, bucket) {
+        return Err(S3Code::BucketAlreadyExists.because(format!(
+            "the bucket exists, and stays private: see `kvadmin bucket set {bucket} --public PREFIX`, or --allow-acls"
+        )));
     }
     let mut response = Response::default();
     set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));

@@ -23,12 +23,12 @@ use super::error::{S3Code, S3Error, outcome};
 use super::expiry::ExpiryHeader;
 use super::metadata::{ObjectInfo, attributes_of, check_attributes, with_only_tags, write_part_checksum};
 use super::multipart::{asked_algorithm, named_upload, required_part_number, store_part};
-use super::past;
 use super::request::{COPY_SOURCE, decode_text, parse_version};
 use super::tags::tags_in;
 use super::versions::{NamedObject, new_id, with_id};
 use super::write::{admit_write, check_length, store_object};
 use super::xml_writer::{DECLARATION, XmlWriter, response_with};
+use super::{past, public};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::get::{FirstRead, as_body};
@@ -188,6 +188,7 @@ pub(super) async fn copy_object(
     let tags = if replaces_tags { sent_tags } else { source.object.tags.clone() };
     let attributes = with_only_tags(replaced.unwrap_or_else(|| source.object.attributes.clone()), tags);
     check_attributes(&attributes)?;
+    let attributes = public::with_acl(&call, attributes).await?;
     let source_id = source.id.clone();
     // Before the copy, because its answer may begin early.
     let expiry = ExpiryHeader::of_written(&call, source.object.bytes, &attributes);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::http::Method;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::request::Parts;
+use kv_api::buckets::BucketSettings;
 use kv_api::host::BucketLookup;
 
 use super::api::S3Api;
@@ -14,12 +15,15 @@ use super::request::ObjectPath;
 use super::signature::Signature;
 use crate::request::header;
 
+/// Header that the SDKs of AWS send with each request, also without a signature.
+const SDK_HEADER: &str = "amz-sdk-invocation-id";
+
 /// The credential of a request, before it is verified.
 pub(crate) enum Credential {
     Signature(Result<Signature, S3Error>),
     /// The signature is among the fields in the body.
     Form,
-    /// The request has none, and its bucket has a policy in these settings.
+    /// The request has none. These settings decide whether everyone may send it.
     Public(Arc<dyn BucketLookup>),
 }
 
@@ -38,13 +42,21 @@ impl Credential {
         (has_form && unsigned_path(api, head)?.object.is_empty()).then_some(Self::Form)
     }
 
-    /// Returns `None` unless the request reads a bucket that has a policy.
+    /// Returns `None` unless the request reads a bucket that has a policy or allows ACLs, even if a block suspends them. Or an
+    /// SDK of S3 has sent it to a closed node: it could not read the refusal of the native API.
     pub(crate) async fn of_public(api: &S3Api, head: &Parts) -> Option<Self> {
+        let bucket = unsigned_path(api, head)?.bucket;
+        if head.headers.contains_key(SDK_HEADER) && api.host().requires_tokens() {
+            return api.host().current_buckets().await.ok().map(Self::Public);
+        }
         if !is_read(head) || !api.options.allows_public_buckets {
             return None;
         }
-        let bucket = unsigned_path(api, head)?.bucket;
-        api.find_setting(|buckets| buckets.policy(&bucket).map(|_| Self::Public(buckets.clone()))).await
+        let may_open = |settings: &BucketSettings| settings.policy.is_some() || settings.extras.allows_acls();
+        api.find_setting(|buckets| {
+            buckets.get(&bucket).is_some_and(may_open).then(|| Self::Public(buckets.clone()))
+        })
+        .await
     }
 
     /// Returns true for a request without a signature that a policy or a CORS rule could allow.

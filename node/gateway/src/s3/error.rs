@@ -39,14 +39,16 @@ macro_rules! codes {
 codes! {
     BAD_REQUEST: BadDigest BadRequest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
         InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidTag InvalidURI KeyTooLongError MalformedPolicy MalformedXML
-        InvalidRetentionPeriod MetadataTooLarge RequestTimeout;
+        InvalidRetentionPeriod MetadataTooLarge RequestTimeout
+        AccessControlListNotSupported InvalidBucketAclWithObjectOwnership;
     FORBIDDEN: AccessDenied InvalidAccessKeyId;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
         NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchWebsiteConfiguration
         ObjectLockConfigurationNotFoundError OwnershipControlsNotFoundError ReplicationConfigurationNotFoundError
         ServerSideEncryptionConfigurationNotFoundError NoSuchObjectLockConfiguration NoSuchVersion;
     METHOD_NOT_ALLOWED: MethodNotAllowed;
-    CONFLICT: BucketAlreadyOwnedByYou BucketNotEmpty ConditionalRequestConflict InvalidBucketState OperationAborted;
+    CONFLICT: BucketAlreadyExists BucketAlreadyOwnedByYou BucketNotEmpty ConditionalRequestConflict InvalidBucketState
+        OperationAborted;
     LENGTH_REQUIRED: MissingContentLength;
     PRECONDITION_FAILED: PreconditionFailed;
     RANGE_NOT_SATISFIABLE: InvalidRange;

@@ -113,7 +113,7 @@ pub(super) fn attributes_of(headers: &HeaderMap) -> Result<Attributes, S3Error> 
     check_attributes(&attributes).map(|()| attributes)
 }
 
-/// Returns the attributes for another content: with these tags, and without digests.
+/// Returns the attributes for another content: with these tags, and without digests and ACL.
 pub(super) fn with_only_tags(attributes: Attributes, tags: Tags) -> Attributes {
     ObjectLabels { tags, ..ObjectLabels::default() }.store_in(attributes)
 }
@@ -183,8 +183,8 @@ impl ChecksumPlan {
             Some(StoredDigests::LockedUpload(plan, _)) => plan,
             _ => None,
         };
-        let tags = ObjectLabels::of(&attributes).tags;
-        (with_only_tags(attributes, tags), plan)
+        let ObjectLabels { tags, acl, .. } = ObjectLabels::of(&attributes);
+        (ObjectLabels { tags, acl, ..ObjectLabels::default() }.store_in(attributes), plan)
     }
 
     pub(super) fn encode_with(self, attributes: &Attributes) -> Bytes {

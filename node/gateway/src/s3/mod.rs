@@ -11,6 +11,7 @@
 //! ```
 //! Object `K` of bucket `B` is the key `B/K`.
 
+mod access_controls;
 mod api;
 mod audit;
 mod bucket_list;

@@ -19,6 +19,7 @@ use super::metadata::{
     CHECKSUM_TYPE, ChecksumPlan, ContentDigests, ObjectInfo, PartTable, attributes_of, checksum_field,
     lock_of_record, upload_record, write_part_checksum,
 };
+use super::public::with_acl;
 use super::request::{LISTED_MAX, parse_number};
 use super::versions::{describe_object, new_id, with_id};
 use super::write::{admit_write, check_length, digests_of, require_length};
@@ -202,7 +203,8 @@ pub(super) async fn create_multipart_upload(call: &S3Call) -> Result<Response, S
         }
         (algorithm, kind) => algorithm.map(|algorithm| ChecksumPlan::new(algorithm, kind)).transpose()?,
     };
-    let record = upload_record(&attributes, plan, admit_write(call).await?);
+    let lock = admit_write(call).await?;
+    let record = upload_record(&with_acl(call, attributes).await?, plan, lock);
     let upload = Multipart::begin(&call.client, request.key(), record).await?;
     let mut xml = XmlWriter::new("InitiateMultipartUploadResult");
     xml.field("Bucket", &request.bucket).field("Key", &request.object);
@@ -334,6 +336,7 @@ async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<
         return Err(S3Code::InvalidRequest
             .because("the completion names another lock than the creation of the upload"));
     }
+    let attributes = with_acl(call, attributes).await?;
     let batch = locked(join.described(digests.encode_with(&attributes)), lock);
     let revision = conditions.commit(&call.client, &call.request.key(), batch).await?;
     let expiry = ExpiryHeader::of_written(call, bytes, &attributes);

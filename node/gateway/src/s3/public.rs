@@ -1,17 +1,24 @@
-//! Reads of everyone, and the canned ACLs that stand for them. The service checks each of these reads again.
+//! Reads of everyone, and the canned ACLs that allow them. The service checks each of these reads again.
+//!
+//! The ACL `public-read` of an object is a [mark](AclMark) of its version. That of a bucket stands for a policy.
 
 use axum::response::Response;
-use kv_api::buckets::{BucketChange, NamePattern, PublicGrant, PublicPolicy};
+use kv_api::buckets::{
+    AclMark, BucketChange, BucketExtras, LabelEdit, NamePattern, ObjectLabels, ObjectOwnership,
+    PublicAccessBlock, PublicGrant, PublicPolicy,
+};
 use kv_api::host::BucketLookup;
-use kv_client::{Client, UserRole};
+use kv_client::{Attributes, Client, UserRole};
 
 use super::api::{S3Api, S3Identity};
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
+use super::metadata::check_attributes;
 use super::refusals::PRIVATE_ACLS;
 use super::request::{BucketView, ListForm, S3Operation, S3Request};
 use super::settings::{self, BucketSetting};
-use super::versions::describe_object;
+use super::tags::relabel;
+use super::versions::{describe_object, with_id};
 use super::xml_writer::XmlWriter;
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
@@ -19,18 +26,24 @@ use crate::body::coding::BodyRole;
 /// Header with a canned ACL.
 pub(super) const ACL: &str = "x-amz-acl";
 const PUBLIC_READ: &str = "public-read";
+/// Canned ACLs that a block of public access refuses.
+const PUBLIC_ACLS: [&str; 3] = [PUBLIC_READ, "public-read-write", "authenticated-read"];
 const INSTANCE: &str = r#"xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance""#;
 
-/// Returns a client of the public, if a policy allows the request.
+/// Returns a client of the public, if a policy allows the request, or the ACL of its object may.
 fn client_for(api: &S3Api, buckets: &dyn BucketLookup, request: &S3Request) -> Option<Client> {
-    let policy = buckets.policy(&request.bucket)?;
+    let policy = buckets.policy(&request.bucket);
     let is_allowed = match request.operation {
         // Ids can be guessed, and an old version may be one that was withdrawn.
-        S3Operation::GetObject => request.version.is_none() && policy.allows_read(request.object.as_bytes()),
-        S3Operation::ListObjects(ListForm::V1 | ListForm::V2) | S3Operation::HeadBucket => {
-            policy.allows_list(request.parameter("prefix").unwrap_or_default().as_bytes())
+        S3Operation::GetObject => {
+            request.version.is_none()
+                && (is_readable(buckets, request) || buckets.honours_acls(&request.bucket))
         }
-        S3Operation::GetSetting(BucketSetting::Location) => policy.grants().contains(&PublicGrant::Locate),
+        S3Operation::ListObjects(ListForm::V1 | ListForm::V2) | S3Operation::HeadBucket => policy
+            .is_some_and(|it| it.allows_list(request.parameter("prefix").unwrap_or_default().as_bytes())),
+        S3Operation::GetSetting(BucketSetting::Location) => {
+            policy.is_some_and(|it| it.grants().contains(&PublicGrant::Locate))
+        }
         _ => false,
     };
     let token = buckets.public_token().filter(|_| is_allowed)?;
@@ -51,7 +64,7 @@ pub(super) async fn admit(
         Some(client) => Some(client),
         None => api.find_setting(|buckets| client_for(api, &**buckets, request)).await,
     };
-    let why = "the request has no signature, and the policy of the bucket does not allow it to everyone";
+    let why = "the request has no signature, and the settings of the bucket do not allow it to everyone";
     Ok(S3Identity {
         user: None,
         client: client.ok_or_else(|| S3Code::AccessDenied.because(why))?,
@@ -91,44 +104,101 @@ pub(super) fn asks_for_public(request: &S3Request) -> Result<bool, S3Error> {
     Ok(is_public)
 }
 
-/// Refuses a write with the ACL `public-read`, unless the policy makes its object public anyway.
-pub(super) async fn check_object_acl(call: &S3Call) -> Result<(), S3Error> {
-    let S3Request { bucket, object, .. } = &call.request;
-    if !asks_for_public(&call.request)? {
-        return Ok(());
+/// [`asks_for_public`] that also refuses what the block of public access forbids.
+fn admit_acl(buckets: &dyn BucketLookup, request: &S3Request) -> Result<bool, S3Error> {
+    let is_blocked = extras_of(buckets, &request.bucket).is_some_and(|it| it.blocked().block_public_acls);
+    if is_blocked
+        && request.headers.get_all(ACL).iter().any(|acl| PUBLIC_ACLS.iter().any(|public| acl == public))
+    {
+        return Err(S3Code::AccessDenied.because(PublicAccessBlock::refusal(&request.bucket, "a public ACL")));
     }
-    let is_public = |buckets: &_| is_readable(buckets, &call.request).then_some(());
-    Box::pin(call.api.find_setting(|buckets| is_public(&**buckets))).await.ok_or_else(|| {
-        let folder = object.split_at(object.rfind('/').map_or(0, |slash| slash + 1)).0;
-        let advice =
-            format!("make its prefix public first, with `kvadmin bucket set {bucket} --public '{folder}'`");
-        S3Error::unsupported("an ACL for one object", &advice)
-    })
+    asks_for_public(request)
 }
 
+fn extras_of<'a>(buckets: &'a dyn BucketLookup, bucket: &str) -> Option<&'a BucketExtras> {
+    buckets.get(bucket).map(|settings| &settings.extras)
+}
+
+/// Returns true if anything in a bucket can be public.
+pub(super) fn is_open(buckets: &dyn BucketLookup, bucket: &str) -> bool {
+    buckets.policy(bucket).is_some() || buckets.honours_acls(bucket)
+}
+
+/// Returns the seal for the mark of the request's object. `None`: it asks for no mark, or its bucket allows no ACLs, and the policy
+/// makes it public anyway.
+fn asked_seal(call: &S3Call, buckets: &dyn BucketLookup) -> Result<Option<u64>, S3Error> {
+    if !admit_acl(buckets, &call.request)? {
+        return Ok(None);
+    }
+    match buckets.seal_for_new_acl(&call.request.bucket) {
+        Ok(seal) => Ok(Some(seal)),
+        Err(_) if is_readable(buckets, &call.request) => Ok(None),
+        Err(why) if call.api.options.allows_public_buckets => {
+            Err(S3Code::AccessControlListNotSupported.because(why))
+        }
+        Err(why) => Err(S3Code::AccessDenied.because(why)),
+    }
+}
+
+/// Returns the attributes for a write, with the mark for which its ACL asks.
+pub(super) async fn with_acl(call: &S3Call, attributes: Attributes) -> Result<Attributes, S3Error> {
+    // So most writes need no settings.
+    if asks_for_public(&call.request) == Ok(false) {
+        return Ok(attributes);
+    }
+    let buckets = Box::pin(call.api.newest_settings()).await?;
+    let Some(seal) = asked_seal(call, &*buckets)? else { return Ok(attributes) };
+    let marked = ObjectLabels { acl: Some(AclMark::Asked(seal)), ..ObjectLabels::of(&attributes) }
+        .store_in(attributes);
+    check_attributes(&marked).map(|()| marked)
+}
+
+/// Returns true if the policy lets everyone read the request's version.
 fn is_readable(buckets: &dyn BucketLookup, request: &S3Request) -> bool {
     request.version.is_none_or(|id| id == kv_api::versions::NULL_ID)
         && request.view.time().is_none()
         && buckets.policy(&request.bucket).is_some_and(|policy| policy.allows_read(request.object.as_bytes()))
 }
 
-pub(super) async fn get_object_acl(call: &S3Call) -> Result<Response, S3Error> {
-    describe_object(call).await?;
-    Ok(acl_document(is_readable(&*call.api.newest_settings().await?, &call.request)).into_response())
+/// Returns true if the ACL of an object shows the policy: its bucket allows no ACLs, or the policy stands for the bucket's ACL.
+/// Otherwise both are independent, as with AWS.
+fn is_public_without_mark(buckets: &dyn BucketLookup, request: &S3Request) -> bool {
+    is_readable(buckets, request)
+        && (!extras_of(buckets, &request.bucket).is_some_and(BucketExtras::allows_acls)
+            || buckets.policy(&request.bucket).is_some_and(PublicPolicy::is_acl))
 }
 
-/// Succeeds if the ACL says what holds anyway.
+pub(super) async fn get_object_acl(call: &S3Call) -> Result<Response, S3Error> {
+    let request = &call.request;
+    let found = describe_object(call).await?;
+    let buckets = call.api.newest_settings().await?;
+    let attributes = &found.download.stored_info().attributes;
+    let has_mark = request.view.time().is_none()
+        && buckets.honours_acls(&request.bucket)
+        && buckets.get(&request.bucket).is_some_and(|settings| settings.has_public_acl(attributes));
+    Ok(acl_document(has_mark || is_public_without_mark(&*buckets, request)).into_response())
+}
+
 pub(super) async fn put_object_acl(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
     call.check_may_write(&call.request.key())?;
     check_is_canned(&call.read_document(body, BodyRole::Document).await?)?;
     describe_object(call).await?;
-    check_object_acl(call).await?;
-    if !asks_for_public(&call.request)? && is_readable(&*call.api.newest_settings().await?, &call.request) {
+    let buckets = call.api.newest_settings().await?;
+    if asked_seal(call, &*buckets)?.is_some() {
+        return Ok(with_id(Response::default(), relabel(call, &LabelEdit::PublicRead).await?));
+    }
+    if asks_for_public(&call.request)? {
+        return Ok(Response::default());
+    }
+    if is_public_without_mark(&*buckets, &call.request) {
         let advice =
             "the policy of the bucket makes it public: move it, or see `kvadmin bucket set --private`";
-        return Err(S3Error::unsupported("an ACL for one object", advice));
+        return Err(S3Error::unsupported("a private ACL for this object", advice));
     }
-    Ok(Response::default())
+    // Also while ACLs are off, so that the object stays private when they return.
+    let may_have_mark = extras_of(&*buckets, &call.request.bucket).is_some_and(|it| it.seal.is_some());
+    let id = if may_have_mark { relabel(call, &LabelEdit::Private).await? } else { None };
+    Ok(with_id(Response::default(), id))
 }
 
 pub(super) fn check_is_canned(document: &[u8]) -> Result<(), S3Error> {
@@ -136,20 +206,21 @@ pub(super) fn check_is_canned(document: &[u8]) -> Result<(), S3Error> {
     if document.is_empty() { Ok(()) } else { Err(S3Error::unsupported("an ACL with grants", advice)) }
 }
 
-/// Returns the policy for which the ACL `public-read` of a bucket stands.
-fn policy_of_acl(bucket: &str) -> Option<String> {
-    let all = || NamePattern::starting_with("");
-    PublicPolicy::text_of(bucket, &[PublicGrant::Read(all()), PublicGrant::List(all()), PublicGrant::Locate])
-}
-
 /// Sets the policy for the ACL `public-read`. A private ACL removes a policy with the same grants, in any spelling. It leaves a
 /// policy that the ACL does not show, because tools set both one after the other.
 pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
     let bucket = &call.request.bucket;
-    if asks_for_public(&call.request)? {
-        return settings::change(call, BucketChange::Policy(policy_of_acl(bucket))).await;
-    }
     let buckets = call.api.newest_settings().await?;
+    if admit_acl(&*buckets, &call.request)? {
+        if extras_of(&*buckets, bucket).and_then(|it| it.ownership)
+            == Some(ObjectOwnership::BucketOwnerEnforced)
+        {
+            return Err(S3Code::AccessControlListNotSupported.because(format!(
+                "the bucket has the ownership BucketOwnerEnforced: use a policy, or `kvadmin bucket set {bucket} --public PREFIX`"
+            )));
+        }
+        return settings::change(call, BucketChange::Policy(PublicPolicy::text_of_acl(bucket))).await;
+    }
     let stored = buckets.get(bucket).and_then(|settings| settings.policy.as_ref());
     let all = || NamePattern::starting_with("");
     let has_grant = |grant| stored.is_some_and(|policy| policy.grants().contains(&grant));

@@ -12,6 +12,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use percent_encoding::utf8_percent_encode;
 
+use super::access_controls::OWNERSHIP;
 use super::delete::FORCE_DELETE;
 use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error};
@@ -216,6 +217,7 @@ static ROUTES: &[S3Route] = {
         PutPublicAccessBlock as PutSetting(PublicAccessBlock), PUT Bucket ["publicAccessBlock"], &[], [];
         DeletePublicAccessBlock as DeleteSetting(PublicAccessBlock), DELETE Bucket ["publicAccessBlock"], &[], [];
         GetBucketOwnershipControls as GetSetting(Ownership), GET Bucket ["ownershipControls"], &[], [];
+        PutBucketOwnershipControls as PutSetting(Ownership), PUT Bucket ["ownershipControls"], &[], [];
         DeleteBucketOwnershipControls as DeleteSetting(Ownership), DELETE Bucket ["ownershipControls"], &[], [];
         GetBucketWebsite as GetSetting(Website), GET Bucket ["website"], &[], [];
         DeleteBucketWebsite as DeleteSetting(Website), DELETE Bucket ["website"], &[], [];
@@ -239,7 +241,7 @@ static ROUTES: &[S3Route] = {
         ListObjects as ListObjects(ListForm::V1), GET Bucket [],
             &["prefix", "delimiter", "encoding-type", "max-keys", "marker", "metadata"], [];
         HeadBucket, HEAD Bucket [], &[], [];
-        CreateBucket, PUT Bucket [], &[], [&[ACL, BUCKET_LOCK]];
+        CreateBucket, PUT Bucket [], &[], [&[ACL, BUCKET_LOCK, OWNERSHIP]];
         DeleteBucket, DELETE Bucket [], &[], [&[FORCE_DELETE]];
         DeleteObjects, POST Bucket ["delete"], &[], [];
         PostObject, POST Bucket [], &[], [OF_OBJECT, LOCK_HEADERS];

@@ -9,9 +9,8 @@ use super::buckets::{require_bucket, require_bucket_now};
 use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::notifications::rules;
-use super::xml_reader::read_records;
 use super::xml_writer::XmlWriter;
-use super::{cors, encryption, lifecycle, public, tags, versioning};
+use super::{access_controls, cors, encryption, lifecycle, public, tags, versioning};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::reply::json_body;
@@ -62,8 +61,18 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
                 versioning::newest(call, &call.request.bucket).await?.and_then(versioning::lock_document);
             xml.ok_or_else(|| absent(S3Code::ObjectLockConfigurationNotFoundError))?
         }
-        Ownership => return Err(absent(S3Code::OwnershipControlsNotFoundError)),
-        PublicAccessBlock => return Err(absent(S3Code::NoSuchPublicAccessBlockConfiguration)),
+        Ownership => {
+            let ownership = stored(call, |it| it.extras.ownership).await?;
+            access_controls::ownership_document(
+                ownership.ok_or_else(|| absent(S3Code::OwnershipControlsNotFoundError))?,
+            )
+        }
+        PublicAccessBlock => {
+            let block = stored(call, |it| it.extras.block).await?;
+            access_controls::block_document(
+                block.ok_or_else(|| absent(S3Code::NoSuchPublicAccessBlockConfiguration))?,
+            )
+        }
         Replication => return Err(absent(S3Code::ReplicationConfigurationNotFoundError)),
         Website => return Err(absent(S3Code::NoSuchWebsiteConfiguration)),
         Acl | PolicyStatus => {
@@ -132,7 +141,9 @@ pub(super) async fn put(
     require_bucket_now(call).await?;
     match setting {
         BucketSetting::Policy => {
-            change(call, BucketChange::Policy(Some(parse_policy(&call.request.bucket, &document)?))).await?;
+            let text = parse_policy(&call.request.bucket, &document)?;
+            access_controls::admit_policy(call).await?;
+            change(call, BucketChange::Policy(Some(text))).await?;
             return Ok(empty_response(StatusCode::NO_CONTENT));
         }
         BucketSetting::Tagging => {
@@ -159,11 +170,8 @@ pub(super) async fn put(
             }
         }
         BucketSetting::ObjectLock => change(call, versioning::parse_lock(&document)?).await?,
-        BucketSetting::PublicAccessBlock => {
-            let advice = "a bucket is private until it gets a policy, and s3.public_buckets = false blocks all policies";
-            let refusal = S3Error::unsupported("a block of public access for one bucket", advice);
-            check_is_off(&document, "PublicAccessBlockConfiguration", &["false"], &refusal)?;
-        }
+        BucketSetting::Ownership => access_controls::put_ownership(call, &document).await?,
+        BucketSetting::PublicAccessBlock => access_controls::put_block(call, &document).await?,
         _ => return Err(S3Error::not_implemented("this operation")),
     }
     Ok(Response::default())
@@ -179,13 +187,6 @@ fn parse_policy(bucket: &str, document: &[u8]) -> Result<String, S3Error> {
     }
 }
 
-/// Accepts a document whose elements all have one of these texts, because it then asks for nothing.
-fn check_is_off(document: &[u8], root: &str, texts: &[&str], refusal: &S3Error) -> Result<(), S3Error> {
-    read_records(document, root, |record| {
-        if texts.contains(&record.text.trim()) { Ok(()) } else { Err(refusal.clone()) }
-    })
-}
-
 pub(super) async fn delete(call: &S3Call, setting: BucketSetting) -> Result<Response, S3Error> {
     call.check_may_write(&call.request.key())?;
     require_bucket_now(call).await?;
@@ -194,6 +195,13 @@ pub(super) async fn delete(call: &S3Call, setting: BucketSetting) -> Result<Resp
         BucketSetting::Cors => Some(BucketChange::Cors(Vec::new())),
         BucketSetting::Lifecycle => Some(BucketChange::Lifecycle(Vec::new())),
         BucketSetting::Tagging => Some(BucketChange::Tags(Default::default())),
+        // Only if there is one, because older nodes do not know these changes.
+        BucketSetting::Ownership => {
+            access_controls::newest(call).await?.ownership.map(|_| BucketChange::Ownership(None))
+        }
+        BucketSetting::PublicAccessBlock => {
+            access_controls::newest(call).await?.block.map(|_| BucketChange::PublicBlock(None))
+        }
         // No bucket can have the others.
         _ => None,
     };

@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use kv_api::buckets::{OBJECT_TAGS_MAX, ObjectLabels, Tags, check_tags};
+use kv_api::buckets::{LabelEdit, OBJECT_TAGS_MAX, Tags, check_tags};
 use kv_api::versions::VersionEdit;
 use kv_client::{BucketCalls, Cause, Error, VersionCalls};
 
@@ -116,22 +116,31 @@ pub(super) async fn delete_object_tagging(call: &S3Call) -> Result<Response, S3E
 
 /// Returns the id of the version, if its bucket has versioning.
 async fn retag(call: &S3Call, tags: &Tags) -> Result<Option<String>, S3Error> {
-    let key = call.request.key();
-    call.check_may_write(&key)?;
+    call.check_may_write(&call.request.key())?;
     allow(call, tags).await?;
+    relabel(call, &LabelEdit::Tags(tags.clone())).await
+}
+
+/// Changes the tags or the ACL of the request's version. Returns its id, if its bucket has versioning.
+pub(super) async fn relabel(call: &S3Call, edit: &LabelEdit) -> Result<Option<String>, S3Error> {
+    let key = call.request.key();
     let may_have_id = call.request.version.is_some() || versioning::recent(call, &key).await?.is_some();
     let version = if may_have_id { describe_object(call).await?.facts } else { None };
     let retagged = match version {
         Some(version) => {
-            let edit = VersionEdit::Retag(ObjectLabels::encode_tags(tags));
+            let edit = VersionEdit::Retag(edit.encode());
             VersionCalls::new(&call.client).edit(key.clone(), version.id, edit).await.map(|_| true)
         }
-        None => BucketCalls::new(&call.client).retag(&key, tags).await,
+        None => BucketCalls::new(&call.client).relabel(&key, edit).await,
     };
     match retagged {
         Ok(true) => Ok(version.map(|version| version.shown_id())),
         Ok(false) => Err(missing_object(call, &key).await),
-        Err(Error::Invalid(why)) if Cause::of_invalid(&why).is_none() => Err(S3Code::InvalidTag.because(why)),
+        Err(Error::Invalid(why))
+            if Cause::of_invalid(&why).is_none() && matches!(edit, LabelEdit::Tags(_)) =>
+        {
+            Err(S3Code::InvalidTag.because(why))
+        }
         Err(error) => Err(error.into()),
     }
 }

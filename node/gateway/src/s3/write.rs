@@ -50,7 +50,6 @@ pub(super) async fn admit_write(call: &S3Call) -> Result<Option<ObjectLock>, S3E
     }
     call.check_may_write(&call.request.key())?;
     require_bucket(call, &call.request.bucket).await?;
-    public::check_object_acl(call).await?;
     tags::allow(call, &tags::tags_in(&call.request.headers)?).await?;
     admit_lock(call).await
 }
@@ -81,6 +80,7 @@ pub(super) async fn store_request(
     let attributes = attributes_of(&call.request.headers)?;
     let conditions = WriteConditions::of(&call.request)?;
     let lock = admit_write(call).await?;
+    let attributes = public::with_acl(call, attributes).await?;
     let (digests, revision) = store_object(call, body, &attributes, lock, &conditions).await?;
     let mut response = with_id(Response::default(), new_id(call, revision).await?);
     digests.set_headers(&mut response);

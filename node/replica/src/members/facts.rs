@@ -32,8 +32,8 @@ use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
 use crate::raft::features::{
-    BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PAIRED_READS, PREFIX, PROVISIONING,
-    RIGHTS, TRANSFER,
+    BUCKET_EXTRAS, BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PAIRED_READS, PREFIX,
+    PROVISIONING, RIGHTS, TRANSFER,
 };
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
@@ -405,7 +405,7 @@ impl MemberFacts {
         let disk = &self.core.peers().disk;
         match feature {
             // A rule of expiry, or an administrator, may be what makes space, and a full group must be attached, too.
-            BUCKETS | LOST_KEYS | MENDING | PROVISIONING | RIGHTS => {
+            BUCKETS | BUCKET_EXTRAS | LOST_KEYS | MENDING | PROVISIONING | RIGHTS => {
                 disk.admit_write(self.core.store(), key.len() as u64).await?
             }
             _ => disk.check_put()?,

@@ -106,7 +106,7 @@ replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse
     GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read Map WriteEach
     Locate Buckets ChangeBucket PrepareBuckets Retag OwnUser Versions OpenVersion KeptUsage
     FilteredVersions ExpirySums BucketSizes RetentionLimits Changes
-    Feeds AddFeed RemoveFeed AdvanceFeed SetNotifications);
+    Feeds AddFeed RemoveFeed AdvanceFeed SetNotifications BucketExtras);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
@@ -118,7 +118,8 @@ replies!(AdminResponse, kind_of_error:
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
-    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket PrepareSharedParts PrepareRights ProvisionObjectsOnly);
+    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket PrepareSharedParts PrepareRights ProvisionObjectsOnly
+    PrepareBucketExtras);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

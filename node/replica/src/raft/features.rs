@@ -41,6 +41,7 @@ pub const FEATURES: &[Feature] = &[
     BACKUP_RECORDS,
     RIGHTS,
     FEEDS,
+    BUCKET_EXTRAS,
 ];
 
 /// Features that only their first use switches on.
@@ -56,6 +57,7 @@ pub const ON_DEMAND: &[Feature] = &[
     BACKUP_RECORDS,
     RIGHTS,
     FEEDS,
+    BUCKET_EXTRAS,
 ];
 
 /// Running checksum of the log, by which nodes notice that they have different data. Its key begins the checksum.
@@ -122,6 +124,12 @@ pub const BACKUP_RECORDS: Feature = Feature { name: "backup-records", title: "th
 /// Records of feeds. Only the first one switches it on, in the first group.
 #[doc(hidden)]
 pub const FEEDS: Feature = Feature { name: "feeds", title: "the storage of feeds and notifications" };
+
+/// Records with the further settings of a bucket, and the marks of public objects. Only the first record switches it on, in all
+/// groups.
+#[doc(hidden)]
+pub const BUCKET_EXTRAS: Feature =
+    Feature { name: "bucket-extras", title: "the storage of ACLs and further bucket settings" };
 
 /// Start of the keys that switch features on. Clients cannot read or change them.
 pub const PREFIX: &[u8] = b"\0kv/feature/";

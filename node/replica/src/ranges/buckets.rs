@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketSettings, RetentionLimit, split_key};
+use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit, split_key};
 use kv_api::cause::texts;
 use kv_api::erased::join_all;
 use kv_api::kv::Revision;
@@ -32,12 +32,15 @@ use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
-use crate::raft::features::{ATTRIBUTES, BUCKETS, Feature, RIGHTS, TRANSFER, VERSIONS};
+use crate::raft::features::{ATTRIBUTES, BUCKET_EXTRAS, BUCKETS, Feature, RIGHTS, TRANSFER, VERSIONS};
 
 const LOG: &str = "kvnode::ranges::buckets";
 
 /// Pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// Features of single settings, which all groups have, or none.
+const OF_ALL_GROUPS: [Feature; 3] = [VERSIONS, RIGHTS, BUCKET_EXTRAS];
 
 /// Value of the key [`BUCKET_PREFIX`]. It exists once all groups have the feature. Each variant is a version of the format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -55,7 +58,8 @@ enum SettingsHead {
 pub(crate) struct StoredBuckets {
     /// The head, and the revision of its key.
     head: Option<(SettingsHead, Revision)>,
-    /// Encoded settings, by the name of the bucket; and the limits of retentions, by [`RetentionLimit::record_name`].
+    /// Encoded settings, by the name of the bucket; and its other records, by [`RetentionLimit::record_name`] and
+    /// [`BucketExtras::record_name`].
     records: BTreeMap<String, Bytes>,
     /// Buckets whose records a repair has lost. Their versioning in `records` comes from their keep rules.
     lost: BTreeSet<String>,
@@ -121,7 +125,12 @@ impl StoredBuckets {
 
     /// Returns the encoded settings of each bucket.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (&String, &Bytes)> + Clone {
-        self.records.iter().filter(|(name, _)| RetentionLimit::bucket_of(name).is_none())
+        self.records.iter().filter(|(name, _)| !name.contains('/'))
+    }
+
+    /// Returns the encoded further settings of each bucket that has any.
+    pub(crate) fn extras(&self) -> impl Iterator<Item = (&str, &Bytes)> + Clone {
+        self.records.iter().filter_map(|(name, record)| Some((BucketExtras::bucket_of(name)?, record)))
     }
 
     /// Returns the limit of each bucket that has one. A record of an unknown format allows no retention.
@@ -227,7 +236,7 @@ impl BucketSharing {
         if self.stored().await?.head.is_some() { self.prepare_group(group).await } else { Ok(()) }
     }
 
-    /// Switches [`VERSIONS`] or [`RIGHTS`] on in all groups. The caller leads the first group, which comes last.
+    /// Switches one of [`OF_ALL_GROUPS`] on in all groups. The caller leads the first group, which comes last.
     pub(crate) async fn prepare_feature(&self, feature: Feature) -> Result<(), KvError> {
         if self.group.raft().has_feature(feature) {
             return Ok(());
@@ -238,18 +247,16 @@ impl BucketSharing {
                 .await
                 .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
         }
-        let switched =
-            if feature == RIGHTS { self.switch_on_rights().await } else { self.switch_on_versions().await };
-        switched.map_err(|error| match error {
+        self.switch_on_feature(feature).await.map_err(|error| match error {
             // The caller has changed nothing yet.
             KvError::Unknown(why) => KvError::Unavailable(why),
             other => other,
         })
     }
 
-    /// Switches [`VERSIONS`] and [`RIGHTS`] on in a further group, as far as this store uses them.
+    /// Switches [`OF_ALL_GROUPS`] on in a further group, as far as this store uses them.
     async fn pass_on_features(&self, group: &MappedGroup) -> Result<(), KvError> {
-        for feature in [VERSIONS, RIGHTS] {
+        for feature in OF_ALL_GROUPS {
             if self.group.raft().has_feature(feature) {
                 self.prepare_feature_in(group, feature).await?;
             }
@@ -259,10 +266,12 @@ impl BucketSharing {
 
     async fn prepare_feature_in(&self, group: &MappedGroup, feature: Feature) -> Result<(), KvError> {
         let call = |peer: GroupPeerClient, context| async move {
-            let (answer, ability) = if feature == RIGHTS {
-                (peer.prepare_rights(context).await, "limit users and retentions")
-            } else {
-                (peer.prepare_versions(context).await, "keep versions of objects")
+            let (answer, ability) = match feature {
+                RIGHTS => (peer.prepare_rights(context).await, "limit users and retentions"),
+                BUCKET_EXTRAS => {
+                    (peer.prepare_bucket_extras(context).await, "store ACLs and further settings")
+                }
+                _ => (peer.prepare_versions(context).await, "keep versions of objects"),
             };
             unless_unknown(answer, || {
                 Err(KvError::Failed(format!("its program cannot {ability}: upgrade it")))
@@ -271,11 +280,15 @@ impl BucketSharing {
         self.links.call(group, CALL_TIME, call).await
     }
 
-    pub(super) async fn switch_on_rights(&self) -> Result<(), KvError> {
-        self.group.raft().facts().require(RIGHTS).await?.map_err(texts::feature_off)
+    /// Switches one of [`OF_ALL_GROUPS`] on in this group.
+    pub(super) async fn switch_on_feature(&self, feature: Feature) -> Result<(), KvError> {
+        if feature == VERSIONS {
+            return self.switch_on_versions().await;
+        }
+        self.group.raft().facts().require(feature).await?.map_err(texts::feature_off)
     }
 
-    pub(super) async fn switch_on_versions(&self) -> Result<(), KvError> {
+    async fn switch_on_versions(&self) -> Result<(), KvError> {
         self.switch_on().await?;
         let facts = self.group.raft().facts();
         facts.require(VERSIONS).await?.map_err(texts::feature_off)?;
@@ -345,6 +358,7 @@ impl BucketSharing {
         for (name, record) in [
             (name.to_owned(), (*settings != BucketSettings::default()).then(|| settings.encode())),
             (RetentionLimit::record_name(name), settings.retention_max.map(RetentionLimit::encode)),
+            (BucketExtras::record_name(name), settings.extras.encode()),
         ] {
             let key = key_of(&name);
             if let Some(record) = record {
@@ -398,7 +412,10 @@ impl BucketSharing {
     ) -> Result<(), KvError> {
         // A restored group may be older than the first limit, which a member without the feature would ignore.
         if records.keys().any(|name| RetentionLimit::bucket_of(name).is_some()) {
-            self.switch_on_rights().await?;
+            self.switch_on_feature(RIGHTS).await?;
+        }
+        if records.keys().any(|name| BucketExtras::bucket_of(name).is_some()) {
+            self.switch_on_feature(BUCKET_EXTRAS).await?;
         }
         let before = KeepRules::of(self.group.store());
         let mut rules = rules_for(records, before.by_prefix());

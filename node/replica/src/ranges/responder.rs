@@ -27,6 +27,7 @@ use super::wire::{
     BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupFacts, GroupPeer, GroupReport,
     MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
+use crate::raft::features::{BUCKET_EXTRAS, RIGHTS, VERSIONS};
 use crate::users::Provision;
 
 /// Implementation of [`GroupPeer`].
@@ -253,11 +254,15 @@ impl GroupPeer for GroupResponder {
     }
 
     async fn prepare_versions(self, _: Context) -> Result<(), KvError> {
-        self.buckets.switch_on_versions().await
+        self.buckets.switch_on_feature(VERSIONS).await
     }
 
     async fn prepare_rights(self, _: Context) -> Result<(), KvError> {
-        self.buckets.switch_on_rights().await
+        self.buckets.switch_on_feature(RIGHTS).await
+    }
+
+    async fn prepare_bucket_extras(self, _: Context) -> Result<(), KvError> {
+        self.buckets.switch_on_feature(BUCKET_EXTRAS).await
     }
 
     async fn provision_objects_only(

@@ -101,6 +101,8 @@ pub(crate) trait GroupPeer {
         node: u64,
         provision: Provision,
     ) -> Result<Option<String>, KvError>;
+    /// Switches the feature `bucket-extras` on.
+    async fn prepare_bucket_extras() -> Result<(), KvError>;
 }
 
 /// Facts about a group for people.

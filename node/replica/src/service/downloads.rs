@@ -11,10 +11,11 @@ use kv_api::kv::{ByteRange, GetReply};
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_lsm::{HeldValue, ScanItem, Store, StoreError};
 
-use super::call::{ClientCall, Threads};
+use super::access::find_for_public;
+use super::call::ClientCall;
 use super::leases::{LeaseLimits, Leases};
 use super::read_ahead::{ReadAhead, ReadAheadMemory};
-use super::reading::{find, reply_of, shown_attributes};
+use super::reading::{find_soon, reply_of, shown_attributes};
 use super::shared::Shared;
 use crate::metrics::Metrics;
 
@@ -100,12 +101,10 @@ impl OpenDownloads {
 /// Returns the version of a key, with the wanted bytes if they are few. Otherwise keeps the version. The caller has passed
 /// the barrier.
 pub(super) async fn open(call: &ClientCall, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
-    let found = match call.store.try_in_memory(|| find(call, &request.get)) {
-        Some(found) => found,
-        None => {
-            let get = request.get.clone();
-            Box::pin(call.read(Threads::Blocking, move |shared, _| find(shared, &get))).await?
-        }
+    let found = if call.is_public() {
+        Box::pin(find_for_public(call, &request.get)).await?
+    } else {
+        find_soon(call, &request.get).await?
     };
     let Some(item) = found else { return Ok(None) };
     begin(call, request, item.client_revision(), item).await.map(Some)

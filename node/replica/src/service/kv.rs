@@ -226,6 +226,10 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(changes::retention_limits(&self.0.into(), name)).await
     }
 
+    async fn bucket_extras(self, _: Context, name: Option<String>) -> Result<Vec<(String, Bytes)>, KvError> {
+        Box::pin(changes::extras(&self.0.into(), name)).await
+    }
+
     async fn change_bucket(self, _: Context, name: String, change: Bytes) -> Result<(), KvError> {
         Box::pin(changes::change(self.0.into(), name, &change)).await
     }

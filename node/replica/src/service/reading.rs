@@ -226,6 +226,15 @@ pub(super) fn find(shared: &Shared, request: &GetRequest) -> Result<Option<ScanI
     found
 }
 
+/// [`find`] on this thread if that needs no disk, and otherwise on another one.
+pub(super) async fn find_soon(call: &ClientCall, request: &GetRequest) -> Result<Option<ScanItem>, KvError> {
+    if let Some(found) = call.store.try_in_memory(|| find(call, request)) {
+        return Ok(found);
+    }
+    let request = request.clone();
+    Box::pin(call.read(Threads::Blocking, move |shared, _| find(shared, &request))).await
+}
+
 /// Verifies a long part of a value, and then sends it after the reply. Verifies all of it first, because sent
 /// bytes cannot be taken back.
 async fn send_after_reply(call: &ClientCall, item: ScanItem, part: Range<u64>) -> Result<(), KvError> {

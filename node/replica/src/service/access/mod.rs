@@ -30,7 +30,7 @@ pub(super) use history::{
     asks_for_bypass, check_history_rights, check_retention_settings, explain_refused_bypass,
     may_bypass_governance, refuse_objects_only,
 };
-pub(super) use public::is_public;
+pub(super) use public::{find_for_public, is_public};
 pub use rules::AccessRules;
 
 use super::call::ClientCall;

@@ -93,8 +93,9 @@ impl Effect for KvRequest {
             Self::Map { .. } | Self::Nodes { .. } => true,
             Self::Get { request } => buckets.is_readable(&request.key),
             Self::MultiGet { request } => request.gets.iter().all(|get| buckets.is_readable(&get.key)),
-            Self::Read { request } => buckets.is_readable(&request.get.key),
-            Self::Piece { key, .. } | Self::Close { key, .. } => buckets.is_readable(key),
+            // The handler checks the ACL of the version that it finds. Pieces exist only of a download that has passed this check.
+            Self::Read { request } => buckets.may_be_readable(&request.get.key),
+            Self::Piece { key, .. } | Self::Close { key, .. } => buckets.may_be_readable(key),
             Self::List { request } => buckets.is_listable(&request.prefix),
             _ => false,
         }
@@ -207,6 +208,7 @@ methods! {
         RemoveFeed { } needs Admin, Keys::None, "";
         AdvanceFeed { } needs Read, Keys::None, "";
         SetNotifications { bucket } needs Write, self::bucket(bucket), "the bucket";
+        BucketExtras { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
     }
 }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::audit::AuditTopic;
-use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket, PublicPolicy, RetentionLimit, check_name};
+use kv_api::buckets::{
+    BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicPolicy, RetentionLimit, check_name,
+};
 use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
@@ -13,8 +15,9 @@ use kv_api::ranges::KeySpan;
 use kv_api::transport::run_to_end;
 use kv_vlog::BUCKET_PREFIX;
 
+use super::table::PUBLIC_IS_OFF;
 use super::{BucketTable, closing};
-use crate::raft::features::{RIGHTS, VERSIONS};
+use crate::raft::features::{BUCKET_EXTRAS, RIGHTS, VERSIONS};
 use crate::service::access::{check_retention_settings, refuse_objects_only};
 use crate::service::call::ClientCall;
 
@@ -58,6 +61,18 @@ pub(in crate::service) async fn retention_limits(
     let limits = table.stored().retention_limits();
     let wanted = limits.filter(|(bucket, _)| name.as_deref().is_none_or(|name| name == *bucket));
     Ok(wanted.map(|(bucket, limit)| (bucket.to_owned(), limit)).collect())
+}
+
+pub(in crate::service) async fn extras(
+    call: &ClientCall,
+    name: Option<String>,
+) -> Result<Vec<(String, Bytes)>, KvError> {
+    let table = leading(call).await?;
+    let wanted =
+        table.stored().extras().filter(|(bucket, _)| name.as_deref().is_none_or(|name| name == *bucket));
+    let bytes: usize = wanted.clone().map(|(bucket, record)| bucket.len() + record.len()).sum();
+    call.memory.reserve(bytes as u64 + FRAME_BYTES_EXTRA).await;
+    Ok(wanted.map(|(bucket, record)| (bucket.to_owned(), record.clone())).collect())
 }
 
 pub(in crate::service) async fn prepare(call: &ClientCall) -> Result<(), KvError> {
@@ -108,12 +123,8 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
     let table = leading(call).await?;
     refuse_objects_only(call, "change the settings of a bucket").await?;
     let before = table.get(name).cloned().unwrap_or_default();
-    let after = edit.apply(name, &before, call.store.unix_ms() / 1000)?;
-    let [old_grants, new_grants] =
-        [&before, &after].map(|it| it.policy.as_ref().map_or(&[][..], PublicPolicy::grants));
-    if !call.buckets.options.allows_public && new_grants.iter().any(|grant| !old_grants.contains(grant)) {
-        return Err(KvError::denied("public buckets are turned off: see the setting s3.public_buckets"));
-    }
+    let mut after = edit.apply(name, &before, call.store.unix_ms() / 1000)?;
+    check_opening(call, name, &before, &after)?;
     // This also keeps a user from dropping a quota by deleting its bucket.
     if (after.quota_bytes, after.is_paused) != (before.quota_bytes, before.is_paused) && !call.is_admin() {
         return Err(KvError::denied(format!(
@@ -129,13 +140,18 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
     if before.versioning.is_some() && after.versioning.is_none() {
         return Box::pin(closing::delete(call, &table, name)).await;
     }
-    let record = (after != BucketSettings::default()).then(|| after.encode());
-    check_total(&table, name, record.as_ref())?;
+    if after.extras.allows_acls() {
+        after.extras.seal.get_or_insert_with(rand::random);
+    }
+    check_total(&table, name, &after)?;
     if after.versioning.is_some() {
         call.ranges.buckets().prepare_feature(VERSIONS).await?;
     }
     if after.retention_max.is_some() {
         call.ranges.buckets().prepare_feature(RIGHTS).await?;
+    }
+    if after.extras.encode().is_some() {
+        call.ranges.buckets().prepare_feature(BUCKET_EXTRAS).await?;
     }
     let table = prepared(call, table).await?;
     call.ranges.buckets().change(table.stored(), name, &after).await?;
@@ -144,10 +160,34 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
     Ok(())
 }
 
-fn check_total(table: &BucketTable, name: &str, record: Option<&Bytes>) -> Result<(), KvError> {
+/// Refuses a change that opens more than the node, or the block of public access, allows. One that only closes always passes.
+fn check_opening(
+    call: &ClientCall,
+    name: &str,
+    before: &BucketSettings,
+    after: &BucketSettings,
+) -> Result<(), KvError> {
+    let [old_grants, new_grants] =
+        [before, after].map(|it| it.policy.as_ref().map_or(&[][..], PublicPolicy::grants));
+    let has_new_grant = new_grants.iter().any(|grant| !old_grants.contains(grant));
+    let has_new_acls = after.extras.allows_acls() && !before.extras.allows_acls();
+    if !call.buckets.options.allows_public && (has_new_grant || has_new_acls) {
+        return Err(KvError::denied(PUBLIC_IS_OFF));
+    }
+    if has_new_grant && after.extras.blocked().block_public_policy {
+        return Err(KvError::denied(PublicAccessBlock::refusal(name, "a public policy")));
+    }
+    Ok(())
+}
+
+fn check_total(table: &BucketTable, name: &str, settings: &BucketSettings) -> Result<(), KvError> {
+    let record = (*settings != BucketSettings::default()).then(|| settings.encode());
     let others = table.stored().settings().filter(|(other, _)| *other != name);
-    let lengths: Vec<usize> = others.map(|(_, record)| record).chain(record).map(Bytes::len).collect();
-    if lengths.len() > BUCKETS_MAX || lengths.iter().sum::<usize>() > ALL_BYTES_MAX {
+    let lengths: Vec<usize> = others.map(|(_, record)| record).chain(&record).map(Bytes::len).collect();
+    let other_extras = table.stored().extras().filter(|(other, _)| *other != name);
+    let extra_bytes: usize =
+        other_extras.map(|(_, record)| record).chain(&settings.extras.encode()).map(Bytes::len).sum();
+    if lengths.len() > BUCKETS_MAX || lengths.iter().sum::<usize>() + extra_bytes > ALL_BYTES_MAX {
         return Err(KvError::Invalid(format!(
             "{BUCKETS_MAX} buckets may have settings, with {ALL_BYTES_MAX} bytes in all: remove some; `kvadmin bucket \
              list` shows them"

@@ -56,7 +56,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Settings of the node that concern buckets.
 #[derive(Clone, Copy, Debug)]
 pub struct BucketOptions {
-    /// False if no policy may be set, and none has an effect.
+    /// False if no policy and no public ACL may be set, and none has an effect.
     pub allows_public: bool,
     /// Length of a day in lifecycle rules.
     pub day_seconds: u64,
@@ -80,6 +80,8 @@ pub(crate) struct Buckets {
     changing: tokio::sync::Mutex<()>,
     /// Held while a long value is in memory to get other tags.
     pub(super) retagging: tokio::sync::Mutex<()>,
+    /// Held during an edit of the labels of versions, in the buckets whose objects may have ACLs.
+    pub(super) relabeling: Arc<tokio::sync::Mutex<()>>,
     pub(super) uses: BucketUses,
     pub(super) quotas: Quotas,
     lifecycle: Lifecycle,
@@ -212,8 +214,12 @@ impl Buckets {
                 );
                 add("settings-lost", message);
             }
-            if let Some(policy) = table.policy(name) {
-                let grants: String = policy.to_string().chars().take(200).collect();
+            let by_policy = table.policy(name).map(|policy| policy.to_string().chars().take(200).collect());
+            let by_acls =
+                table.honours_acls(name).then(|| "read the objects with the ACL public-read".to_owned());
+            if let Some(grants) =
+                by_policy.into_iter().chain(by_acls).reduce(|all, more| format!("{all}, and {more}"))
+            {
                 add("public-bucket", format!("the bucket {name} is public: everyone may {grants}"));
             }
             if settings.is_paused {
@@ -243,7 +249,8 @@ impl Buckets {
 
     pub(crate) fn metrics(&self, metrics: &mut Metrics<'_>) {
         let table = self.recent();
-        let public = table.iter().filter(|(name, _)| table.policy(name).is_some()).count();
+        let public =
+            table.iter().filter(|(name, _)| table.policy(name).is_some() || table.honours_acls(name)).count();
         metrics.gauge(
             "kvnode_public_buckets",
             "Buckets in which everyone may read something.",

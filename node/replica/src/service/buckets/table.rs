@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kv_api::buckets::{BucketSettings, PublicGrant, PublicPolicy, split_key};
+use kv_api::buckets::{BucketExtras, BucketSettings, PublicGrant, PublicPolicy, split_key};
 use kv_api::host::BucketLookup;
 use kv_api::ranges::OBJECT_PART_INFIX;
 use kv_api::users::{Token, TokenHash};
@@ -18,7 +18,12 @@ pub(crate) struct BucketTable {
     settings: BTreeMap<String, BucketSettings>,
     /// Hash of the token with which gateways read for the public; `None` if this node allows no public reads.
     public: Option<TokenHash>,
+    /// True if `s3.public_buckets` is false on this node.
+    forbids_public: bool,
 }
+
+/// Reason why a node with `s3.public_buckets = false` opens nothing.
+pub(super) const PUBLIC_IS_OFF: &str = "public buckets are turned off: see the setting s3.public_buckets";
 
 impl BucketTable {
     pub(super) fn new(stored: StoredBuckets, allows_public: bool) -> Self {
@@ -33,8 +38,11 @@ impl BucketTable {
         for (name, limit) in stored.retention_limits() {
             settings.entry(name.into()).or_default().retention_max = Some(limit);
         }
+        for (name, record) in stored.extras() {
+            settings.entry(name.into()).or_default().extras = BucketExtras::decode_or_block(record);
+        }
         let public = stored.public_token().filter(|_| allows_public).map(|token| token.hash());
-        Self { stored, settings, public }
+        Self { stored, settings, public, forbids_public: !allows_public }
     }
 
     pub(crate) fn stored(&self) -> &StoredBuckets {
@@ -57,11 +65,16 @@ impl BucketTable {
         self.public.as_ref() == Some(token)
     }
 
-    /// Returns true if everyone may read this key. The parts of an object of an earlier version go with their object.
+    /// Returns true if a policy lets everyone read this key. The parts of an object of an earlier version go with their object.
     pub(in crate::service) fn is_readable(&self, key: &[u8]) -> bool {
         let Some((bucket, name)) = split_key(key) else { return false };
         let object = memchr::memmem::find(name, OBJECT_PART_INFIX).and_then(|end| name.get(..end));
         self.policy(bucket).is_some_and(|policy| policy.allows_read(object.unwrap_or(name)))
+    }
+
+    /// Returns true if everyone may read this key while its version has the ACL `public-read`.
+    pub(in crate::service) fn may_be_readable(&self, key: &[u8]) -> bool {
+        self.is_readable(key) || split_key(key).is_some_and(|(bucket, _)| self.honours_acls(bucket))
     }
 
     /// Returns true if a list that everyone may ask for shows all keys with this prefix.
@@ -82,7 +95,20 @@ impl BucketLookup for BucketTable {
     }
 
     fn policy(&self, bucket: &str) -> Option<&PublicPolicy> {
-        self.public.and(self.get(bucket)?.policy.as_ref())
+        self.public.and(self.get(bucket)?.effective_policy())
+    }
+
+    fn honours_acls(&self, bucket: &str) -> bool {
+        self.public.is_some() && self.get(bucket).is_some_and(BucketSettings::honours_acls)
+    }
+
+    fn seal_for_new_acl(&self, bucket: &str) -> Result<u64, String> {
+        if self.forbids_public {
+            return Err(PUBLIC_IS_OFF.into());
+        }
+        self.get(bucket)
+            .map_or(&BucketExtras::default(), |settings| &settings.extras)
+            .seal_for_new_acl(bucket)
     }
 
     fn names(&self) -> Vec<&str> {

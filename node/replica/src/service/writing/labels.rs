@@ -1,4 +1,4 @@
-//! Writes the labels of objects: their tags, their time to live, and the log time at which a wrong clock has dated them.
+//! Writes the labels of objects: their tags and ACL, their time to live, and the log time at which a wrong clock has dated them.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::attributes::Attributes;
-use kv_api::buckets::ObjectLabels;
+use kv_api::buckets::{LabelEdit, ObjectLabels};
 use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
 use kv_api::kv::WriteReply;
@@ -21,18 +21,18 @@ use kv_vlog::Op;
 use tokio::sync::MutexGuard;
 
 use super::operations::WriteContext;
-use super::{RUNTIME_THREAD_BYTES_MAX, WriteTime, admit_keys, propose, write_reply};
+use super::{RUNTIME_THREAD_BYTES_MAX, WriteTime, acl_marks, admit_keys, propose, write_reply};
 use crate::ranges::WriteScope;
 use crate::service::buckets::BucketTable;
 use crate::service::call::ClientCall;
 use crate::service::hidden_keys::check_keys;
 use crate::service::lost_keys;
 
-/// Replaces the tags of a key. Its version keeps value, write time and expiry, but gets a new revision.
-pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8]) -> Result<bool, KvError> {
+/// Applies an encoded [`LabelEdit`] to a key. Its version keeps value, write time and expiry, but gets a new revision.
+pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, encoded: &[u8]) -> Result<bool, KvError> {
     check_keys([&key])?;
     call.limits.check_key(&key)?;
-    let tags = ObjectLabels::decode_tags(tags)?;
+    let edit = LabelEdit::decode(encoded)?;
     call.raft.log_time().await?;
     call.raft.read_barrier().await?;
     let find = {
@@ -44,7 +44,8 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
     };
     let attributes = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
     let before = ObjectLabels::of(&attributes);
-    if before.tags == tags {
+    let after = acl_marks::edited(&call, &key, before.clone(), edit).await?;
+    if after == before {
         return Ok(true);
     }
     if !call.buckets.current(&call).await?.is_prepared() {
@@ -54,13 +55,14 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, tags: &[u8])
     let unchanged = Condition::unchanged(key.clone(), Some(revision));
     if KeepRules::of(&call.store).rule_of(&key).is_some() {
         // A put would make another version.
-        let edit = VersionEdit::Retag(ObjectLabels::encode_tags(&tags));
+        let edit = VersionEdit::Retag(Bytes::copy_from_slice(encoded));
         let change = KeyChange::EditVersion { key, id: VersionStamp::of(&item).id, edit };
         return write_tags(&call, unchanged, vec![change], WriteTime::Now).await;
     }
     let etag_revision = before.etag_revision.or(before.digests.is_empty().then_some(revision));
-    let attributes = ObjectLabels { tags, etag_revision, ..before }.store_in(attributes).encode();
-    Attributes::decode(&attributes).map_err(|why| KvError::Invalid(format!("with these tags, {why}")))?;
+    let attributes = ObjectLabels { etag_revision, ..after }.store_in(attributes).encode();
+    Attributes::decode(&attributes)
+        .map_err(|why| KvError::Invalid(format!("with these tags and this ACL, {why}")))?;
     let written_at = WriteTime::Kept(item.written_at());
     let (change, _turn) = same_value(&call, item, PutTtl::Keep).await?;
     write_tags(&call, unchanged, vec![change, KeyChange::Describe { key, attributes }], written_at).await

@@ -6,11 +6,13 @@
 //! admit_keys    with ranges: the keys are in one unit, which this group serves
 //! reservations  wait while another transaction has reserved a key
 //! versions      in a bucket that keeps them: check locks and rights, and read what is replaced
+//! acl_marks     only a write that asks for it, and may, makes a version public
 //! read_ahead    read what the entry will need; copy the times to live that are kept
 //! admit         quotas, disk space and throttling
 //! to_ops        compress the values; then Raft replicates and applies the entry
 //! ```
 
+mod acl_marks;
 mod audited;
 mod default_retention;
 mod labels;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::blocking::run_blocking;
+use kv_api::buckets::AclMark;
 use kv_api::cause::texts;
 use kv_api::kv::{Check, Expect, WriteReply};
 use kv_api::limits::BATCH_OPS_MAX;
@@ -279,7 +282,9 @@ async fn propose(
 ) -> Result<EntryEffect, KvError> {
     check_history_rights(&call, &write).await?;
     let mut orders = Vec::new();
+    let mut relabeling = None;
     if write.changes.iter().any(KeyChange::concerns_versions) {
+        relabeling = Box::pin(acl_marks::turn_for(&call, &write)).await;
         orders = Box::pin(versions::orders_of(&call, &mut write)).await?;
     }
     let has_versions = has_keep_rules(&call) || call.raft.has_feature(VERSIONS);
@@ -303,6 +308,12 @@ async fn propose(
     }
     // They replace those that a touch would keep.
     context.attributes.extend(described);
+    // With a kept write time, this node has made the attributes from the stored ones.
+    if !matches!(write_time, WriteTime::Kept(_))
+        && context.attributes.values().any(|it| AclMark::of(it).is_some())
+    {
+        Box::pin(acl_marks::settle(&call, &write, &mut context.attributes)).await?;
+    }
     context.orders = orders;
     if has_sums || keeps_ttl {
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which `read_ahead` must see.
@@ -324,7 +335,7 @@ async fn propose(
     // must not be abandoned halfway.
     run_to_end(async move {
         // The write counts for uploads and quotas until it is applied, or has failed.
-        let _admitted = (counted, within_quotas);
+        let _admitted = (counted, within_quotas, relabeling);
         let compression = call.store.options().compression;
         if let WriteTime::Kept(written_at) = write_time {
             context.written_at = written_at;

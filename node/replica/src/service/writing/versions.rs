@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::attributes::Attributes;
-use kv_api::buckets::ObjectLabels;
+use kv_api::buckets::{LabelEdit, ObjectLabels};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::versions::{NULL_ID, ObjectLock, ObjectRetention, RETAINED_UNTIL_MAX, VersionEdit, VersionTerms};
@@ -15,6 +15,7 @@ use kv_lsm::keeping::{
 use kv_lsm::{Store, WriteOutcome};
 use kv_vlog::Op;
 
+use super::acl_marks;
 use super::lost_versions::{LossRemedy, admit_lost};
 use crate::raft::features::MENDING;
 use crate::service::access::{may_bypass_governance, refuse_objects_only};
@@ -147,24 +148,27 @@ fn check_lock(has_locks: bool, retention: Option<ObjectRetention>) -> Result<(),
     if has_locks { Ok(()) } else { Err(texts::bucket_state("it has no object lock, so enable that first")) }
 }
 
-/// Returns the attributes of a version with other tags. Makes `id` its number: the next null version must not get them.
-async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, tags: &[u8]) -> Result<Bytes, KvError> {
-    let tags = ObjectLabels::decode_tags(tags)?;
+/// Returns the attributes of a version after an encoded [`LabelEdit`]. Makes `id` its number: the next null version must not get them.
+async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, edit: &[u8]) -> Result<Bytes, KvError> {
+    let edit = LabelEdit::decode(edit)?;
     let named = *id;
     // A follower may have shown the client a version that this node has not applied yet.
     call.raft.read_barrier().await?;
     let span = kv_api::ranges::KeySpan::of_key(&key);
-    let reading = call.read_store(move |store| find_version(&store.snapshot(), &key, named));
+    let object = key.clone();
+    let reading = call.read_store(move |store| find_version(&store.snapshot(), &object, named));
     let item = call.while_served(span, reading).await?.ok_or_else(texts::no_such_version)?;
     let stamp = VersionStamp::of(&item);
-    if stamp.replaced_at.is_some() {
+    if stamp.replaced_at.is_some() && matches!(edit, LabelEdit::Tags(_)) {
         // No undo brings tags back, and a lifecycle rule may select by them.
         refuse_objects_only(call, "change the tags of an old version").await?;
     }
     *id = stamp.id;
     let before = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
-    let attributes = ObjectLabels { tags, ..ObjectLabels::of(&before) }.store_in(before).encode();
-    Attributes::decode(&attributes).map_err(|why| KvError::Invalid(format!("with these tags, {why}")))?;
+    let attributes =
+        acl_marks::edited(call, &key, ObjectLabels::of(&before), edit).await?.store_in(before).encode();
+    Attributes::decode(&attributes)
+        .map_err(|why| KvError::Invalid(format!("with these tags and this ACL, {why}")))?;
     Ok(attributes)
 }
 
