@@ -262,7 +262,7 @@ section! {
     buckets: Option<BucketNames> = None, SettingKind::Names;
     /// Host names whose subdomains name buckets: with `s3.example`, the host `photos.s3.example` is the bucket `photos`.
     domains: Option<WebHosts> = None, SettingKind::Hosts;
-    /// Let users with the role `write` for a whole bucket make it public. If false, existing policies have no effect either.
+    /// Let users with the role `write` for a whole bucket make it public. If false, existing policies and ACLs have no effect either.
     public_buckets: bool = true, SettingKind::Switch;
     /// Your statement that all data directories, cold files and backups are encrypted, by dm-crypt and key files. The node then
     /// accepts and repeats `x-amz-server-side-encryption: AES256`. This setting encrypts nothing.

@@ -51,6 +51,37 @@ fn set_changes_only_what_its_options_name() {
     assert_eq!(node.kvadmin(["bucket", "list", "-o", "json"]).json_with_code(0), json!([]));
 }
 
+/// Catches: an option that opens what the block forbids; a restore that hides the images of a site.
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_show_acls_and_respect_the_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    let run = |command: &str| node.kvadmin(command.split(' '));
+    let is_public = || run("stat shop/a -o json").json_with_code(0)["public"] == true;
+    run("bucket create shop").expect_code(0);
+    let shown = run("bucket set shop --allow-acls -o json").json_with_code(0);
+    assert_eq!(
+        json!([shown["public"], shown["public_acls"], shown["ownership"]]),
+        json!([true, true, "BucketOwnerPreferred"])
+    );
+    S3Client::new(&node.listen).send("PUT /shop/a", &[("x-amz-acl", "public-read")], "1").await.ok();
+    assert!(is_public() && run("stat shop/a").expect_code(0).contains("everyone may read it"));
+    let backups = dir.path().join("backups").display().to_string();
+    run(&format!("backup create --to {backups}")).expect_code(0);
+    run("delete shop/a").expect_code(0);
+    run(&format!("restore --from {backups} --prefix shop/")).expect_code(0);
+    assert!(is_public());
+
+    assert!(run("bucket set shop --block-public").expect_code(0).contains("IgnorePublicAcls"));
+    assert!(!is_public());
+    run("bucket set shop --public img/").expect_code(5);
+    run("bucket set shop --allow-acls").expect_code(5);
+    run("bucket set shop --no-block-public --public img/").expect_code(0);
+    assert!(is_public());
+    run("bucket set shop --no-acls").expect_code(0);
+    assert!(!is_public());
+}
+
 /// Catches: a rule that begins to delete without a word.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_that_deletes_at_once_needs_a_confirmation() {

@@ -72,25 +72,16 @@ pub(super) fn asked_ownership(
     check_bucket_acl(ownership, is_public).map(|()| Some(ownership))
 }
 
-/// Gives a new bucket the ownership of its creation. Tools create a bucket to make sure of it, so an existing one keeps its own.
-pub(super) async fn create_with(
-    call: &S3Call,
-    ownership: ObjectOwnership,
-    exists: bool,
-) -> Result<(), S3Error> {
-    let bucket = &call.request.bucket;
-    let change = BucketChange::Ownership(Some(ownership));
-    if !exists && ownership.allows_acls() {
-        settings::change(call, change).await
-    } else if !exists {
-        spell_out_default(call, change).await
-    } else if newest(call).await?.allows_acls() == ownership.allows_acls() {
-        Ok(())
-    } else {
-        Err(S3Code::BucketAlreadyExists.because(format!(
-            "the bucket exists, and keeps its ownership controls: see `kvadmin bucket set {bucket} --allow-acls` and --no-acls"
-        )))
+/// Fails unless an existing bucket has an ownership with this effect. Tools create a bucket to make sure of it, which must not
+/// open it.
+pub(super) async fn require_ownership(call: &S3Call, ownership: ObjectOwnership) -> Result<(), S3Error> {
+    if newest(call).await?.allows_acls() == ownership.allows_acls() {
+        return Ok(());
     }
+    Err(S3Code::BucketAlreadyExists.because(format!(
+        "the bucket exists, and keeps its ownership controls: see `kvadmin bucket set {} --allow-acls` and --no-acls",
+        call.request.bucket
+    )))
 }
 
 pub(super) async fn put_block(call: &S3Call, document: &[u8]) -> Result<(), S3Error> {
@@ -116,7 +107,7 @@ pub(super) async fn put_block(call: &S3Call, document: &[u8]) -> Result<(), S3Er
 
 /// Stores a setting that has the same effect as none, so that tools can read it back. What it asks for holds anyway, so it is
 /// no error if the user may not store it, or the cluster cannot.
-async fn spell_out_default(call: &S3Call, change: BucketChange) -> Result<(), S3Error> {
+pub(super) async fn spell_out_default(call: &S3Call, change: BucketChange) -> Result<(), S3Error> {
     match BucketCalls::new(&call.client).change(&call.request.bucket, &change.into()).await {
         Ok(()) | Err(Error::Denied(_) | Error::Invalid(_) | Error::Protocol { .. }) => Ok(()),
         Err(error) if error.cause() == Some(Cause::FeatureOff) => Ok(()),

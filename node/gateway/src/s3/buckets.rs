@@ -145,8 +145,10 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         require_tags(call, &tags).await?;
     }
     let mut changes = Vec::from_iter((!exists && !tags.is_empty()).then_some(BucketChange::Tags(tags)));
-    if let Some(ownership) = ownership {
-        access_controls::create_with(call, ownership, exists).await?;
+    match ownership {
+        Some(ownership) if exists => access_controls::require_ownership(call, ownership).await?,
+        Some(asked) if asked.allows_acls() => changes.push(BucketChange::Ownership(ownership)),
+        _ => {}
     }
     if has_locks && exists {
         // Object lock cannot be turned off, so a tool that only makes sure of its bucket must not turn it on.
@@ -157,6 +159,9 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     if !changes.is_empty() {
         // Before the marker, so that the bucket never exists without them.
         settings::change(call, changes).await?;
+    }
+    if !exists && ownership.is_some_and(|asked| !asked.allows_acls()) {
+        access_controls::spell_out_default(call, BucketChange::Ownership(ownership)).await?;
     }
     // An existing bucket can do without its marker, whose group may be down.
     if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)

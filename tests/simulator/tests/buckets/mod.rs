@@ -1,5 +1,6 @@
 //! Settings of buckets, one feature at a time, and together with groups, restores and upgrades.
 
+mod acls;
 mod forms;
 mod groups;
 mod lifecycle;

@@ -87,7 +87,9 @@ fn without_tokens_a_policy_changes_only_refusals() {
     simulate(async |world| {
         let (node, s3) = node_with_bucket(world.nodes(1).setting("s3.domains", "s3.example")).await;
         let revision = node.client().put("shop/img/a", "1").await.unwrap();
-        s3.send("PUT /shop/img/b", &[("x-amz-acl", "public-read")], "").await.fails(501, "NotImplemented");
+        s3.send("PUT /shop/img/b", &[("x-amz-acl", "public-read")], "")
+            .await
+            .fails(400, "AccessControlListNotSupported");
         let list = r#"}, {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:ListBucket"],
             "Resource": ["arn:aws:s3:::shop"], "Condition": {"StringEquals": {"s3:prefix": ["img/"]}}}]"#;
         s3.send("PUT /shop?policy", &[], read_policy("img/").replace("}]", list)).await.ok();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::attributes::Attributes;
 use kv_api::backups::{BackupEvent, BackupOutcome, CreatedBackup};
-use kv_api::buckets::{BucketChange, BucketEdit, LifecycleRule, ObjectLabels};
+use kv_api::buckets::{BucketChange, BucketEdit, LabelEdit, LifecycleRule, ObjectOwnership};
 use kv_api::disks::DiskChange;
 use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::feeds::{FeedProgress, FeedQuery, FeedState, NotificationRule, WebhookRules};
@@ -133,11 +133,13 @@ impl AnyCall for KvRequest {
             29 => Self::Locate { span: span(p), after: p.revision() },
             30 | 31 => Self::WriteEach { request: once(p) },
             32 if p.one_in(2) => Self::RetentionLimits { name: p.rarely(2, |_| "v".into()) },
+            32 if p.one_in(2) => Self::BucketExtras { name: p.rarely(2, |_| "k".into()) },
             32 => Self::Buckets { name: p.rarely(2, |_| "k".into()) },
             33 => {
                 let changes = [
                     BucketChange::Lifecycle(vec![LifecycleRule::expiring("", p.small(3))]),
                     BucketChange::Quota(Some(u64::MAX)),
+                    BucketChange::Ownership(Some(ObjectOwnership::ObjectWriter)),
                     BucketChange::Reset,
                 ];
                 let valid = BucketEdit::from(p.pick(&changes.each_ref()).clone()).encode();
@@ -148,7 +150,8 @@ impl AnyCall for KvRequest {
             }
             34 => Self::PrepareBuckets {},
             35 => {
-                let valid = ObjectLabels::encode_tags(&[("k".into(), p.small(3).to_string())].into());
+                let tags = LabelEdit::Tags([("k".into(), p.small(3).to_string())].into());
+                let valid = p.pick(&[&tags, &tags, &LabelEdit::PublicRead, &LabelEdit::Private]).encode();
                 Self::Retag { key: p.key(), tags: p.rarely(4, ArgumentPools::value).unwrap_or(valid) }
             }
             36 => Self::OwnUser {},

@@ -17,6 +17,7 @@ pub enum Rule {
     Locks,
     Jobs,
     Feeds,
+    Public,
 }
 
 impl fmt::Display for Rule {
@@ -30,6 +31,7 @@ impl fmt::Display for Rule {
             Self::Locks => "no lock ends early or unreported",
             Self::Jobs => "each job ends, and sends and stores each part once",
             Self::Feeds => "a feed has each change in order, or shows a gap that has a cause",
+            Self::Public => "a version is public only while it is current, and a client has asked for that",
         })
     }
 }

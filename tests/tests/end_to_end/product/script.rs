@@ -41,6 +41,9 @@ const STORIES: &[Story] = &[
     Story(ALL, &BUCKETS, "put put put expire|expire-old|keep-newest quota|-"),
     // An application that is taken over.
     Story(ALL, VERSIONED, "put put-locked|put restrict backup restore-whole|restore-group|kill|join|move moment misuse undo"),
+    // Public objects.
+    Story(ALL, &BUCKETS, "publish backup|- moment switch-acl|relabel|touch|put|delete undo|copy-version|remove-latest|restore-overwrite \
+        kill|move|rebuild|restore-whole|- switch-acl"),
     // Shared parts.
     Story(ONE_GROUP, VERSIONED, "put-long relabel touch delete|- join|rebuild|repair|recover"),
     Story(&[Sharded], VERSIONED, "put-long relabel touch backup|- move repair|move|restore-overwrite"),

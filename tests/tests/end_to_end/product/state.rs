@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use kv_api::buckets::AclMark;
 use kv_api::versions::{LockMode, NULL_ID, ObjectLock, ObjectRetention, ObjectVersion, format_id};
 use kv_client::Attributes;
 
@@ -52,6 +53,8 @@ pub struct Version {
     /// `None` for a delete marker.
     pub content: Option<Content>,
     pub lock: ObjectLock,
+    /// True if it has the ACL `public-read`.
+    pub has_acl: bool,
     /// Adopted from the store, and never predicted.
     pub written_at: Option<u64>,
     /// Adopted, too. It has a meaning only for a current value.
@@ -67,6 +70,7 @@ impl From<ObjectVersion> for Version {
             is_current: facts.is_current(),
             content: (!facts.is_marker).then_some(Content { bytes: stored.value_bytes, label }),
             lock: facts.lock,
+            has_acl: AclMark::of(&stored.attributes).is_some(),
             written_at: stored.written_at,
             revision: stored.revision,
         }
@@ -116,6 +120,7 @@ impl fmt::Display for Version {
             self.is_null.then_some("null"),
             self.lock.retention.map(|retention| retention.mode.name()),
             self.lock.has_legal_hold.then_some("held"),
+            self.has_acl.then_some("public"),
         ];
         write!(f, "({id} {content}")?;
         words.into_iter().flatten().try_for_each(|word| write!(f, " {word}"))?;
@@ -152,7 +157,7 @@ impl History {
 
     /// Returns true if `found` has the same lasting versions, in the same states.
     pub fn matches(&self, found: &Self) -> bool {
-        let state = |version: &Version| (version.is_null, version.is_current, version.lock);
+        let state = |version: &Version| (version.is_null, version.is_current, version.lock, version.has_acl);
         let is_equal = |(ours, theirs): (&Version, &Version)| ours.is(theirs) && state(ours) == state(theirs);
         self.lasting().len() == found.lasting().len()
             && self.lasting().iter().zip(found.lasting()).all(is_equal)

@@ -22,6 +22,7 @@ pub fn samples() -> Vec<Sample> {
         .chain(super::rights::of_kv())
         .chain(super::buckets::sizes())
         .chain(super::feeds::of_kv())
+        .chain(super::rights::of_public_access())
         .collect()
 }
 

@@ -1,7 +1,9 @@
-//! Calls for the rights of users, and for the limits of retentions.
+//! Calls for the rights of users, the limits of retentions, and public access.
 
 use kv_api::admin::{AdminRequest, AdminResponse};
-use kv_api::buckets::{BucketChange, BucketEdit, RetentionLimit};
+use kv_api::buckets::{
+    BucketChange, BucketEdit, LabelEdit, ObjectOwnership, PublicAccessBlock, RetentionLimit,
+};
 use kv_api::kv::{KvRequest, KvResponse};
 use kv_api::users::{OwnUser, Token, User, UserChange, UserRole};
 
@@ -14,6 +16,26 @@ pub fn of_kv() -> Vec<Sample> {
         request_of("retention limits", &KvRequest::RetentionLimits { name: Some("b".into()) }),
         reply_of("retention limits", &KvResponse::RetentionLimits(Ok(vec![("b".into(), limit)]))),
         request_of("change bucket, retention limit", &KvRequest::ChangeBucket { name: "b".into(), change }),
+    ]
+}
+
+pub fn of_public_access() -> Vec<Sample> {
+    let change = BucketEdit::from(vec![
+        BucketChange::Ownership(Some(ObjectOwnership::ObjectWriter)),
+        BucketChange::PublicBlock(Some(PublicAccessBlock { ignore_public_acls: true, ..Default::default() })),
+        BucketChange::LifecycleSpelling("s".into()),
+    ]);
+    vec![
+        request_of("bucket extras", &KvRequest::BucketExtras { name: Some("b".into()) }),
+        reply_of("bucket extras", &KvResponse::BucketExtras(Ok(vec![("b".into(), "record".into())]))),
+        request_of(
+            "change bucket, extras",
+            &KvRequest::ChangeBucket { name: "b".into(), change: change.encode() },
+        ),
+        request_of(
+            "retag, ACL",
+            &KvRequest::Retag { key: "key".into(), tags: LabelEdit::PublicRead.encode() },
+        ),
     ]
 }
 

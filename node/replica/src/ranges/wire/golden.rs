@@ -206,6 +206,8 @@ fn settings() -> Vec<Sample> {
         reply_of("provision", &Response::Provision(Ok(Some("conflict".into())))),
         request_of("create a bucket", &Request::CreateBucket { name: "shop".into() }),
         reply_of("create a bucket", &Response::CreateBucket(Ok(()))),
+        request_of("prepare bucket extras", &Request::PrepareBucketExtras {}),
+        reply_of("prepare bucket extras", &Response::PrepareBucketExtras(Ok(()))),
     ]
 }
 

@@ -5,6 +5,7 @@
 //! 2. Add it to [`KINDS`].
 //! 3. Name it in a story of `script.rs`, behind the steps that prepare it.
 
+mod acls;
 mod backups;
 mod buckets;
 mod damage;
@@ -47,6 +48,8 @@ pub static KINDS: &[StepKind] = &[
     kind("copy-version", objects::copy_version),
     kind("delete", objects::delete),
     kind("delete-folder", objects::delete_folder),
+    kind("publish", acls::publish),
+    kind("switch-acl", acls::switch),
     kind("put-locked", locks::put_locked),
     kind("lock", locks::lock),
     kind("remove-version", locks::remove_version),

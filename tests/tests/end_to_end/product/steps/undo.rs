@@ -78,6 +78,12 @@ pub fn undo(world: &mut World, step: &mut Step) -> Option<()> {
             return change.ensure_none();
         }
         change.ensure_kept(|_| false);
+        let mut public = change.after.values().filter(|version| version.has_acl);
+        ensure!(
+            Rule::Public,
+            public.all(|it| change.before.find(it.id).is_some()),
+            "a public copy: {change}"
+        );
         if busy_key.as_deref() != Some(change.key) && !present.doubted.contains(change.key) {
             moment.check(&present, change);
         }
