@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::ranges::KeySpan;
 use kv_client::{
-    Browse, BrowseEntry, Change, Client, Error, Item, ListBudget, Scan, StorePosition, Watch, prefix_end,
+    Browse, Change, Client, Error, Item, KeyInfo, ListBudget, Scan, StorePosition, Watch, prefix_end,
 };
 use serde_json::Value;
 use tokio::time::timeout;
@@ -102,30 +102,27 @@ async fn browse(
         .within(rest)
         .budget(&budget)
         .page_entries(page.limit as u32 + 1);
-    let mut entries = client.browse(page.after.clone().into_iter().fold(browse, Browse::after));
+    let mut entries = client.browse_stored(page.after.clone().into_iter().fold(browse, Browse::after));
     let (mut items, mut folders, mut count, mut last, mut next) =
         (String::new(), String::new(), 0, Bytes::new(), None);
     while let Some(entry) = entries.try_next().await? {
-        let is_seen = match &entry {
-            BrowseEntry::Folder(name) => sender.sees(name, true),
-            BrowseEntry::Key(info) => sender.sees(&info.key, false),
-        };
-        if !is_seen {
+        if !sender.sees(&entry.key, entry.is_folder) {
             continue;
         }
         if count == page.limit || items.len() + folders.len() >= LIST_BYTES {
             next = Some(page.next(&prefix, &last));
             break;
         }
-        let (text, fields, name) = match entry {
-            BrowseEntry::Folder(name) => (&mut folders, named(&name), name),
-            BrowseEntry::Key(info) => {
-                let mut fields = item(&info.key, info.revision, Some((info.value_bytes, info.expires_at)));
-                fields.insert("written_at".into(), info.written_at.into());
-                fields.insert("content_type".into(), info.attributes.content_type().into());
-                public.mark(&info.key, &mut fields);
-                (&mut items, fields, info.key)
-            }
+        let name = entry.key.clone();
+        let (text, fields) = if entry.is_folder {
+            (&mut folders, named(&name))
+        } else {
+            let mut fields = public.fields_of(&entry);
+            let info = KeyInfo::from(entry);
+            fields.extend(item(&name, info.revision, Some((info.value_bytes, info.expires_at))));
+            fields.insert("written_at".into(), info.written_at.into());
+            fields.insert("content_type".into(), info.attributes.content_type().into());
+            (&mut items, fields)
         };
         let _ = write!(text, "{}{}", if text.is_empty() { "" } else { "," }, Value::from(fields));
         (count, last) = (count + 1, name);

@@ -75,7 +75,7 @@ impl Asker<'_> {
             RuleExpiry::Never => add("lifecycle", Value::Null),
             RuleExpiry::At(time, rule) => add("lifecycle", json!({ "expires_at": time, "rule": rule })),
         };
-        PublicKeys::read(self.s3).await.mark(&stored.key, &mut fields);
+        fields.extend(PublicKeys::read(self.s3).await.fields_of(stored));
         Ok(fields.into())
     }
 

@@ -14,7 +14,7 @@ async fn person_uploads_previews_shares_and_deletes() {
     let bucket = "bucket set shop --public img/ --expire tmp/ --days 30 --quota 100GiB";
     let Some(mut visit) = Visit::begin(&["put shop/tmp/old 1", "put private/a 1", bucket]) else { return };
     visit.sign_in(&format!("kvnode_{}", "0".repeat(64)));
-    visit.browser.wait_until("document.querySelector('.error').textContent.includes('token')");
+    visit.browser.wait_for("This node does not know the token.");
     visit.browser.check_screens("sign-in");
     visit.sign_in(&visit.ann.clone());
     visit.browser.wait_for("Anyone can read files in img/ · Quota of 100 GiB");
@@ -253,5 +253,32 @@ async fn person_downloads_and_deletes_selected_files() {
     visit.browser.wait_until("document.querySelectorAll('tbody tr').length === 2");
     assert_eq!(visit.client().count(Scan::all()).await, Ok(2));
     assert_eq!(visit.client().get("shop/b.txt").await.unwrap().unwrap().bytes, "new");
+    visit.end();
+}
+
+/// Catches: a switch that opens another file, or says `private` of one that strangers still read.
+#[tokio::test(flavor = "multi_thread")]
+async fn person_makes_one_file_public_and_private_again() {
+    let prepare = ["put shop/a.txt A", "put shop/b.txt B", "bucket set shop --allow-acls"];
+    let Some(mut visit) = Visit::begin(&prepare) else { return };
+    let stranger = HttpClient::new(&visit.node.listen);
+    let is_open = async |name: &str| stranger.ask(&format!("GET /shop/{name}")).await.status == 200;
+    visit.sign_in(&visit.ann.clone());
+    for text in ["shop/", "a.txt", "Make public"] {
+        visit.choose(text);
+    }
+    visit.browser.wait_for("Anyone can then read it");
+    assert!(!is_open("a.txt").await);
+    visit.choose("Make public");
+    visit.browser.wait_for("Anyone can read this file");
+    assert!(is_open("a.txt").await && !is_open("b.txt").await);
+    visit.choose("shop");
+    visit.browser.wait_for("b.txt");
+    visit.browser.check_screens("public-row");
+    for text in ["a.txt public", "Make private", "Make private"] {
+        visit.choose(text);
+    }
+    visit.browser.wait_for("Make public");
+    assert!(!is_open("a.txt").await);
     visit.end();
 }

@@ -74,12 +74,16 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     visit.choose("Show");
     visit.browser.wait_for("changed or deleted since");
     visit.browser.check_screens("past");
+    visit.choose("price.txt");
+    visit.browser.wait_for("before-versions");
+    visit.browser.check_screens("past-file");
+    visit.choose("shop");
     visit.select("shop/price.txt");
     visit.choose("Download");
     assert_eq!(visit.saved("price.txt"), b"before-versions");
     visit.select("shop/same.txt");
     visit.choose("Restore");
-    visit.browser.wait_for("This restores 1 key, and copies 15 B.");
+    visit.browser.wait_for("This restores 1 changed or deleted file, and copies 15 B.");
     visit.browser.check_screens("restore");
     assert_eq!(value("shop/price.txt").await, "today");
     visit.choose("Restore");
@@ -92,7 +96,7 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     visit.choose("docs/");
     visit.browser.wait_for("deep/");
     visit.choose("Restore this folder");
-    visit.browser.wait_for("This restores 2 keys");
+    visit.browser.wait_for("This restores 2 changed or deleted files");
     visit.choose("Restore");
     visit.wait_for_heading("docs/");
     for (key, expected) in

@@ -53,8 +53,8 @@ export const hasCredential = () => credential() !== null;
 /** Returns true if the person has entered an access key. The node then allows only what S3 offers. */
 export const isSigned = () => "accessKey" in (credential() ?? {});
 
-/** Returns the key that signs links; null if the user has none. @param {User} user */
-export function linkKey({ name, can_share }) {
+/** Returns the key that signs for S3; null if the user has none. @param {User} user */
+export function s3Key({ name, can_share }) {
   const own = credential();
   if (!own || !can_share || name === null) return null;
   return "token" in own ? { accessKey: name, secretKey: own.token } : own;
@@ -68,7 +68,7 @@ export function linkKey({ name, can_share }) {
 export function authorized(method, path, headers, body) {
   const own = credential();
   if (!own) return headers;
-  return { ...headers, ...("token" in own ? { Authorization: `Bearer ${own.token}` } : signatureHeaders(own, method, path, headers, body)) };
+  return { ...headers, ...("token" in own ? { Authorization: `Bearer ${own.token}` } : signatureHeaders(own, "kvnode", method, path, headers, body)) };
 }
 
 /** Returns the path of a request. The key is in the query, because browsers remove `..` from a path. @param {string} key */

@@ -53,8 +53,8 @@ export const listLink = prefix => `#list=${encoded(prefix)}`;
 /** @param {string} key */
 export const keyLink = key => `#key=${encoded(key)}`;
 
-/** @param {number} time Seconds since 1970. @param {string} folder */
-export const pastLink = (time, folder) => `#past=${time}/${encoded(folder)}`;
+/** @param {number} time Seconds since 1970. @param {string} key A key or a folder. */
+export const pastLink = (time, key) => `#past=${time}/${encoded(key)}`;
 
 /** @param {string} folder */
 export const deletedLink = folder => `#deleted=${encoded(folder)}`;

@@ -45,7 +45,8 @@ function nextView() {
   return shownView.signal;
 }
 
-async function show() {
+/** @param {Event} [event] */
+async function show(event) {
   const signal = nextView();
   // The old view stays until the new one is complete, and fades if that takes long.
   area.ariaBusy = "true";
@@ -58,7 +59,10 @@ async function show() {
     if (hasStatus(error, 401) || hasStatus(error, 501)) return askToSignIn({ refusal: hasCredential() && error });
     fill(area, heading("No answer"), errorBox(error), button("Try again", show));
   }
-  if (!signal.aborted) area.ariaBusy = null;
+  if (signal.aborted) return;
+  area.ariaBusy = null;
+  // Keyboards and screen readers continue at the new heading.
+  if (event && document.activeElement === document.body) area.querySelector("h1")?.focus({ preventScroll: event.type === "refresh" });
 }
 
 /** @param {AbortSignal} signal */
@@ -98,9 +102,5 @@ function askToSignIn(state) {
 // Otherwise a file that is dropped beside a folder would replace the page.
 for (const type of ["dragover", "drop"]) addEventListener(type, event => event.preventDefault());
 addEventListener("refresh", show);
-addEventListener("hashchange", async () => {
-  await show();
-  // Keyboards and screen readers continue at the new heading.
-  if (document.activeElement === document.body) area.querySelector("h1")?.focus();
-});
+addEventListener("hashchange", show);
 await show();

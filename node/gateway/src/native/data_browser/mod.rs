@@ -37,6 +37,7 @@ const SCRIPTS: &[(&str, &str)] = files![
     "selection.js",
     "settings.js",
     "sha256.js",
+    "sharing.js",
     "sign-in.js",
     "signing.js",
     "uploads.js",

@@ -1,24 +1,21 @@
 // The view of one key: its facts, a preview, its versions, and download, share and delete.
 
-import { getJson, hasStatus, linkKey, pathOf } from "./api.js";
+import { getJson, hasStatus, pathOf } from "./api.js";
 import { versioningOf } from "./buckets.js";
 import { askToDeleteKey } from "./deletes.js";
-import { bar, button, copyField, count, date, element, errorBox, fill, headingIn, openDialog, size } from "./dom.js";
+import { bar, button, count, date, element, errorBox, fill, headingIn, size } from "./dom.js";
 import { mayWrite } from "./folder.js";
 import { folderOf, shown } from "./keys.js";
 import { showPreview } from "./preview.js";
-import { now, objectPath, presigned } from "./signing.js";
+import { aclButton, publicNote, share } from "./sharing.js";
 import { StoredValue, save } from "./value.js";
 import { versionsOf } from "./versions.js";
 
 /**
  * @typedef {import("./api.js").Item & { content_type: string | null, etag: string, group: number,
  *   headers: Record<string, string>, metadata: Record<string, string>, tags: Record<string, string>,
- *   lifecycle?: { expires_at: number, rule: string } | null }} Facts
+ *   lifecycle?: { expires_at: number, rule: string } | null, acl?: "private" | "public-read" }} Facts
  */
-
-/** Times for which a shared link can be valid, by their seconds. */
-const LIFETIMES = { 3600: "1 hour", 86400: "1 day", 604800: "7 days" };
 
 /** @param {import("./main.js").View} view @param {string} key */
 export async function showObject(view, key) {
@@ -40,7 +37,8 @@ export async function showObject(view, key) {
   const preview = element("div", { className: "preview" });
   const download = button("Download", () => save([value], download, status), "primary");
   const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision, versioning), "danger");
-  const tools = bar(download, button("Share", () => share(key, user)), remove);
+  const acl = facts.acl && mayWrite(user, key) && aclButton(key, user, facts.acl === "public-read");
+  const tools = bar(download, button("Share", () => share(key, user)), acl, remove);
   fill(area, ...headingIn(key, name), tools, status, facts.public && publicNote(key), element("div", { className: "object" }, preview, factList(facts)), versions);
   showPreview(preview, value, facts.content_type);
 }
@@ -63,36 +61,4 @@ function factList({ value_bytes, content_type, written_at, expires_at, lifecycle
     ["Group", String(group)],
   ];
   return element("dl", {}, ...rows.flatMap(([name, text]) => (text ? [element("dt", {}, name), element("dd", {}, text)] : [])));
-}
-
-/** @param {string} key */
-function publicNote(key) {
-  const path = objectPath(key);
-  const text = element("p", {}, element("span", { className: "badge" }, "public"), " Anyone can read this file, without signing in.");
-  return element("section", { className: "public" }, text, path && copyField("Public link", location.origin + path));
-}
-
-/** @param {string} key @param {import("./api.js").User} user */
-function share(key, user) {
-  const title = "Share a link";
-  const signer = linkKey(user);
-  const path = objectPath(key);
-  if (!signer || !path) {
-    const why = path
-      ? "Only an S3 user can share. Sign in with an access key and its secret key."
-      : "A link needs a key of the form BUCKET/NAME, in UTF-8, and without . or .. between slashes.";
-    openDialog({ title, content: [element("p", {}, why)] });
-    return;
-  }
-  const options = Object.entries(LIFETIMES).map(([value, text]) => element("option", { value, selected: text === "1 day" }, text));
-  const lifetime = element("select", {}, ...options);
-  const result = element("div");
-  const renew = () => {
-    const seconds = Number(lifetime.value);
-    const note = `Anyone with this link can read the file until ${date(now() + seconds)}, or until your secret key changes.`;
-    fill(result, copyField("Link", presigned(signer, path, seconds)), element("p", { className: "soft" }, note));
-  };
-  lifetime.onchange = renew;
-  renew();
-  openDialog({ title, content: [element("label", {}, "Valid for ", lifetime), result] });
 }

@@ -11,22 +11,26 @@ import { listLink } from "./keys.js";
 const HISTORY_ENTRIES = 1000;
 
 /** An entry without an id is a deleted file, which gets its last value. @param {Entry} entry @param {AbortSignal} signal */
-async function restore({ key, id }, signal) {
-  if (id) return request(pathOf(key, `restore&versionId=${id}`), { method: "PUT", signal });
+async function restore({ key, id, isCurrent }, signal) {
+  /** @param {string} version @param {Record<string, string>} headers */
+  const copy = (version, headers = {}) => request(pathOf(key, `restore&versionId=${version}`), { method: "PUT", headers, signal });
+  if (id && !isCurrent) return copy(id);
   /** @type {import("./versions.js").VersionsPage} */
-  const { versions } = await getJson(pathOf(key, `history&limit=${HISTORY_ENTRIES}`), signal);
+  const { versions } = await getJson(pathOf(key, `history&limit=${id ? 1 : HISTORY_ENTRIES}`), signal);
+  // It may have changed since the page has listed it.
+  if (id) return versions.some(version => version.id === id && version.current) || copy(id);
   const last = versions.find(version => !version.delete_marker);
   if (!last) throw new ApiError(404, "no version of it is kept");
-  return request(pathOf(key, `restore&versionId=${last.id}`), { method: "PUT", headers: { "If-None-Match": "*" }, signal });
+  return copy(last.id, { "If-None-Match": "*" });
 }
 
 /**
  * Shows the present state of `folder` afterwards. `contentOf` yields the versions to restore in a selected folder.
- * @param {{ entries: Entry[], outlook: string, folder: string, isNeeded?: (entry: Entry) => boolean,
+ * @param {{ entries: Entry[], outlook: string, folder: string,
  *   contentOf?: (folder: string, signal: AbortSignal) => AsyncIterable<Entry[]> }} task
  */
-export function askToRestoreAll({ entries, outlook, folder, isNeeded = () => true, contentOf = async function* () {} }) {
-  const bulk = new BulkChange(entries.filter(isNeeded), contentOf);
+export function askToRestoreAll({ entries, outlook, folder, contentOf = async function* () {} }) {
+  const bulk = new BulkChange(entries, contentOf);
   const status = element("p", { role: "status" }, "Counting what has changed…");
   let hasBegun = false;
   const closed = openDialog({
@@ -35,7 +39,7 @@ export function askToRestoreAll({ entries, outlook, folder, isNeeded = () => tru
     submit: "Restore",
     async action(signal) {
       hasBegun = true;
-      await bulk.run(entry => restore(entry, signal), () => fill(status, `Restored ${count(bulk.done, "key")}. Cancel leaves the rest.`), signal);
+      await bulk.run(entry => restore(entry, signal), () => fill(status, `Restored ${count(bulk.done, "file")}. Cancel leaves the rest.`), signal);
       location.hash = listLink(folder);
     },
   });
@@ -45,10 +49,11 @@ export function askToRestoreAll({ entries, outlook, folder, isNeeded = () => tru
     let bytes = 0;
     for await (const page of bulk.pages(closed)) {
       if (hasBegun) return;
-      keys += page.length;
-      bytes += page.reduce((sum, entry) => sum + (entry.bytes ?? 0), 0);
+      const changed = page.filter(entry => !entry.isCurrent);
+      keys += changed.length;
+      bytes += changed.reduce((sum, entry) => sum + (entry.bytes ?? 0), 0);
     }
-    const copies = `This restores ${count(keys, "key")}${bytes > 0 ? `, and copies ${size(bytes)}` : ""}.`;
+    const copies = `This restores ${count(keys, "changed or deleted file")}${bytes > 0 ? `, and copies ${size(bytes)}` : ""}.`;
     fill(status, keys > 0 ? copies : "There is nothing to restore: none of these files has changed.");
   };
   preview().catch(error => hasBegun || fill(status, errorBox(error)));

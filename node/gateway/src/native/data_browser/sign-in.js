@@ -1,6 +1,6 @@
 // The view in which a person enters an access key with its secret key, or a token.
 
-import { getJson, setCredential } from "./api.js";
+import { getJson, hasStatus, isSigned, setCredential } from "./api.js";
 import { bar, button, element, errorBox, field, fill, heading, refresh, whileBusy } from "./dom.js";
 
 const TOKEN = /^kvnode_[\da-f]{64}$/i;
@@ -24,8 +24,8 @@ function formOf(submit, fields, read) {
       await whileBusy(getJson("/?user"));
       refresh();
     } catch (error) {
+      fill(failure, errorBox(hasStatus(error, 401) && !isSigned() ? "This node does not know the token." : error));
       setCredential(null);
-      fill(failure, errorBox(error));
       Array.from(form.querySelectorAll("input")).at(-1)?.select();
     }
   };
@@ -40,7 +40,7 @@ export function showSignIn(area, { refusal, isOptional = false, isHostUnknown = 
   const accessKey = input("text", "username");
   const secretKey = input("password", "current-password");
   const token = input("password", "off");
-  const keyFields = [field("Access key", accessKey, "With Compose: app."), field("Secret key", secretKey, "With Compose: KVNODE_S3_SECRET_KEY.")];
+  const keyFields = [field("Access key", accessKey, "The name of an S3 user. With Compose, it is app."), field("Secret key", secretKey, "With Compose, the value of KVNODE_S3_SECRET_KEY.")];
   const withKey = formOf("Sign in with the key", keyFields, () => {
     const name = accessKey.value.trim();
     // Unlike the secret key, the access key is sent.

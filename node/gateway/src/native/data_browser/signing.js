@@ -3,7 +3,10 @@
 import { decoded, hex, isText, keyOfText } from "./keys.js";
 import { hmac, sha256 } from "./sha256.js";
 
-/** @typedef {{ accessKey: string, secretKey: string }} AccessKey */
+/**
+ * @typedef {{ accessKey: string, secretKey: string }} AccessKey
+ * @typedef {"s3" | "kvnode"} Service `kvnode` is the native API.
+ */
 
 const ALGORITHM = "AWS4-HMAC-SHA256";
 const UNSIGNED_BODY = "UNSIGNED-PAYLOAD";
@@ -38,7 +41,7 @@ class Signer {
   #scope;
   time = new Date(1000 * now()).toISOString().replace(/[-:]|\.\d+/g, "");
 
-  /** @param {AccessKey} key @param {"s3" | "kvnode"} service */
+  /** @param {AccessKey} key @param {Service} service */
   constructor({ accessKey, secretKey }, service) {
     this.#secretKey = secretKey;
     this.#scope = `${this.time.slice(0, 8)}/us-east-1/${service}/aws4_request`;
@@ -53,11 +56,12 @@ class Signer {
 }
 
 /**
- * Returns the headers that sign a native request. The signature covers a body that is text; a file would have to be read twice.
- * @param {AccessKey} key @param {string} method @param {string} path @param {Record<string, string>} headers @param {unknown} body
+ * Returns the headers that sign a request. The signature covers a body that is text; a file would have to be read twice.
+ * @param {AccessKey} key @param {Service} service
+ * @param {string} method @param {string} path @param {Record<string, string>} headers @param {unknown} body
  */
-export function signatureHeaders(key, method, path, headers, body) {
-  const signer = new Signer(key, "kvnode");
+export function signatureHeaders(key, service, method, path, headers, body) {
+  const signer = new Signer(key, service);
   const { host, pathname, search } = new URL(path, location.href);
   const parameters = Array.from(search.matchAll(/[?&]([^=&]+)=?([^&]*)/g), ([, ...pair]) => pair.map(text => decoded(text.replaceAll("+", " "))));
   const bodyHash = typeof body === "string" ? hexOf(sha256(keyOfText(body))) : UNSIGNED_BODY;

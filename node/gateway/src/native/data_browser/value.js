@@ -1,6 +1,6 @@
 // Ways to the bytes of a value. An element such as <video> cannot send a token, and no URL may contain it.
 
-import { ApiError, NO_ANSWER, hasCredential, linkKey, pathOf, request } from "./api.js";
+import { ApiError, NO_ANSWER, hasCredential, pathOf, request, s3Key } from "./api.js";
 import { element, errorBox, fill } from "./dom.js";
 import { folderOf, shown } from "./keys.js";
 import { objectPath, presigned } from "./signing.js";
@@ -46,7 +46,7 @@ export class StoredValue {
   /** Returns a URL from which the browser can stream the value; null if this user has none. */
   streamUrl() {
     if (!hasCredential()) return this.#path;
-    const key = linkKey(this.#user);
+    const key = s3Key(this.#user);
     const path = objectPath(this.key);
     return !this.isShort && key && path ? presigned(key, path, STREAM_SECONDS, this.#versionId) : null;
   }

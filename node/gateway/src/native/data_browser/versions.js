@@ -12,7 +12,8 @@ import { StoredValue, save } from "./value.js";
 /**
  * @typedef {import("./main.js").View} View
  * @typedef {import("./keys.js").Named & { id: string, latest: boolean, current: boolean, delete_marker: boolean,
- *   value_bytes: number, written_at: number | null, legal_hold: boolean, retention: { mode: string, until: number } | null }} Version
+ *   value_bytes: number, content_type: string | null, written_at: number | null,
+ *   legal_hold: boolean, retention: { mode: string, until: number } | null }} Version
  * @typedef {{ versions: Version[], folders: import("./keys.js").Named[], next: string | null }} VersionsPage
  */
 
