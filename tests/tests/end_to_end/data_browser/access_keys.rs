@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use kv_tests::http::HttpClient;
-use kv_tests::s3::S3Client;
 use kv_tests::{Launch, files, noise};
 use serde_json::json;
 
@@ -77,12 +76,12 @@ async fn key_from_compose_leads_to_a_public_photo_and_a_shared_link() {
     let unsigned = shared.split_once('?').unwrap().0;
     assert_eq!(stranger.ask(unsigned).await.status, 401);
 
-    let policy = r#"{"Statement":[{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::shop/*"}]}"#;
-    S3Client::new(&visit.node.listen)
-        .as_user("app", PASSWORD)
-        .send("PUT /shop?policy", &[], policy)
-        .await
-        .ok();
+    for text in ["shop", "Settings", "Make files public"] {
+        visit.choose(text);
+    }
+    visit.pick("Files", "The whole bucket");
+    visit.choose("Make public");
+    visit.see("Anyone can read");
     visit.choose("shop");
     visit.choose(&format!("{PHOTO} public"));
     let public = link_in(&mut visit, "Public link");

@@ -12,7 +12,7 @@ use super::Visit;
 impl Visit {
     /// Chooses the option of a list that begins with this text.
     #[track_caller]
-    fn pick(&mut self, label: &str, option: &str) {
+    pub(super) fn pick(&mut self, label: &str, option: &str) {
         self.focus(label);
         self.browser.wait_until(&format!(
             "(it => ([...it.options].find(one => one.text.startsWith({})).selected = true) && it.dispatchEvent(new Event('input')))\
@@ -38,7 +38,7 @@ impl Visit {
 
     /// Waits until no dialog is left, and the view has this text.
     #[track_caller]
-    fn see(&mut self, text: &str) {
+    pub(super) fn see(&mut self, text: &str) {
         self.browser.wait_until("!document.querySelector('dialog, main[aria-busy]')");
         self.browser.wait_for(text);
     }
