@@ -110,7 +110,7 @@ impl Asker<'_> {
             }
             split => split.map(|(name, _)| name),
         };
-        let buckets = BucketCalls::new(self.client).list(name).await?;
+        let buckets = BucketCalls::new(self.client).list_with_limits(name).await?;
         Ok(
             json!({ "buckets": Value::from_iter(buckets.iter().map(|bucket| settings_of(bucket, self.sender))) }),
         )

@@ -172,6 +172,37 @@ fn edit_keeps_or_names_what_other_tools_have_set() {
     });
 }
 
+/// Catches: a summary that calls blocked files public; an edit that drops the block, or does not notice a new one.
+#[test]
+fn block_of_public_access_holds() {
+    simulate(async |world| {
+        let (node, _) = node_with_bucket(world.nodes(1)).await;
+        let person = Person::without_token(&node, 1);
+        person.set(json!({ "public": "img/" })).await.ok();
+        let basis = person.get("/shop/?settings").await.json()["basis"].take();
+        person.set(json!({ "block_public": true })).await.ok();
+        assert_eq!(person.set(json!({ "keep_versions": 1, "basis": basis })).await.status, 412);
+        for body in [json!({ "public": "", "yes": true }), json!({ "allow_acls": true, "yes": true })] {
+            assert_eq!(person.set(body).await.status, 409);
+        }
+        person.set(json!({ "keep_versions": 1 })).await.ok();
+        assert_eq!(person.get("/?buckets").await.json()["buckets"][0]["policy_ignored"], true);
+    });
+}
+
+/// Catches: a marker that the settings of its new bucket lock, or refuse.
+#[test]
+fn new_bucket_with_a_lock_and_a_quota_can_be_deleted() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let retention = json!({ "mode": "compliance", "days": 9 });
+        let body = json!({ "keep_versions": 1, "object_lock": true, "default_retention": retention, "quota_bytes": 0 });
+        Person::without_token(&node, 1).post("/new/?create-bucket", body).await.ok();
+        s3.ask("DELETE /new").await.ok();
+        assert_eq!(s3.ask("GET /").await.fields("Name"), ["shop"]);
+    });
+}
+
 /// Catches: object lock for a bucket that only has the wanted name; a part of a refused request that takes effect.
 #[test]
 fn wrong_requests_change_nothing() {
@@ -296,6 +327,8 @@ fn routes_give_no_further_right() {
                 for body in [
                     json!({ "public": "img/" }),
                     json!({ "keep_versions": 1 }),
+                    json!({ "allow_acls": true }),
+                    json!({ "block_public": true }),
                     json!({ "expire": "img/", "days": 1 }),
                 ] {
                     assert_eq!(person.set(body.clone()).await.status, 403, "{name}");

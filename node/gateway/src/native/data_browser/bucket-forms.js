@@ -21,23 +21,34 @@ const DAY_SECONDS = 86_400;
 const USUAL_DAYS = 30;
 const UNITS = ["MiB", "GiB", "TiB"];
 
-/** @param {(files: string) => string} outlook Says what will happen to the chosen files. */
-function prefixFields(outlook) {
-  const scope = choice({ folder: "One folder", all: "The whole bucket" }, "folder");
+/** @param {(files: string) => string} outlook Says what will happen to the chosen files. @param {Record<string, string>} [more] Further choices. */
+function prefixFields(outlook, more) {
+  const scope = choice({ folder: "One folder", all: "The whole bucket", ...more }, "folder");
   const folder = element("input", { required: true, autocapitalize: "none", placeholder: "images/" });
   const prefix = () => (scope.value === "all" ? "" : folder.value);
   const status = element("p", { role: "status" });
   scope.oninput = folder.oninput = () => fill(status, (scope.value === "all" || folder.value) && outlook(filesWith(prefix())));
   const named = shownIf(scope, () => scope.value === "folder", field("Folder", folder, "Without the name of the bucket, and with a slash at its end."));
-  return { prefix, content: [field("Files", scope), named], status };
+  return { scope, prefix, content: [field("Files", scope), named], status };
 }
 
 /** @returns {Fields} */
 export function publicFields() {
-  const { prefix, content, status } = prefixFields(files => `Anyone will be able to read ${files}, without a key.`);
+  const outlook = (/** @type {string} */ files) => `Anyone will be able to read ${files}, without a key.`;
+  const { scope, prefix, content, status } = prefixFields(outlook, { acls: "Allow public files one by one" });
   const listable = checkbox("Also let anyone list them", false, "Otherwise a reader must know the name of a file.");
-  return { content: [...content, listable.label, status], change: () => ({ public: prefix(), listable: listable.input.checked }) };
+  const byAcls = () => scope.value === "acls";
+  const acls =
+    "Each writer can then make a file public with an S3 client, by the ACL `public-read`, as Strapi and Ghost do. " +
+    "Files that got this ACL earlier become public again.";
+  return {
+    content: [...content, shownIf(scope, () => !byAcls(), listable.label, status), shownIf(scope, byAcls, prose(acls))],
+    change: () => (byAcls() ? { allow_acls: true } : { public: prefix(), listable: listable.input.checked }),
+  };
 }
+
+/** Returns a form that only explains a change. @param {string} text @param {object} change @returns {Fields} */
+export const explained = (text, change) => ({ content: [prose(text)], change: () => change });
 
 /** @returns {Fields} */
 export function expiryFields() {
@@ -72,7 +83,7 @@ export function versionFields(shown) {
 /** Sends only what the person has changed: a retention may be in years, and a limit in hours. @param {Shown | null} shown @param {boolean} isAdmin */
 export function lockFields(shown, isAdmin) {
   const { retention = null, retention_max_seconds: seconds = null } = shown ?? {};
-  const modes = { none: "None", governance: "Governance: an administrator can lift it", compliance: "Compliance: nobody can lift it" };
+  const modes = { none: "None", governance: "Governance", compliance: "Compliance" };
   const mode = choice(modes, retention?.mode ?? "none");
   const days = daysInput(retention?.days ?? USUAL_DAYS);
   const limit = daysInput(seconds && Math.ceil(seconds / DAY_SECONDS), false);
@@ -86,9 +97,9 @@ export function lockFields(shown, isAdmin) {
   return {
     content: [
       !shown?.bucket.object_lock && prose("Afterwards, neither object lock nor versions can be turned off.", "warning"),
-      field("Lock of each new version", mode),
+      field("Lock of each new version", mode, "An administrator can lift a governance lock, but not a compliance lock."),
       shownIf(mode, () => mode.value !== "none", field("Days of this lock", days)),
-      isAdmin && field("Longest lock, in days", limit, "Only administrators may exceed it. Without it, each writer can lock a version for ever."),
+      isAdmin && field("Longest lock, in days", limit, "Only administrators may exceed it. Without it, each writer can lock a version forever."),
     ],
     change: () => ({ object_lock: true, ...newRetention(), ...(limit.value === formerLimit ? {} : newLimit()) }),
   };
@@ -157,7 +168,7 @@ function questionInWords({ bucket }, { due_objects, due_versions, ended_reads = 
     due_objects && prose(dueInWords(due_objects, "file", fate), "warning"),
     due_versions && prose(dueInWords(due_versions, "old version", "removed permanently"), "warning"),
     ...list("This public access ends:", [...ended_reads.map(readInWords), ...ended_lists.map(listInWords)]),
-    ...list("These rules change or end:", ended_rules.map(rule => `${ruleInWords(rule)} (${rule.id})`)),
+    ...list("These rules change or end:", ended_rules.map(rule => `${rule.id}: ${ruleInWords(rule)}`)),
     rewrites_policy && prose("An S3 client has set this bucket's policy. All other access stays, but the text of the policy is written anew."),
     (rewrites_policy || ended_rules.length > 0) && prose("If a tool such as Terraform manages this bucket, its next run may undo the change.", "soft"),
   ];

@@ -1,16 +1,19 @@
 // The view of a bucket's settings: public access, versions, expiry and quota.
 
 import { getJson, isSigned, pathOf } from "./api.js";
-import { askForChange, changeNow, expiryFields, lockFields, publicFields, quotaFields, versionFields } from "./bucket-forms.js";
+import { askForChange, changeNow, expiryFields, explained, lockFields, publicFields, quotaFields, versionFields } from "./bucket-forms.js";
 import { bar, button, count, element, fill, headingIn, size } from "./dom.js";
 import { prose, tokenAdvice } from "./forms.js";
 import { mayWrite } from "./folder.js";
-import { deletesFiles, listInWords, readInWords, ruleInWords, versionsInWords } from "./words.js";
+import { ACLS_IN_WORDS, deletesFiles, ignoresAcls, listInWords, readInWords, ruleInWords, versionsInWords } from "./words.js";
 
 /**
  * @typedef {import("./dom.js").Child} Child
  * @typedef {import("./bucket-forms.js").Shown} Shown
  */
+
+/** Number of flags that a block of public access can have. */
+const BLOCK_FLAGS = 4;
 
 /** The sections of the view. */
 class BucketSections {
@@ -38,10 +41,30 @@ class BucketSections {
   }
 
   publicAccess() {
-    const { public_reads, public_lists } = this.#shown.bucket;
-    const line = (/** @type {string} */ text, /** @type {string} */ pattern) => this.#line(text, "Make private", { private: pattern.replace(/\*$/, "") });
-    const lines = [...public_reads.map(it => line(readInWords(it), it)), ...public_lists.map(it => line(listInWords(it), it))];
-    return section("Public access", lines.length ? lines : [this.#line("Nothing is public")], bar(this.#opener("Make files public", publicFields, "Make public")));
+    const { bucket } = this.#shown;
+    const noted = (/** @type {string} */ text, /** @type {boolean} */ isIgnored) => (isIgnored ? `Blocked: ${text}` : text);
+    const line = (/** @type {string} */ text, /** @type {string} */ pattern) =>
+      this.#line(noted(text, bucket.policy_ignored), "Make private", { private: pattern.replace(/\*$/, "") });
+    const lines = [...bucket.public_reads.map(it => line(readInWords(it), it)), ...bucket.public_lists.map(it => line(listInWords(it), it))];
+    if (bucket.acls) {
+      const end = explained("Files that are public by their ACL become private, and uploads with such an ACL are refused.", { no_acls: true });
+      lines.push(element("li", {}, element("span", {}, noted(ACLS_IN_WORDS, ignoresAcls(bucket))), this.#opener("End this", () => end, "Confirm")));
+    }
+    const block = explained("No file is public then, and none can be made public, until the block is removed.", { block_public: true });
+    const unblock = explained("All that these settings mark as blocked becomes public again, and writers can make files public.", { no_block_public: true });
+    const isClosed = bucket.block.length === BLOCK_FLAGS;
+    return section(
+      "Public access",
+      [
+        ...(lines.length ? lines : [this.#line("Nothing is public")]),
+        bucket.block.length > 0 && this.#line(isClosed ? "All public access is blocked" : `Public access is partly blocked: ${bucket.block.join(", ")}`),
+      ],
+      bar(
+        !isClosed && this.#opener("Make files public", publicFields, "Make public"),
+        !isClosed && this.#opener("Block public access", () => block, "Block"),
+        bucket.block.length > 0 && this.#opener("Remove the block", () => unblock, "Remove"),
+      ),
+    );
   }
 
   versions() {

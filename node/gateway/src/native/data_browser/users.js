@@ -41,14 +41,14 @@ function rightsFields(former, isLimited) {
   const scope = choice({ some: "Some buckets or folders", all: "All keys" }, isLimited ? "some" : "all");
   const lines = element("textarea", { required: true, rows: 2, autocapitalize: "none", spellcheck: false, placeholder: "photos/" });
   lines.value = prefixesOf(former).join("\n");
-  const limits = { usual: "May remove versions and change buckets", objects_only: "Objects-only: may do neither", bypass: "May also bypass governance locks" };
+  const limits = { usual: "May change them", objects_only: "Objects-only: may not", bypass: "May also bypass governance" };
   const limit = choice(limits, former.objects_only ? "objects_only" : former.bypass_governance ? "bypass" : "usual");
   const hint = "One on each line, with a slash at its end.";
   const content = [
     field("Role", role),
     field("Access to", scope),
     shownIf(scope, () => scope.value === "some", field("Buckets or folders", lines, hint)),
-    shownIf(role, () => role.value === "write", field("Versions and settings", limit, "Objects-only suits applications: a stolen token destroys no version.")),
+    shownIf(role, () => role.value === "write", field("Versions and settings", limit, "An objects-only user can neither remove old versions nor change a bucket. That limits the harm of a stolen token.")),
   ];
   /** @returns {Rights} */
   const rights = () => {
@@ -62,11 +62,14 @@ function rightsFields(former, isLimited) {
   return { role, content, rights };
 }
 
+/** @param {string} label @param {string} value */
+const labelledCopy = (label, value) => element("div", { className: "secret" }, label, copyField(label, value));
+
 /** @param {string} name @param {string} token @param {{ s3: boolean, warnings: string[] }} answer @returns {Step} */
 const showingToken = (name, token, { s3, warnings }) => () => {
   const content = [
-    s3 && copyField("Access key", name),
-    copyField(s3 ? "Secret key and token" : "Token", token),
+    s3 && labelledCopy("Access key", name),
+    labelledCopy(s3 ? "Secret key and token" : "Token", token),
     prose("Store it now, in a place that only its user can read. It is not shown again."),
     s3 && prose("The cluster and its backups store this token: protect their files.", "soft"),
     ...warningBoxes(warnings),

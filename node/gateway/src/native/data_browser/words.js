@@ -9,7 +9,7 @@ import { keyOfText, shown } from "./keys.js";
  *   noncurrent_days: number | null, noncurrent_versions: number | null }} Rule
  * @typedef {{ name: string, public_reads: string[], public_lists: string[], origins: string[], rules: Rule[], paused: boolean,
  *   quota_bytes: number | null, used_bytes: number | null, versioning: "enabled" | "suspended" | null, object_lock: boolean,
- *   default_retention: string | null }} Settings
+ *   default_retention: string | null, policy_ignored: boolean, acls: boolean, block: string[] }} Settings
  */
 
 /** Number of grants or rules from which on a summary only counts them. */
@@ -32,6 +32,11 @@ export const readInWords = pattern => `Anyone can read ${filesLike(pattern)}`;
 
 /** A list with an exact prefix also shows all longer names. @param {string} pattern */
 export const listInWords = pattern => `Anyone can list ${filesWith(pattern.replace(/\*$/, ""))}`;
+
+export const ACLS_IN_WORDS = "Writers can make single files public";
+
+/** Returns true if the block of public access takes the effect from ACLs. @param {Settings} settings */
+export const ignoresAcls = ({ block }) => block.includes("IgnorePublicAcls");
 
 /** @param {Rule} rule */
 export const deletesFiles = rule => rule.days !== null || rule.date !== null;
@@ -74,10 +79,11 @@ export function versionsInWords({ versioning }) {
 /** Returns one line for the list of buckets. @param {Settings} settings */
 export function summaryOf(settings) {
   const { public_reads, public_lists, origins, paused, quota_bytes, versioning, object_lock } = settings;
-  const grants = [...public_reads.map(readInWords), ...public_lists.map(listInWords)];
+  const grants = settings.policy_ignored ? [] : [...public_reads.map(readInWords), ...public_lists.map(listInWords)];
   const rules = settings.rules.filter(rule => rule.enabled);
   return [
     ...(grants.length < MANY ? grants : ["Partly public"]),
+    settings.acls && !ignoresAcls(settings) && ACLS_IN_WORDS,
     quota_bytes !== null && `Quota of ${size(quota_bytes)}`,
     versioning && versionsInWords(settings),
     object_lock && "Object lock",

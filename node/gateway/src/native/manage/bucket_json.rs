@@ -12,10 +12,15 @@ pub(in crate::native) fn settings_of(status: &BucketStatus, sender: Sender<'_>) 
     let (public_reads, public_lists) = public_names(grants_of(settings).iter());
     // S3 shows none of these.
     let is_shown = !sender.is_signed();
+    let mut block = settings.extras.blocked();
+    let block = block.flags().into_iter().filter_map(|(name, is_set)| is_set.then_some(name));
     json!({
         "name": name,
         "public_reads": public_reads,
         "public_lists": public_lists,
+        "policy_ignored": settings.policy.is_some() && settings.effective_policy().is_none(),
+        "acls": settings.extras.allows_acls(),
+        "block": Value::from_iter(block),
         "origins": Value::from_iter(settings.cors.iter().flat_map(|rule| rule.origins.clone())),
         "lifecycle": Value::from_iter(settings.lifecycle.iter().map(ToString::to_string)),
         "rules": Value::from_iter(settings.lifecycle.iter().map(rule_of)),
@@ -31,7 +36,10 @@ pub(in crate::native) fn settings_of(status: &BucketStatus, sender: Sender<'_>) 
 /// Returns a text that differs after each change of the settings.
 pub(super) fn basis_of(settings: &BucketSettings) -> String {
     let limit = settings.retention_max.map(|limit| limit.encode()).unwrap_or_default();
-    hex::encode(digest(&SHA256, &[settings.encode(), limit].concat()))
+    hex::encode(digest(
+        &SHA256,
+        &[settings.encode(), limit, settings.extras.encode().unwrap_or_default()].concat(),
+    ))
 }
 
 pub(super) fn grants_of(settings: &BucketSettings) -> &[PublicGrant] {

@@ -32,6 +32,14 @@ pub(super) struct JsonBucketChange {
     #[serde(default)]
     listable: bool,
     private: Option<String>,
+    #[serde(default)]
+    allow_acls: bool,
+    #[serde(default)]
+    no_acls: bool,
+    #[serde(default)]
+    block_public: bool,
+    #[serde(default)]
+    no_block_public: bool,
     expire: Option<String>,
     days: Option<u32>,
     keep: Option<String>,
@@ -79,6 +87,11 @@ impl JsonBucketChange {
         let slips = [
             (self.listable && self.public.is_none(), "listable needs public"),
             (self.expire.is_some() != self.days.is_some(), "expire and days need each other"),
+            (self.no_acls && self.allow_acls, "no_acls contradicts allow_acls"),
+            (
+                self.block_public && (self.no_block_public || self.allow_acls || self.public.is_some()),
+                "block_public contradicts no_block_public, allow_acls and public",
+            ),
             (self.no_quota && self.quota_bytes.is_some(), "no_quota contradicts quota_bytes"),
             (
                 self.no_retention_max && self.retention_max_days.is_some(),
@@ -130,6 +143,10 @@ impl JsonBucketChange {
             public: checked(&self.public)?,
             listable: self.listable,
             private: checked(&self.private)?,
+            allow_acls: self.allow_acls,
+            no_acls: self.no_acls,
+            block_public: self.block_public,
+            no_block_public: self.no_block_public,
             expire: checked(&self.expire)?,
             days: self.days,
             keep: self.keep.iter().cloned().collect(),
