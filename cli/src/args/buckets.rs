@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use kv_api::buckets::{CorsRule, DefaultRetention, RetentionLimit};
-use kv_client::manage::{BucketOptions, KeepVersions, checked_prefix};
+use kv_client::manage::{KeepVersions, WantedSettings, checked_prefix};
 
 use super::keys::large_size;
 use super::versions::{age, default_retention, keep_versions, retention_limit};
@@ -135,8 +135,8 @@ pub struct SetBucket {
 
 impl SetBucket {
     /// Returns the wanted changes.
-    pub fn options(self) -> BucketOptions {
-        BucketOptions {
+    pub fn options(self) -> WantedSettings {
+        WantedSettings {
             keep_versions: self.keep_versions,
             object_lock: self.object_lock,
             retention_max: self.retention_max,

@@ -1,7 +1,7 @@
 //! Changes of buckets and users as a person asks for them: checks, previews and warnings. `kvadmin` and the data browser share
 //! them, so that both refuse and ask alike.
 //!
-//! The path of a change: [`BucketOptions`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews -> [`BucketPlan::commit`].
+//! The path of a change: [`WantedSettings`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews -> [`BucketPlan::commit`].
 
 mod options;
 mod plan;
@@ -11,7 +11,7 @@ mod warnings;
 use futures::TryStreamExt as _;
 use kv_api::buckets::{BucketSettings, prefix_of};
 
-pub use self::options::{BucketOptions, EditRefusal, KeepVersions, bucket_changes, checked_prefix};
+pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes, checked_prefix};
 pub use self::plan::{BucketPlan, DueKind};
 pub use self::users::{SpecialUsers, UserExtras, demotes, last_administrator};
 pub use self::warnings::{bucket_warnings, prefix_warning, user_warnings};

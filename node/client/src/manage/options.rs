@@ -13,7 +13,7 @@ const MAX_AGE_SECONDS: u32 = 600;
 /// Wanted changes of a bucket. Each field means what the option of `kvadmin bucket set` with its name does.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "`kvadmin bucket set --help` describes them")]
-pub struct BucketOptions {
+pub struct WantedSettings {
     pub keep_versions: Option<KeepVersions>,
     pub object_lock: bool,
     pub retention_max: Option<RetentionLimit>,
@@ -77,7 +77,7 @@ pub fn checked_prefix(text: &str) -> Result<String, String> {
 /// # Errors
 /// An option would not do what it says.
 pub fn bucket_changes(
-    args: &BucketOptions,
+    args: &WantedSettings,
     bucket: &str,
     before: &BucketSettings,
 ) -> Result<Vec<BucketChange>, EditRefusal> {
@@ -116,7 +116,7 @@ pub fn bucket_changes(
 
 /// Returns the changes of the ownership controls and of the block. Refuses to open what the block would keep closed.
 fn access(
-    args: &BucketOptions,
+    args: &WantedSettings,
     bucket: &str,
     before: &BucketSettings,
 ) -> Result<Vec<BucketChange>, EditRefusal> {
@@ -144,7 +144,7 @@ fn access(
 }
 
 /// Object lock cannot be turned off, so only `--object-lock` turns it on.
-fn object_lock(args: &BucketOptions, before: &BucketSettings) -> Result<Option<BucketChange>, EditRefusal> {
+fn object_lock(args: &WantedSettings, before: &BucketSettings) -> Result<Option<BucketChange>, EditRefusal> {
     if !args.object_lock && !before.versioning.is_some_and(|it| it.has_locks) {
         let why =
             "a default retention needs object lock, which cannot be turned off again: add --object-lock";
@@ -194,7 +194,7 @@ fn has_action(rule: &LifecycleRule) -> bool {
     rule.upload_days.or(rule.noncurrent_days).is_some() || rule.expiration.is_some()
 }
 
-fn grants(args: &BucketOptions, before: &BucketSettings) -> Result<Vec<PublicGrant>, EditRefusal> {
+fn grants(args: &WantedSettings, before: &BucketSettings) -> Result<Vec<PublicGrant>, EditRefusal> {
     let mut grants = before.policy.as_ref().map_or(&[][..], PublicPolicy::grants).to_vec();
     for prefix in &args.private {
         let is_affected = |grant: &PublicGrant| is_within(grant, prefix) || covers(grant, prefix);
@@ -247,7 +247,7 @@ fn names_of(grant: &PublicGrant) -> Option<&NamePattern> {
     }
 }
 
-fn cors_rules(args: &BucketOptions, mut rules: Vec<CorsRule>) -> Result<Vec<CorsRule>, EditRefusal> {
+fn cors_rules(args: &WantedSettings, mut rules: Vec<CorsRule>) -> Result<Vec<CorsRule>, EditRefusal> {
     for origin in &args.remove_origin {
         if !rules.iter().flat_map(|rule| &rule.origins).any(|allowed| is_same_origin(allowed, origin)) {
             return Err(EditRefusal::Missing(format!(
@@ -294,7 +294,7 @@ fn allow_origin(origin: &str, rules: &mut Vec<CorsRule>) {
 }
 
 fn lifecycle_rules(
-    args: &BucketOptions,
+    args: &WantedSettings,
     mut rules: Vec<LifecycleRule>,
 ) -> Result<Vec<LifecycleRule>, EditRefusal> {
     let is_within =

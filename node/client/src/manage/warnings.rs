@@ -3,7 +3,7 @@
 
 use kv_api::buckets::{BucketSettings, LifecycleRule, prefix_of, split_key};
 
-use super::{BucketOptions, KeepVersions, UserExtras};
+use super::{KeepVersions, UserExtras, WantedSettings};
 use crate::{BucketCalls, BucketStatus, Client, Error, User, UserRole};
 
 /// Maximum number of users that a warning names.
@@ -31,7 +31,11 @@ pub fn prefix_warning(bucket: &str, prefix: &str) -> Option<String> {
 }
 
 /// Returns the warnings after these options have changed a bucket.
-pub async fn bucket_warnings(client: &Client, before: &BucketStatus, options: &BucketOptions) -> Vec<String> {
+pub async fn bucket_warnings(
+    client: &Client,
+    before: &BucketStatus,
+    options: &WantedSettings,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if options.keep_versions.is_some_and(|time| time != KeepVersions::Off) {
         warnings.extend(removers(client, &before.name).await);

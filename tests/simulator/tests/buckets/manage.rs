@@ -103,8 +103,8 @@ fn change_that_deletes_waits_for_a_confirmation() {
     });
 }
 
-/// Catches: a preview that runs for hours, or whose early end counts as "nothing is due"; a change for a person who has left,
-/// or one that undoes what another has changed during its preview.
+/// Catches: a preview that runs for hours, or whose early end counts as "nothing is due". Also a change for a person who has
+/// left, or one that undoes what another has changed during its preview.
 #[test]
 fn slow_preview_changes_nothing() {
     simulate(async |world| {

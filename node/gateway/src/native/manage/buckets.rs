@@ -9,7 +9,7 @@ use kv_api::buckets::{
 };
 use kv_api::versions::LockMode;
 use kv_client::manage::{
-    BucketOptions, BucketPlan, DueKind, EditRefusal, KeepVersions, bucket_changes, bucket_status,
+    BucketPlan, DueKind, EditRefusal, KeepVersions, WantedSettings, bucket_changes, bucket_status,
     bucket_warnings, checked_prefix, existing_bucket, mark_bucket, prefix_warning,
 };
 use kv_client::{BucketStatus, Error};
@@ -83,7 +83,7 @@ struct JsonRetention {
 }
 
 impl JsonBucketChange {
-    fn options(&self, manager: &Manager<'_>) -> Result<BucketOptions, HttpError> {
+    fn options(&self, manager: &Manager<'_>) -> Result<WantedSettings, HttpError> {
         let slips = [
             (self.listable && self.public.is_none(), "listable needs public"),
             (self.expire.is_some() != self.days.is_some(), "expire and days need each other"),
@@ -127,7 +127,7 @@ impl JsonBucketChange {
             let mode = mode.ok_or_else(|| HttpError::invalid("the mode is governance or compliance"))?;
             Ok::<_, HttpError>(DefaultRetention { mode, period: RetentionPeriod::Days(*days) })
         };
-        Ok(BucketOptions {
+        Ok(WantedSettings {
             keep_versions: self.keep_versions.as_ref().map(|time| match time {
                 JsonKeepVersions::Days(days) => KeepVersions::Days(*days),
                 JsonKeepVersions::Word(JsonKeepWord::Forever) => KeepVersions::Forever,
@@ -152,7 +152,7 @@ impl JsonBucketChange {
             keep: self.keep.iter().cloned().collect(),
             quota: self.quota_bytes,
             no_quota: self.no_quota,
-            ..BucketOptions::default()
+            ..WantedSettings::default()
         })
     }
 }
@@ -296,7 +296,7 @@ async fn commit(
     manager: &Manager<'_>,
     before: &BucketStatus,
     plan: &BucketPlan<'_>,
-    options: BucketOptions,
+    options: WantedSettings,
 ) -> Result<Managed, HttpError> {
     let client = manager.client;
     let suspension = match plan.commit(client).await {
