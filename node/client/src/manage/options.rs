@@ -106,7 +106,8 @@ pub fn bucket_changes(
             changes.push(BucketChange::Versioning(true));
         }
     }
-    changes.extend(rules.map(BucketChange::Lifecycle));
+    // Even the same rules would lose the spelling that Terraform compares.
+    changes.extend(rules.filter(|rules| *rules != before.lifecycle).map(BucketChange::Lifecycle));
     changes.extend(object_lock(args, before)?);
     if args.retention_max.is_some() || args.no_retention_max && before.retention_max.is_some() {
         changes.push(BucketChange::RetentionMax(args.retention_max));
