@@ -130,10 +130,12 @@ export async function showFolder(view, prefix) {
   view.signal.throwIfAborted();
   const name = shown(folder.slice(parentOf(folder).length));
   const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
-  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder, versioning) : [];
+  const tools = mayWrite(view.user, folder) ? toolsOf(view, folder) : [];
   const deleted = versioning && button("Deleted files", () => (location.hash = deletedLink(folder)));
   const settings = folder && !parentOf(folder) && mayRead(view.user, folder) && button("Settings", () => (location.hash = settingsLink(folder)));
-  const all = bar(searchField(view, prefix, listing), ...tools, deleted, versioning && pastButton(folder), settings);
+  const removal = parentOf(folder) ? "Delete folder" : "Delete all keys";
+  const remove = folder && tools.length > 0 && button(removal, () => askToDeleteFolder(folder, versioning), "danger");
+  const all = bar(searchField(view, prefix, listing), ...tools, deleted, versioning && pastButton(folder), settings, remove);
   fill(view.area, ...top, selection?.tools(all) ?? all, status, ...listing.elements);
   if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
 }
@@ -143,7 +145,7 @@ function searchField({ signal }, prefix, listing) {
   const folder = folderOf(prefix);
   const label = "Search by the start of a name";
   const value = shown(prefix.slice(folder.length));
-  const field = element("input", { type: "search", placeholder: label, ariaLabel: label, autocapitalize: "none", value });
+  const field = element("input", { type: "search", placeholder: "Name begins with…", ariaLabel: label, autocapitalize: "none", value });
   let timer = 0;
   field.oninput = () => {
     clearTimeout(timer);
@@ -157,8 +159,8 @@ function searchField({ signal }, prefix, listing) {
   return field;
 }
 
-/** @param {View} view @param {string} folder @param {string | null} versioning */
-function toolsOf({ uploads, user }, folder, versioning) {
+/** @param {View} view @param {string} folder */
+function toolsOf({ uploads, user }, folder) {
   /** @param {string} text @param {boolean} webkitdirectory */
   const picker = (text, webkitdirectory) => {
     const input = element("input", { type: "file", multiple: true, webkitdirectory, hidden: true });
@@ -172,7 +174,6 @@ function toolsOf({ uploads, user }, folder, versioning) {
     ...picker("Upload files", false),
     ...picker("Upload folder", true),
     folder ? button("New folder", () => askForName(folder)) : button("New bucket", () => askForBucket(user), "primary"),
-    folder && button(parentOf(folder) ? "Delete folder" : "Delete all keys", () => askToDeleteFolder(folder, versioning), "danger"),
   ];
 }
 
