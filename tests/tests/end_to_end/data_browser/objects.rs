@@ -220,8 +220,7 @@ async fn kvadmin_shows_the_facts_of_an_object_and_shares_it() {
     share(&["shop/a b", "--ttl", "8d"]).fails_with_code(2, &["7 days"]);
 }
 
-/// Catches: a command that reaches a row which is not selected, or no longer shown; a delete of a value that the person has
-/// not seen; a slow answer without a sign.
+/// Catches: a command that reaches an unselected row; a delete of an unseen value; a slow answer without a sign.
 #[tokio::test(flavor = "multi_thread")]
 async fn person_downloads_and_deletes_selected_files() {
     let puts =
