@@ -67,9 +67,9 @@ async fn commands_show_acls_and_respect_the_block() {
     S3Client::new(&node.listen).send("PUT /shop/a", &[("x-amz-acl", "public-read")], "1").await.ok();
     assert!(is_public() && run("stat shop/a").expect_code(0).contains("everyone may read it"));
     let backups = dir.path().join("backups").display().to_string();
-    run(&format!("backup create --to {backups}")).expect_code(0);
+    run(&format!("backup create {backups} --init")).expect_code(0);
     run("delete shop/a").expect_code(0);
-    run(&format!("restore --from {backups} --prefix shop/")).expect_code(0);
+    run(&format!("restore {backups} --prefix shop/")).expect_code(0);
     assert!(is_public());
 
     assert!(run("bucket set shop --block-public").expect_code(0).contains("IgnorePublicAcls"));
