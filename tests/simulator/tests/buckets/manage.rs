@@ -216,7 +216,7 @@ fn wrong_requests_change_nothing() {
             user
         };
         for (path, body, status) in [
-            ("/shop/?create-bucket", json!({ "keep_versions": "forever", "object_lock": true }), 409),
+            ("/shop/?create-bucket", json!({ "keep_versions": "forever", "object_lock": true }), 412),
             ("/Shop/?create-bucket", json!({}), 400),
             ("/new?create-bucket", json!({}), 400),
             ("/new/?create-bucket", json!({ "object_lock": true }), 400),

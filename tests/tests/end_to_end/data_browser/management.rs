@@ -162,6 +162,10 @@ async fn administrator_creates_a_bucket_and_changes_each_setting() {
         .wait_for("Quota of 2 TiB · Keeps old versions · Object lock · Old versions expire after 7 days");
     visit.browser.wait_until("document.querySelector('tbody tr').cells[2].textContent === '1 object'");
     visit.browser.check_screens("summary");
+    visit.choose("New bucket");
+    visit.enter("vault");
+    visit.choose("Open it");
+    visit.wait_for_heading("vault/");
     visit.end();
 }
 

@@ -143,8 +143,13 @@ export function askForBucket(user) {
       const folder = keyOfText(`${name.value}/`);
       const limits = /** @type {{ quota_bytes?: number }} */ (quota.change());
       const settings = { ...(hasVersions() && versions.change()), ...(hasVersions() && locks.input.checked && lock.change()) };
-      const { warnings } = await post(pathOf(folder, "create-bucket"), { ...settings, quota_bytes: limits.quota_bytes }, signal);
-      return afterWarnings(warnings, () => (location.hash = listLink(folder)));
+      const answer = await post(pathOf(folder, "create-bucket"), { ...settings, quota_bytes: limits.quota_bytes }, signal).catch(error => {
+        if (!hasStatus(error, 412)) throw error;
+      });
+      const open = () => (location.hash = listLink(folder));
+      if (answer) return afterWarnings(answer.warnings, open);
+      const content = [prose("Nothing was changed. A bucket without any key is not listed, but keeps its settings.")];
+      return () => openStep({ title: `The bucket ${name.value} exists already`, content, submit: "Open it", action: async () => open });
     },
   });
 }

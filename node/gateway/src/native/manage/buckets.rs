@@ -182,7 +182,10 @@ pub(super) async fn create(
     }
     manager.sender.check_bucket(manager.client, name).await?;
     let exists = || {
-        HttpError::new(StatusCode::CONFLICT, format!("the bucket {name} exists already: choose another name"))
+        HttpError::new(
+            StatusCode::PRECONDITION_FAILED,
+            format!("the bucket {name} exists already: choose another name"),
+        )
     };
     if existing_bucket(manager.client, name).await?.is_some() {
         return Err(exists());
