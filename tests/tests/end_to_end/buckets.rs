@@ -82,6 +82,45 @@ async fn commands_show_acls_and_respect_the_block() {
     assert!(!is_public());
 }
 
+/// Catches: a new origin that takes the exposed headers from a site; a removal that misses another spelling of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn allowed_origin_keeps_what_its_other_rules_give() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    node.kvadmin(["bucket", "create", "shop"]).expect_code(0);
+    let rule = "<CORSConfiguration><CORSRule><AllowedOrigin>https://app.example/</AllowedOrigin>\
+                <AllowedMethod>GET</AllowedMethod><ExposeHeader>x-amz-meta-by</ExposeHeader>\
+                <MaxAgeSeconds>9</MaxAgeSeconds></CORSRule></CORSConfiguration>";
+    S3Client::new(&node.listen).send("PUT /shop?cors", &[], rule).await.ok();
+    let set = |option, origin| {
+        node.kvadmin(["bucket", "set", "shop", "-o", "json", option, origin]).json_with_code(0)["cors"].take()
+    };
+    let rules = set("--allow-origin", "https://app.example");
+    assert_eq!(
+        [&rules[0]["exposed_headers"][4], &rules[0]["max_age_seconds"]],
+        [&json!("x-amz-meta-by"), &json!(9)]
+    );
+    assert_eq!(set("--allow-origin", "https://app.example"), rules);
+    let for_all = set("--allow-origin", "*")[2].take();
+    assert_eq!(for_all["origins"], json!(["*"]));
+    assert_eq!(set("--remove-origin", "https://app.example"), json!([for_all]));
+}
+
+/// Catches: a quota that was meant in GiB, and silently refuses each put; a prefix that S3 clients cannot read.
+#[test]
+fn slips_in_a_quota_and_a_prefix_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path());
+    node.kvadmin(["bucket", "create", "shop"]).expect_code(0);
+    for (quota, bytes, is_slip) in [("100", 100_u64, true), ("100B", 100, false), ("100Gi", 100 << 30, false)]
+    {
+        let set = node.kvadmin(["bucket", "set", "shop", "-o", "json", "--quota", quota]);
+        assert_eq!(set.stderr.matches("100 has no unit").count(), usize::from(is_slip), "{}", set.stderr);
+        assert_eq!(set.json_with_code(0)["quota_bytes"], json!(bytes));
+    }
+    node.kvadmin(["bucket", "set", "shop", "--expire", "a\u{1}/", "--days", "1"]).expect_code(2);
+}
+
 /// Catches: a rule that begins to delete without a word.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_that_deletes_at_once_needs_a_confirmation() {
