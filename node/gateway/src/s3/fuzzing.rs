@@ -117,7 +117,9 @@ pub fn form_policy_allows(policy: &str, key: &str) -> bool {
 #[must_use]
 pub fn parse_setting(document: &[u8]) -> Option<BucketChange> {
     (super::cors::parse(document).map(BucketChange::Cors).ok())
-        .or_else(|| super::lifecycle::parse(document).map(BucketChange::Lifecycle).ok())
+        .or_else(|| {
+            super::lifecycle::parse(document, None).map(|(rules, _)| BucketChange::Lifecycle(rules)).ok()
+        })
         .or_else(|| super::tags::parse_tagging(document, BUCKET_TAGS_MAX).map(BucketChange::Tags).ok())
 }
 
@@ -125,7 +127,8 @@ pub fn parse_setting(document: &[u8]) -> Option<BucketChange> {
 #[must_use]
 pub fn setting_documents(settings: &BucketSettings) -> Vec<String> {
     let cors = (!settings.cors.is_empty()).then(|| super::cors::document(&settings.cors));
-    let lifecycle = (!settings.lifecycle.is_empty()).then(|| super::lifecycle::document(&settings.lifecycle));
+    let lifecycle = (!settings.lifecycle.is_empty())
+        .then(|| super::lifecycle::document(&settings.lifecycle, &Default::default()));
     let tags = (!settings.tags.is_empty()).then(|| super::tags::tagging_document(&settings.tags));
     [cors, lifecycle, tags].into_iter().flatten().map(super::xml_writer::XmlWriter::finish).collect()
 }

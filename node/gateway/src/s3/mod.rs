@@ -33,6 +33,7 @@ mod form_policy;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod lifecycle;
+mod lifecycle_spelling;
 mod list_details;
 mod list_marker;
 mod lists;

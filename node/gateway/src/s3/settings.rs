@@ -94,10 +94,8 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
             xml.ok_or_else(|| absent(S3Code::NoSuchCORSConfiguration))?
         }
         Lifecycle => {
-            let xml =
-                stored(call, |it| (!it.lifecycle.is_empty()).then(|| lifecycle::document(&it.lifecycle)))
-                    .await?;
-            xml.ok_or_else(|| absent(S3Code::NoSuchLifecycleConfiguration))?
+            let answer = stored(call, |it| lifecycle::get(call, it)).await?;
+            return answer.ok_or_else(|| absent(S3Code::NoSuchLifecycleConfiguration))?;
         }
         Tagging => {
             let xml =
@@ -151,9 +149,7 @@ pub(super) async fn put(
             return Ok(empty_response(StatusCode::NO_CONTENT));
         }
         BucketSetting::Cors => change(call, BucketChange::Cors(cors::parse(&document)?)).await?,
-        BucketSetting::Lifecycle => {
-            change(call, BucketChange::Lifecycle(lifecycle::parse(&document)?)).await?
-        }
+        BucketSetting::Lifecycle => return lifecycle::put(call, &document).await,
         BucketSetting::Notification => {
             let known: Vec<_> = call.api.options.webhooks.iter().map(|webhook| &*webhook.name).collect();
             rules::store(call, rules::parse(&document, &known)?).await?;
@@ -213,6 +209,11 @@ pub(super) async fn delete(call: &S3Call, setting: BucketSetting) -> Result<Resp
 
 /// Changes a setting of the request's bucket.
 pub(super) async fn change(call: &S3Call, change: impl Into<BucketEdit>) -> Result<(), S3Error> {
+    Ok(try_change(call, change).await?)
+}
+
+/// [`change`] for a caller that needs the cause of a failure.
+pub(super) async fn try_change(call: &S3Call, change: impl Into<BucketEdit>) -> Result<(), kv_client::Error> {
     BucketCalls::new(&call.client).change(&call.request.bucket, &change.into()).await?;
     // So that the next answer of this node follows it. Otherwise a job reads the settings within a second.
     _ = call.api.newest_settings().await;

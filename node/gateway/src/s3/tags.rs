@@ -58,14 +58,16 @@ pub(super) fn add_set(mut set: XmlRecord, tags: &mut Tags, count_max: usize) -> 
     check_tags(tags, count_max).map_err(|why| S3Code::InvalidTag.because(why))
 }
 
-/// Moves the elements `Tag` of a record to `tags`.
-pub(super) fn take_tags(record: &mut XmlRecord, tags: &mut Tags) -> Result<(), S3Error> {
+/// Moves the elements `Tag` of a record to `tags`. Returns their keys in the order of the record.
+pub(super) fn take_tags(record: &mut XmlRecord, tags: &mut Tags) -> Result<Vec<String>, S3Error> {
+    let mut keys = Vec::new();
     while let Some(mut tag) = record.take_group("Tag")? {
         let key = tag.take("Key").ok_or_else(|| malformed("a tag needs a Key"))?;
-        add(tags, key, tag.take("Value").unwrap_or_default())?;
+        add(tags, key.clone(), tag.take("Value").unwrap_or_default())?;
         tag.check_is_used()?;
+        keys.push(key);
     }
-    Ok(())
+    Ok(keys)
 }
 
 fn add(tags: &mut Tags, key: String, value: String) -> Result<(), S3Error> {
@@ -76,7 +78,7 @@ fn checked(tags: Tags, count_max: usize) -> Result<Tags, S3Error> {
     check_tags(&tags, count_max).map(|()| tags).map_err(|why| S3Code::InvalidTag.because(why))
 }
 
-pub(super) fn write_tags(xml: &mut XmlWriter, tags: &Tags) {
+pub(super) fn write_tags<'a>(xml: &mut XmlWriter, tags: impl IntoIterator<Item = (&'a String, &'a String)>) {
     for (key, value) in tags {
         xml.element("Tag", |xml| _ = xml.field("Key", key).field("Value", value));
     }

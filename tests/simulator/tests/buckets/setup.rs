@@ -1,10 +1,13 @@
 //! Requests with which tools set a bucket up.
 
+use kv_api::buckets::{BucketChange, LifecycleRule};
 use kv_simulator::simulate;
 
-use super::rule;
+use super::{change, rule};
 use crate::s3::node_with_bucket;
 
+const MINIMUM_SIZE: &str = "x-amz-transition-default-minimum-object-size";
+const FIXED_SIZE: &str = "all_storage_classes_128K";
 const DAYS: &str = "<Expiration><Days>3</Days></Expiration>";
 
 fn cors(elements: &str) -> String {
@@ -31,6 +34,50 @@ fn bucket_is_created_with_its_tags() {
         create("site", "other").await.fails(409, "BucketAlreadyOwnedByYou");
         assert_eq!(s3.ask("GET /site?tagging").await.ok().fields("Key"), ["team"]);
         s3.ask("GET /site?object-lock").await.ok();
+    });
+}
+
+/// Catches: Terraform waits in vain for the rules that it has sent; a spelling that outlives its rules.
+#[test]
+fn lifecycle_comes_back_as_it_was_put() {
+    simulate(async |world| {
+        let (cluster, s3) = node_with_bucket(world.nodes(3)).await;
+        let [a, b, c] = ["a", "b", "c"].map(|key| format!("<Tag><Key>{key}</Key><Value></Value></Tag>"));
+        let above = "<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan>";
+        let filters = [
+            "",
+            "<Prefix></Prefix>",
+            "<Prefix>a</Prefix>",
+            &a,
+            above,
+            "<And><Prefix>a</Prefix></And>",
+            &format!("<And>{a}</And>"),
+            &format!("<And><Prefix></Prefix>{b}{c}{a}{above}</And>"),
+        ];
+        let others = [
+            DAYS.into(),
+            format!("<Prefix></Prefix>{DAYS}"),
+            format!("<Prefix>a</Prefix>{DAYS}"),
+            DAYS.replace("</Days>", "</Days><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>"),
+            "<NoncurrentVersionExpiration><NoncurrentDays>0</NoncurrentDays>\
+             <NewerNoncurrentVersions>2</NewerNoncurrentVersions></NoncurrentVersionExpiration>"
+                .into(),
+        ];
+        let spellings =
+            filters.map(|filter| format!("<Filter>{filter}</Filter>{DAYS}")).into_iter().chain(others);
+        for (elements, size) in spellings.zip([FIXED_SIZE, "varies_by_storage_class"].into_iter().cycle()) {
+            let put = s3.send("PUT /shop?lifecycle", &[(MINIMUM_SIZE, size)], rule(&elements)).await.ok();
+            let found = cluster.s3(2).ask("GET /shop?lifecycle").await.ok();
+            assert!(found.text().contains(&format!("</Status>{elements}</Rule>")), "{}", found.text());
+            assert_eq!([put.header(MINIMUM_SIZE), found.header(MINIMUM_SIZE)], [Some(size); 2]);
+        }
+        s3.send("PUT /shop?lifecycle", &[(MINIMUM_SIZE, "1")], rule(DAYS))
+            .await
+            .fails(400, "InvalidArgument");
+        change(&cluster.client(), BucketChange::Lifecycle(vec![LifecycleRule::expiring("", 3)])).await;
+        let found = s3.ask("GET /shop?lifecycle").await.ok();
+        assert!(found.text().contains("<Filter><Prefix></Prefix></Filter>"), "{}", found.text());
+        assert_eq!(found.header(MINIMUM_SIZE), Some(FIXED_SIZE));
     });
 }
 
