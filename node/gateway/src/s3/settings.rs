@@ -162,7 +162,7 @@ pub(super) async fn put(
         BucketSetting::Versioning => {
             let is_set = versioning::is_set(call, &call.request.key()).await?;
             if let Some(switch) = versioning::parse(&document, is_set)? {
-                change(call, switch).await?;
+                change(call, switch).await.map_err(versioning::of_switch)?;
             }
         }
         BucketSetting::ObjectLock => change(call, versioning::parse_lock(&document)?).await?,

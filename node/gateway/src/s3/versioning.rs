@@ -73,6 +73,8 @@ pub(super) async fn is_set_below(call: &S3Call, prefix: &Bytes) -> Result<bool, 
 pub(super) fn document(versioning: Option<Versioning>) -> XmlWriter {
     let mut xml = XmlWriter::new(VERSIONING);
     xml.optional("Status", versioning.map(|it| if it.is_suspended { SUSPENDED } else { ENABLED }));
+    // Always true here. Without it, Terraform would set it again in each run.
+    xml.optional("MfaDelete", versioning.map(|_| "Disabled"));
     xml
 }
 
@@ -95,6 +97,17 @@ pub(super) fn parse(document: &[u8], is_set: bool) -> Result<Option<BucketChange
         Ok(())
     })?;
     Ok(change)
+}
+
+/// Adapts the error of a change of versioning, which only object lock can forbid. Terraform suspends versioning before it
+/// deletes a bucket, and goes on only after these words of AWS.
+pub(super) fn of_switch(error: S3Error) -> S3Error {
+    if !error.is(S3Code::InvalidBucketState) {
+        return error;
+    }
+    S3Code::InvalidBucketState.because(
+        "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
+    )
 }
 
 /// Returns `None` for a bucket without object lock.

@@ -37,6 +37,19 @@ fn bucket_is_created_with_its_tags() {
     });
 }
 
+/// Catches: Terraform plans a change of versioning in each run, or cannot destroy a bucket that has object lock.
+#[test]
+fn versioning_answers_as_terraform_expects() {
+    simulate(async |world| {
+        let (_node, s3) = node_with_bucket(world.nodes(1)).await;
+        s3.send("PUT /site", &[("x-amz-bucket-object-lock-enabled", "true")], "").await.ok();
+        assert_eq!(s3.ask("GET /site?versioning").await.ok().fields("MfaDelete"), ["Disabled"]);
+        let suspension = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
+        let refused = s3.send("PUT /site?versioning", &[], suspension).await.fails(409, "InvalidBucketState");
+        assert!(refused.text().contains("An Object Lock configuration is present on this bucket"));
+    });
+}
+
 /// Catches: Terraform waits in vain for the rules that it has sent; a spelling that outlives its rules.
 #[test]
 fn lifecycle_comes_back_as_it_was_put() {
