@@ -25,7 +25,8 @@ const LONG_BYTES: usize = 600 << 10;
 /// Name of the route in the gateway, request, and one header. `B` stands for the bucket, and `ID` for an upload of `B/k`.
 type Route = (&'static str, &'static str, &'static str);
 
-const HTTP_ROUTES: [Route; 16] = [
+const HTTP_ROUTES: [Route; 17] = [
+    ("Manage", "GET /B/?settings", ""),
     ("Get", "GET /B/k", ""),
     ("Get", "HEAD /B/k", ""),
     ("Put", "PUT /B/k", ""),
