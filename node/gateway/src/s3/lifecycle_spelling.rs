@@ -26,7 +26,7 @@ pub(super) struct LifecycleSpelling {
 pub(super) struct RuleSpelling {
     /// The conditions are within `And`.
     pub has_and: bool,
-    /// There is a `Prefix`, even if it is empty.
+    /// The rule has a `Prefix`, even if it is empty.
     pub has_prefix: bool,
     /// `ExpiredObjectDeleteMarker` is false beside `Days` or `Date`.
     pub has_false_marker: bool,
