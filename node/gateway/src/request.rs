@@ -83,6 +83,11 @@ impl ManageCall {
         (Method::POST, "remove-user", Self::RemoveUser),
     ];
 
+    /// Returns the parameter that chooses the call.
+    pub(crate) fn name(self) -> &'static str {
+        Self::ROUTES.iter().find(|(.., call)| *call == self).map_or("", |(_, name, _)| name)
+    }
+
     pub(crate) fn has_bucket(self) -> bool {
         matches!(self, Self::Settings | Self::CreateBucket | Self::SetBucket)
     }

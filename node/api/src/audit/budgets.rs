@@ -33,7 +33,7 @@ pub enum AuditTopic {
     Refusal,
     /// A request that needs the role admin.
     Admin,
-    /// An S3 request that creates, changes or deletes a bucket.
+    /// A request of S3 or HTTP that creates, changes or deletes a bucket.
     Bucket,
     /// A new setting of a bucket.
     Setting,

@@ -21,7 +21,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use kv_api::audit::Auditor;
 use kv_api::transport::budget::Account;
 use kv_api::transport::{Connection, ConnectionSlot};
-use kv_api::users::Token;
 
 use self::departure::{AttendedIo, BodyArrival, ObservedBody};
 use self::pacing::PacedIo;
@@ -139,7 +138,7 @@ impl Caller {
         {
             return native_response(file);
         }
-        let native = NativeApi::new(&self.gateway, &self.replies, &self.slot);
+        let native = NativeApi::new(&self.gateway, &self.address, &self.replies, &self.slot);
         let admitted = native.admit(&head);
         // The native API ignores a bucket in the name of the host, and would look for another key.
         let is_for_s3 = admitted.is_err()
@@ -179,7 +178,7 @@ impl Caller {
             // A get shows only what the service has read with the token of its sender.
             let describes =
                 head.method.is_safe() && !matches!(resource.action, Action::Get | Action::GetVersion(_));
-            let native = NativeApi::new(&self.gateway, &self.replies, &self.slot);
+            let native = NativeApi::new(&self.gateway, &self.address, &self.replies, &self.slot);
             let answer = native.route(head, resource, Sender::Signed(&signer), body).await;
             if describes {
                 self.s3.confirm_native(&signer).await?;
@@ -194,13 +193,8 @@ impl Caller {
     }
 
     async fn auditor_of_token(&self, head: &Parts) -> Auditor {
-        let host = &self.gateway.resources.host;
-        let token = request::token(&head.headers).ok().flatten().and_then(|text| text.parse::<Token>().ok());
-        let user = match &token {
-            Some(token) => host.user_of(token).await,
-            None => None,
-        };
-        Auditor::new(host.audit_log(), self.address.clone(), user)
+        let sender = Sender::Token(request::token(&head.headers).ok().flatten());
+        sender.auditor(&*self.gateway.resources.host, &self.address).await
     }
 }
 

@@ -11,6 +11,8 @@ mod sender;
 mod values;
 mod versions;
 
+use std::sync::Arc;
+
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
@@ -34,13 +36,20 @@ use crate::{Gateway, get};
 /// The native API on one connection.
 pub(crate) struct NativeApi<'c> {
     gateway: &'c Gateway,
+    /// Address of the client.
+    address: &'c Arc<str>,
     replies: &'c Account,
     slot: &'c ConnectionSlot,
 }
 
 impl<'c> NativeApi<'c> {
-    pub(crate) fn new(gateway: &'c Gateway, replies: &'c Account, slot: &'c ConnectionSlot) -> Self {
-        Self { gateway, replies, slot }
+    pub(crate) fn new(
+        gateway: &'c Gateway,
+        address: &'c Arc<str>,
+        replies: &'c Account,
+        slot: &'c ConnectionSlot,
+    ) -> Self {
+        Self { gateway, address, replies, slot }
     }
 
     /// Checks the head of a native request. Returns its meaning and its token; `None` for the question of a browser.
@@ -124,7 +133,14 @@ impl<'c> NativeApi<'c> {
             Action::Batch => batches::commit(&client, headers, body, groups, &**host).await,
             Action::Manage(call) => {
                 let memory = AnswerMemory::new(self.replies.clone());
-                let manager = Manager { gateway: self.gateway, client: &client, sender, headers, memory };
+                let manager = Manager {
+                    gateway: self.gateway,
+                    client: &client,
+                    sender,
+                    address: self.address,
+                    headers,
+                    memory,
+                };
                 Box::pin(manager.answer(call, &key, body)).await
             }
             Action::Ask(question) => {

@@ -112,7 +112,7 @@ impl Asker<'_> {
         };
         let buckets = BucketCalls::new(self.client).list_with_limits(name).await?;
         Ok(
-            json!({ "buckets": Value::from_iter(buckets.iter().map(|bucket| settings_of(bucket, self.sender))) }),
+            json!({ "buckets": Value::from_iter(buckets.iter().map(|bucket| settings_of(bucket, self.sender, self.s3))) }),
         )
     }
 

@@ -3,10 +3,14 @@
 //! A secret key may be a password, which is no token. So a signed request gets only what S3 gives the same key, whatever the
 //! role of its user is. The service then checks role and prefixes, as for each call.
 
+use std::sync::Arc;
+
 use axum::http::{HeaderMap, StatusCode};
 use futures::TryStreamExt as _;
+use kv_api::audit::Auditor;
 use kv_api::buckets::{BUCKET_NAME_RULE, check_name, is_bucket_name, prefix_of, split_key};
-use kv_api::host::S3User;
+use kv_api::host::{GatewayHost, S3User};
+use kv_api::users::Token;
 use kv_client::{Browse, Client, Error, Expect};
 
 use crate::reply::HttpError;
@@ -33,6 +37,18 @@ impl<'a> Sender<'a> {
             Self::Token(token) => token,
             Self::Signed(signer) => Some(&signer.token),
         }
+    }
+
+    /// Returns the auditor of a sender at this address. It names no user for a wrong token.
+    pub(crate) async fn auditor(self, host: &dyn GatewayHost, address: &Arc<str>) -> Auditor {
+        let user = match self {
+            Self::Signed(signer) => Some(signer.user.clone()),
+            Self::Token(token) => match token.and_then(|text| text.parse::<Token>().ok()) {
+                Some(token) => host.user_of(&token).await,
+                None => None,
+            },
+        };
+        Auditor::new(host.audit_log(), address.clone(), user)
     }
 
     /// Returns true if a list may have this key or folder.

@@ -80,6 +80,11 @@ impl S3Api {
         self.options.has_s3
     }
 
+    /// Returns false if the settings of this node turn all policies and ACLs off.
+    pub(crate) fn serves_public(&self) -> bool {
+        self.is_enabled() && self.options.allows_public_buckets
+    }
+
     pub(super) fn next_request_id(&self) -> String {
         format!("{:04X}{:012X}", self.host().node_id(), self.requests.fetch_add(1, Ordering::Relaxed))
     }

@@ -190,6 +190,63 @@ fn block_of_public_access_holds() {
     });
 }
 
+/// Catches: a summary that calls files public on a node that serves none.
+#[test]
+fn node_says_that_public_buckets_are_off() {
+    simulate(async |world| {
+        let (mut node, _) = node_with_bucket(world.nodes(1)).await;
+        let is_off =
+            async |person: Person| person.get("/shop/?settings").await.json()["bucket"]["public_off"].take();
+        assert_eq!(is_off(Person::without_token(&node, 1)).await, false);
+        node.terminate(1).await;
+        node.set(&[1], "s3.public_buckets", false);
+        node.launch(1).await;
+        assert_eq!(is_off(Person::without_token(&node, 1)).await, true);
+    });
+}
+
+/// Catches: a user that the thief of a token adds, without a trace of the thief's address.
+#[test]
+fn changes_are_logged_with_the_address_of_their_sender() {
+    simulate(async |world| {
+        let (cluster, _) = node_with_bucket(world.nodes(3)).await;
+        let root = User { name: "root".into(), role: UserRole::Admin, prefixes: Vec::new() };
+        let secret = cluster.client().admin().add_user(&root).await.unwrap().reveal();
+        let lines = |text: &str| -> Vec<String> {
+            world
+                .log()
+                .lines()
+                .filter(|line| line.contains("kvnode::audit") && line.contains(text))
+                .map(String::from)
+                .collect()
+        };
+        Person::with_token(&cluster, 1, &token(9)).get("/?users").await;
+        let refusal = lines("HTTP.GET").remove(0);
+        let host = refusal
+            .split(' ')
+            .find(|field| field.starts_with("address="))
+            .unwrap()
+            .split(':')
+            .next()
+            .unwrap();
+        for id in 1..=3 {
+            let person = Person::with_token(&cluster, id, &secret);
+            let name = format!("thief{id}");
+            let new = json!({ "name": name, "token": token(id as u8), "role": "read", "prefixes": [] });
+            person.post("/?add-user", new).await.ok();
+            person.post("/?remove-user", json!({ "name": name })).await.ok();
+            person.set(json!({ "quota_bytes": id << 30 })).await.ok();
+            question(&person.post("/?remove-user", json!({ "name": "root" })).await);
+        }
+        for request in [r#"HTTP.add-user \"thief"#, "HTTP.remove-user", r#"HTTP.set-bucket \"shop\""#] {
+            let lines = lines(request);
+            let is_whole =
+                |line: &String| [host, r#"user="root""#, "done"].iter().all(|text| line.contains(text));
+            assert!(lines.len() == 3 && lines.iter().all(is_whole), "{request}: {lines:#?}");
+        }
+    });
+}
+
 /// Catches: a marker that the settings of its new bucket lock, or refuse.
 #[test]
 fn new_bucket_with_a_lock_and_a_quota_can_be_deleted() {

@@ -5,7 +5,7 @@ import { askForChange, changeNow, expiryFields, explained, lockFields, publicFie
 import { bar, button, count, element, fill, headingIn, size } from "./dom.js";
 import { prose, tokenAdvice } from "./forms.js";
 import { mayWrite } from "./folder.js";
-import { ACLS_IN_WORDS, deletesFiles, ignoresAcls, listInWords, readInWords, ruleInWords, versionsInWords } from "./words.js";
+import { ACLS_IN_WORDS, deletesFiles, ignoresAcls, ignoresPolicy, listInWords, readInWords, ruleInWords, versionsInWords } from "./words.js";
 
 /**
  * @typedef {import("./dom.js").Child} Child
@@ -44,7 +44,7 @@ class BucketSections {
     const { bucket } = this.#shown;
     const noted = (/** @type {string} */ text, /** @type {boolean} */ isIgnored) => (isIgnored ? `Blocked: ${text}` : text);
     const line = (/** @type {string} */ text, /** @type {string} */ pattern) =>
-      this.#line(noted(text, bucket.policy_ignored), "Make private", { private: pattern.replace(/\*$/, "") });
+      this.#line(noted(text, ignoresPolicy(bucket)), "Make private", { private: pattern.replace(/\*$/, "") });
     const lines = [...bucket.public_reads.map(it => line(readInWords(it), it)), ...bucket.public_lists.map(it => line(listInWords(it), it))];
     if (bucket.acls) {
       const end = explained("Files that are public by their ACL become private, and uploads with such an ACL are refused.", { no_acls: true });
@@ -57,10 +57,11 @@ class BucketSections {
       "Public access",
       [
         ...(lines.length ? lines : [this.#line("Nothing is public")]),
+        bucket.public_off && this.#line("This node serves no public files: see its settings s3.public_buckets and s3.enabled"),
         bucket.block.length > 0 && this.#line(isClosed ? "All public access is blocked" : `Public access is partly blocked: ${bucket.block.join(", ")}`),
       ],
       bar(
-        !isClosed && this.#opener("Make files public", publicFields, "Make public"),
+        !isClosed && !bucket.public_off && this.#opener("Make files public", publicFields, "Make public"),
         !isClosed && this.#opener("Block public access", () => block, "Block"),
         bucket.block.length > 0 && this.#opener("Remove the block", () => unblock, "Remove"),
       ),

@@ -9,7 +9,7 @@ import { keyOfText, shown } from "./keys.js";
  *   noncurrent_days: number | null, noncurrent_versions: number | null }} Rule
  * @typedef {{ name: string, public_reads: string[], public_lists: string[], origins: string[], rules: Rule[], paused: boolean,
  *   quota_bytes: number | null, used_bytes: number | null, versioning: "enabled" | "suspended" | null, object_lock: boolean,
- *   default_retention: string | null, policy_ignored: boolean, acls: boolean, block: string[] }} Settings
+ *   default_retention: string | null, policy_ignored: boolean, public_off: boolean, acls: boolean, block: string[] }} Settings
  */
 
 /** Number of grants or rules from which on a summary only counts them. */
@@ -36,7 +36,10 @@ export const listInWords = pattern => `Anyone can list ${filesWith(pattern.repla
 export const ACLS_IN_WORDS = "Writers can make single files public";
 
 /** Returns true if the block of public access takes the effect from ACLs. @param {Settings} settings */
-export const ignoresAcls = ({ block }) => block.includes("IgnorePublicAcls");
+export const ignoresAcls = ({ block, public_off }) => public_off || block.includes("IgnorePublicAcls");
+
+/** @param {Settings} settings */
+export const ignoresPolicy = ({ policy_ignored, public_off }) => public_off || policy_ignored;
 
 /** @param {Rule} rule */
 export const deletesFiles = rule => rule.days !== null || rule.date !== null;
@@ -79,7 +82,7 @@ export function versionsInWords({ versioning }) {
 /** Returns one line for the list of buckets. @param {Settings} settings */
 export function summaryOf(settings) {
   const { public_reads, public_lists, origins, paused, quota_bytes, versioning, object_lock } = settings;
-  const grants = settings.policy_ignored ? [] : [...public_reads.map(readInWords), ...public_lists.map(listInWords)];
+  const grants = ignoresPolicy(settings) ? [] : [...public_reads.map(readInWords), ...public_lists.map(listInWords)];
   const rules = settings.rules.filter(rule => rule.enabled);
   return [
     ...(grants.length < MANY ? grants : ["Partly public"]),

@@ -6,8 +6,9 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 use crate::native::sender::Sender;
+use crate::s3::S3Api;
 
-pub(in crate::native) fn settings_of(status: &BucketStatus, sender: Sender<'_>) -> Value {
+pub(in crate::native) fn settings_of(status: &BucketStatus, sender: Sender<'_>, s3: &S3Api) -> Value {
     let BucketStatus { name, settings, used_bytes } = status;
     let (public_reads, public_lists) = public_names(grants_of(settings).iter());
     // S3 shows none of these.
@@ -19,6 +20,7 @@ pub(in crate::native) fn settings_of(status: &BucketStatus, sender: Sender<'_>) 
         "public_reads": public_reads,
         "public_lists": public_lists,
         "policy_ignored": settings.policy.is_some() && settings.effective_policy().is_none(),
+        "public_off": !s3.serves_public(),
         "acls": settings.extras.allows_acls(),
         "block": Value::from_iter(block),
         "origins": Value::from_iter(settings.cors.iter().flat_map(|rule| rule.origins.clone())),

@@ -162,7 +162,7 @@ pub(super) async fn show(manager: &Manager<'_>, key: &[u8]) -> Result<Managed, H
     let retention = status.settings.versioning.and_then(|it| it.default_retention);
     let limit = status.settings.retention_max.filter(|_| !manager.sender.is_signed());
     Ok(Managed::Done(json!({
-        "bucket": settings_of(&status, manager.sender),
+        "bucket": settings_of(&status, manager.sender, &manager.gateway.s3),
         "retention": retention.map(|it| json!({ "mode": it.mode.name().to_lowercase(), "days": it.period.seconds() / DAY_SECONDS })),
         "retention_max_seconds": limit.map(|limit| limit.seconds),
         "basis": basis_of(&status.settings),

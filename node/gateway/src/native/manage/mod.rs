@@ -4,8 +4,12 @@ mod bucket_json;
 mod buckets;
 mod users;
 
+use std::sync::Arc;
+
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use futures::future::BoxFuture;
+use kv_api::audit::AuditTopic;
 use kv_client::Client;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -16,7 +20,7 @@ use super::sender::Sender;
 use crate::Gateway;
 use crate::body::RequestBody;
 use crate::connection::answer_memory::AnswerMemory;
-use crate::reply::{HttpError, json_body};
+use crate::reply::{HttpError, json_body, shortened};
 use crate::request::{ManageCall, condition};
 use crate::web_rules::is_from_own_site;
 
@@ -28,6 +32,8 @@ pub(super) struct Manager<'a> {
     pub gateway: &'a Gateway,
     pub client: &'a Client,
     pub sender: Sender<'a>,
+    /// Address of the sender.
+    pub address: &'a Arc<str>,
     pub headers: &'a HeaderMap,
     pub memory: AnswerMemory,
 }
@@ -55,15 +61,35 @@ impl Manager<'_> {
         if !call.has_bucket() {
             self.require_token("users")?;
         }
+        let bucket = String::from_utf8_lossy(key);
+        let bucket = bucket.trim_end_matches('/');
         let managed = match call {
             ManageCall::Settings => buckets::show(self, key).await?,
-            ManageCall::CreateBucket => buckets::create(self, key, self.read(body).await?).await?,
-            ManageCall::SetBucket => buckets::set(self, key, self.read(body).await?).await?,
             ManageCall::Users => users::list(self.client).await?,
-            ManageCall::AddUser => users::add(self.client, self.read(body).await?).await?,
-            ManageCall::SetUser => users::set(self.client, self.read(body).await?).await?,
-            ManageCall::RotateUser => users::rotate(self.client, self.read(body).await?).await?,
-            ManageCall::RemoveUser => users::remove(self.client, self.read(body).await?).await?,
+            ManageCall::CreateBucket => {
+                let change = buckets::create(self, key, self.read(body).await?);
+                self.logged(call, bucket, Box::pin(change)).await?
+            }
+            ManageCall::SetBucket => {
+                let change = buckets::set(self, key, self.read(body).await?);
+                self.logged(call, bucket, Box::pin(change)).await?
+            }
+            ManageCall::AddUser => {
+                let user: users::JsonNewUser = self.read(body).await?;
+                self.logged(call, &user.name.clone(), Box::pin(users::add(self.client, user))).await?
+            }
+            ManageCall::SetUser => {
+                let user: users::JsonUserChange = self.read(body).await?;
+                self.logged(call, &user.name.clone(), Box::pin(users::set(self.client, user))).await?
+            }
+            ManageCall::RotateUser => {
+                let user: users::JsonRotation = self.read(body).await?;
+                self.logged(call, &user.name.clone(), Box::pin(users::rotate(self.client, user))).await?
+            }
+            ManageCall::RemoveUser => {
+                let user: users::JsonRemoval = self.read(body).await?;
+                self.logged(call, &user.name.clone(), Box::pin(users::remove(self.client, user))).await?
+            }
         };
         let (status, document) = match managed {
             Managed::Done(document) => (StatusCode::OK, document),
@@ -81,6 +107,24 @@ impl Manager<'_> {
         let mut response = json_body(self.memory.finish(text)?.into());
         *response.status_mut() = status;
         Ok(response)
+    }
+
+    /// Runs and logs the change of a bucket or a user. The service logs it, too, but knows only the address of this node.
+    async fn logged(
+        &self,
+        call: ManageCall,
+        name: &str,
+        change: BoxFuture<'_, Result<Managed, HttpError>>,
+    ) -> Result<Managed, HttpError> {
+        let topic = if call.has_bucket() { AuditTopic::Bucket } else { AuditTopic::Admin };
+        let auditor = self.sender.auditor(&*self.gateway.resources.host, self.address).await;
+        let line = auditor.begin(topic, &format!("HTTP.{} {:?}", call.name(), shortened(name)));
+        let managed = change.await;
+        match &managed {
+            Ok(Managed::Question(_)) => line.cancel(),
+            _ => line.end_with(managed.as_ref().err().map(HttpError::message).as_ref()),
+        }
+        managed
     }
 
     /// Refuses a signed request for something that S3 does not offer. Its access key may be that of an administrator.

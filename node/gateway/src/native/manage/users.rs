@@ -16,7 +16,7 @@ use crate::reply::{HttpError, named, shortened};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct JsonNewUser {
-    name: String,
+    pub name: String,
     token: String,
     role: UserRole,
     /// Required, so that a slip does not open all keys.
@@ -33,7 +33,7 @@ pub(super) struct JsonNewUser {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct JsonUserChange {
-    name: String,
+    pub name: String,
     role: Option<UserRole>,
     prefixes: Option<Vec<JsonPrefix>>,
     bypass_governance: Option<bool>,
@@ -45,14 +45,14 @@ pub(super) struct JsonUserChange {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct JsonRotation {
-    name: String,
+    pub name: String,
     token: String,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct JsonRemoval {
-    name: String,
+    pub name: String,
     #[serde(default)]
     yes: bool,
 }
