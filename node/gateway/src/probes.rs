@@ -3,6 +3,7 @@
 //! Their paths are also those of objects in a bucket named `minio`. An object that the sender may read wins.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
@@ -16,6 +17,8 @@ use crate::s3::S3Api;
 use crate::web_rules;
 
 const BUCKET: &str = "minio";
+/// Time after which a probe that waits for an object looks again whether the node is ready.
+const READY_PERIOD: Duration = Duration::from_millis(100);
 
 /// Question of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,11 +67,11 @@ impl HealthProbes {
 
     /// Answers a probe. `read_object` answers the same request as one for an object.
     pub(crate) async fn answer(&self, probe: HealthProbe, read_object: BoxFuture<'_, Response>) -> Response {
-        // Without a quorum, the read would wait longer than the probe does.
-        if (self.is_ready)() && self.may_serve_object().await {
-            let response = read_object.await;
-            let has_no_object = matches!(response.status().as_u16(), 400 | 401 | 403 | 404);
-            if !has_no_object {
+        // Without a quorum, the read would wait longer than the probe does. The node may notice the loss only during the read.
+        tokio::select! {
+            biased;
+            () = self.until_not_ready() => {}
+            object = self.find_object(read_object) => if let Some(response) = object {
                 return response;
             }
         }
@@ -86,6 +89,21 @@ impl HealthProbes {
         };
         web_rules::keep_private(response.headers_mut());
         response
+    }
+
+    async fn until_not_ready(&self) {
+        while (self.is_ready)() {
+            tokio::time::sleep(READY_PERIOD).await;
+        }
+    }
+
+    /// Returns `None` if there is no object that the sender may read.
+    async fn find_object(&self, read_object: BoxFuture<'_, Response>) -> Option<Response> {
+        if !self.may_serve_object().await {
+            return None;
+        }
+        Some(read_object.await)
+            .filter(|response| !matches!(response.status().as_u16(), 400 | 401 | 403 | 404))
     }
 
     /// Returns false if the read would only add a refusal to the audit log.

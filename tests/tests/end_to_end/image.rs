@@ -190,6 +190,7 @@ async fn probes_of_minio_tell_the_loss_of_the_quorum() {
     for dead in IDS.filter(|id| *id != survivor) {
         cluster.kill(dead);
     }
+    assert_eq!(status("live").await, 200, "before the node has noticed the loss");
     wait().until(async || cluster.nodes[&survivor].http_get("/readyz"), |(status, _)| *status == 503).await;
     assert_eq!([status("live").await, status("ready").await, status("cluster").await], [200, 503, 503]);
 }
