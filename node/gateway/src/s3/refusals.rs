@@ -120,8 +120,7 @@ pub(super) const PRIVATE_ACLS: &[&str] = &["", "private", "bucket-owner-read", "
 
 /// Returns true for a parameter that applications add to links. With a value, it names no operation on an object.
 pub(super) fn is_of_link(name: &str, value: &str) -> bool {
-    const NAMES: &str =
-        "analytics events location logging metrics notification policy position session ttl website";
+    const NAMES: &str = "analytics annotation events location logging metrics notification policy position qos session ttl website";
     !value.is_empty() && NAMES.split(' ').any(|known| known.eq_ignore_ascii_case(name))
 }
 

@@ -56,7 +56,7 @@ fn everyone_can_read_only_what_the_policy_names() {
             let refused = cluster.http(2).ask(request).await;
             assert!(matches!(refused.status, 400 | 401 | 403), "{request}: {}", refused.status);
         }
-        for query in ["key=shop/secret", "ttl=60", "list=favourites&session=7"] {
+        for query in ["key=shop/secret", "ttl=60", "list=favourites&session=7", "annotation=3&qos=low"] {
             assert!(
                 cluster.http(2).ask(&format!("GET /shop/img/a?{query}")).await.ok().body == photo,
                 "{query}"
