@@ -135,7 +135,9 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     if !exists && !is_bucket_name(bucket) {
         return Err(S3Code::InvalidBucketName.because(BUCKET_NAME_RULE));
     }
-    if is_public && !exists {
+    if is_public && exists {
+        public::admit_acl(&*call.api.newest_settings().await?, &call.request)?;
+    } else if is_public {
         // An older node must not leave a private bucket, which the next attempt would find.
         call.check_may_write(&marker)?;
         refuse_objects_only(call, "create a public bucket").await?;

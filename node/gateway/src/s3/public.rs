@@ -105,7 +105,7 @@ pub(super) fn asks_for_public(request: &S3Request) -> Result<bool, S3Error> {
 }
 
 /// [`asks_for_public`] that also refuses what the block of public access forbids.
-fn admit_acl(buckets: &dyn BucketLookup, request: &S3Request) -> Result<bool, S3Error> {
+pub(super) fn admit_acl(buckets: &dyn BucketLookup, request: &S3Request) -> Result<bool, S3Error> {
     let is_blocked = extras_of(buckets, &request.bucket).is_some_and(|it| it.blocked().block_public_acls);
     if is_blocked
         && request.headers.get_all(ACL).iter().any(|acl| PUBLIC_ACLS.iter().any(|public| acl == public))

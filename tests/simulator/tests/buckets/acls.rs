@@ -1,7 +1,10 @@
 //! Ownership controls, the block of public access, and the ACLs of objects.
 
 use bytes::Bytes;
-use kv_api::buckets::{AclMark, BucketChange, LabelEdit, ObjectLabels, ObjectOwnership, PublicAccessBlock};
+use kv_api::buckets::{
+    AclMark, BucketChange, LabelEdit, NamePattern, ObjectLabels, ObjectOwnership, PublicAccessBlock,
+    PublicGrant, PublicPolicy,
+};
 use kv_api::ranges::RangeCommand;
 use kv_client::{Attributes, Batch, BucketCalls, Client, Error, Ttl, UserRole};
 use kv_simulator::{SimulatedCluster, simulate};
@@ -251,6 +254,27 @@ fn each_flag_of_the_block_has_its_own_effect() {
     });
 }
 
+/// Catches: a bucket that opens as a whole, because a tool has added one folder to the policy of its ignored ACL.
+#[test]
+fn edit_of_the_policy_does_not_revive_an_ignored_acl() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        for path in ["PUT /shop/img/a", "PUT /shop/secret"] {
+            s3.send(path, &[], "x").await.ok();
+        }
+        s3.send("PUT /shop?acl", &PUBLIC, "").await.ok();
+        s3.send("PUT /shop?publicAccessBlock", &[], block("IgnorePublicAcls")).await.ok();
+        let folder = PublicGrant::Read(NamePattern::starting_with("img/"));
+        let all = PublicGrant::Read(NamePattern::starting_with(""));
+        let edited = PublicPolicy::text_of("shop", &[all, folder.clone()]).unwrap();
+        s3.send("PUT /shop?policy", &[], edited).await.fails(403, "AccessDenied");
+        assert!(!is_public(&node, "secret").await);
+        let narrow = PublicPolicy::text_of("shop", &[folder, PublicGrant::Locate]).unwrap();
+        s3.send("PUT /shop?policy", &[], narrow).await.ok();
+        assert_eq!([is_public(&node, "img/a").await, is_public(&node, "secret").await], [true, false]);
+    });
+}
+
 /// Catches: an ownership that `CreateBucket` drops, or imposes on an existing bucket; one that a new bucket inherits.
 #[test]
 fn only_a_new_bucket_takes_the_ownership_of_its_creation() {
@@ -269,6 +293,7 @@ fn only_a_new_bucket_takes_the_ownership_of_its_creation() {
             ["ObjectWriter"]
         );
         s3.send("PUT /site?publicAccessBlock", &[], block("BlockPublicAcls")).await.ok();
+        s3.send("PUT /site", &PUBLIC, "").await.fails(403, "AccessDenied");
         s3.ask("DELETE /site").await.ok();
         s3.ask("PUT /site").await.ok();
         s3.ask("GET /site?ownershipControls").await.fails(404, "OwnershipControlsNotFoundError");

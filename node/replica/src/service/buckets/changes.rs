@@ -6,7 +6,8 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::audit::AuditTopic;
 use kv_api::buckets::{
-    BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicPolicy, RetentionLimit, check_name,
+    BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicGrant, PublicPolicy, RetentionLimit,
+    check_name,
 };
 use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
@@ -176,6 +177,16 @@ fn check_opening(
     }
     if has_new_grant && after.extras.blocked().block_public_policy {
         return Err(KvError::denied(PublicAccessBlock::refusal(name, "a public policy")));
+    }
+    // Tools read the policy, edit it and put it back. It is then no ACL any more, so the ignored grants would take effect.
+    let has_acl = |settings: &BucketSettings| settings.policy.as_ref().is_some_and(PublicPolicy::is_acl);
+    let keeps_grant =
+        new_grants.iter().any(|grant| *grant != PublicGrant::Locate && old_grants.contains(grant));
+    if after.extras.blocked().ignore_public_acls && has_acl(before) && !has_acl(after) && keeps_grant {
+        return Err(KvError::denied(format!(
+            "this policy would open all of the bucket {name}, because it repeats the ACL public-read that IgnorePublicAcls \
+             suspends: first remove that with `kvadmin bucket set {name} --private ''`"
+        )));
     }
     Ok(())
 }
