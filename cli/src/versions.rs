@@ -1,9 +1,6 @@
-//! Ids, locks and attributes of the versions that buckets keep, as all commands show and copy them.
+//! Ids and locks of the versions that buckets keep, as all commands show them.
 
-use bytes::Bytes;
-use kv_api::buckets::ObjectLabels;
 use kv_api::versions::{ObjectLock, ObjectRetention, VersionFacts, format_id};
-use kv_client::Attributes;
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, Failure};
@@ -53,15 +50,4 @@ pub fn no_such_version(key: &[u8], id: u64, is_marker: bool) -> Failure {
         Exit::NotFound,
         format!("version {} of {} {why}: see `kvadmin history`", format_id(id), keys::format(key)),
     )
-}
-
-/// Returns the attributes for a copy of the version `id`. They identify its content: by the digests of S3, or by the
-/// revision of its first write. Returns `None` if they cannot.
-pub fn attributes_of_copy(encoded: &[u8], id: u64) -> Option<Bytes> {
-    let named = ObjectLabels::with_etag_revision(encoded, id);
-    let attributes = Attributes::decode(named.as_deref().unwrap_or(encoded)).ok()?;
-    let labels =
-        ObjectLabels { log_time: None, restored_at: None, acl: None, ..ObjectLabels::of(&attributes) };
-    (labels.etag_revision.is_some() || !labels.digests.is_empty())
-        .then(|| labels.store_in(attributes).encode())
 }

@@ -47,6 +47,7 @@ def wrong_values_are_refused() -> None:
         ({"s3": {"secretKey": "a password"}}, "secretKey"),
         ({"settings": {"s3": {"secret_key": "a password"}}}, "see the value s3.secret"),
         ({"settings": {"s3.webhook_tokens": "a=b"}}, "envSecret"),
+        ({"image": {"repository": "registry:5000/kvnode:0.1.0"}}, "image.tag"),
         ({"tls": {"shared": True}}, "needs tls.secret"),
         ({"valueDisks": [disk, disk]}, "d1 twice"),
         ({"backup": {"target": "/backup/kvnode"}}, "needs backup.claim"),

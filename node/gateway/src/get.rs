@@ -71,9 +71,9 @@ impl FirstRead {
         client: &Client,
         key: Bytes,
         id: u64,
-    ) -> Result<Download, HttpError> {
+    ) -> Result<(VersionFacts, Download), HttpError> {
         let why = match self.open_version(client, key, VersionChoice::Id(id)).await? {
-            Some((facts, download)) if !facts.is_marker => return Ok(download),
+            Some((facts, download)) if !facts.is_marker => return Ok((facts, download)),
             Some(_) => "this version is a delete marker",
             None => "no such version; ?history lists them",
         };
@@ -157,7 +157,7 @@ async fn prepare(
         true => FirstRead::Undecided(asked),
     };
     let found = match version {
-        Some(id) => Some(first_read.open_by_id(client, key.clone(), id).await?),
+        Some(id) => Some(first_read.open_by_id(client, key.clone(), id).await?.1),
         None => first_read.open(client, key.clone()).await?,
     };
     let Some(download) = found else {

@@ -14,6 +14,7 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::overview::short_size;
 use kv_api::versions::{VersionChoice, VersionSubset};
+use kv_client::manage::attributes_of_copy;
 use kv_client::{Batch, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls};
 use serde::Serialize;
 
@@ -28,7 +29,7 @@ use crate::progress::{ProgressLine, Style, Unit, message};
 use crate::question::confirm;
 use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
 use crate::version_list::list_versions;
-use crate::versions::{attributes_of_copy, no_such_version};
+use crate::versions::no_such_version;
 use crate::{keys, store_clock, views};
 
 /// Maximum number of keys that are changed at the same time.

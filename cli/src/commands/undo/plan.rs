@@ -4,9 +4,9 @@ use bytes::Bytes;
 use kv_api::buckets::{BucketSettings, DAY_SECONDS, LifecycleRule, ObjectLabels, split_key};
 use kv_api::versions::ObjectVersion;
 use kv_client::Expect;
+use kv_client::manage::attributes_of_copy;
 use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
 
-use crate::versions::attributes_of_copy;
 use crate::views;
 
 /// Change of one key.

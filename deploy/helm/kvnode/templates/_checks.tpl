@@ -4,6 +4,9 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" $name) }}
 {{- fail (printf "%s must begin with a letter, and have no dot and at most 45 characters. Choose another name for the release" $name) }}
 {{- end }}
+{{- if regexMatch ":[^/]*$" .Values.image.repository }}
+{{- fail "image.repository must have no tag: put that into image.tag" }}
+{{- end }}
 {{- if and .Values.tls.shared (not .Values.tls.secret) }}
 {{- fail "tls.shared needs tls.secret, the name of the Secret with the certificate" }}
 {{- end }}

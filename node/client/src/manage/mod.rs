@@ -3,6 +3,7 @@
 //!
 //! The path of a change: [`WantedSettings`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews -> [`BucketPlan::commit`].
 
+mod copies;
 mod options;
 mod plan;
 mod users;
@@ -11,6 +12,7 @@ mod warnings;
 use futures::TryStreamExt as _;
 use kv_api::buckets::{BucketSettings, prefix_of};
 
+pub use self::copies::attributes_of_copy;
 pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes, checked_prefix};
 pub use self::plan::{BucketPlan, DueKind};
 pub use self::users::{SpecialUsers, UserExtras, demotes, last_administrator};

@@ -144,7 +144,7 @@ impl<'c> NativeApi<'c> {
                 Box::pin(manager.answer(call, &key, body)).await
             }
             Action::Ask(question) => {
-                let asker = Asker { client: &client, sender, headers, s3: &self.gateway.s3 };
+                let asker = Asker { client: &client, host: &**host, sender, headers, s3: &self.gateway.s3 };
                 let memory = AnswerMemory::new(self.replies.clone());
                 Box::pin(memory.build(|| asker.answer(question, key.clone(), &memory))).await
             }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::buckets::{SIZES_MAX, check_name, prefix_of, split_key};
+use kv_api::host::GatewayHost;
 use kv_api::overview::{KeyGroup, ROWS_MAX};
 use kv_api::presign::{PresignError, Presigner};
 use kv_api::users::OwnUser;
@@ -26,6 +27,7 @@ use crate::s3::S3Api;
 /// One request with a [`Question`].
 pub(super) struct Asker<'a> {
     pub client: &'a Client,
+    pub host: &'a dyn GatewayHost,
     pub sender: Sender<'a>,
     pub headers: &'a HeaderMap,
     pub s3: &'a S3Api,
@@ -55,7 +57,16 @@ impl Asker<'_> {
         };
         let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| named(prefix)).collect();
         let can_share = self.sender.is_signed() || has_secret_key && self.s3.is_enabled();
-        Ok(json!({ "name": user.name, "role": user.role, "prefixes": prefixes, "can_share": can_share }))
+        let mut fields =
+            json!({ "name": user.name, "role": user.role, "prefixes": prefixes, "can_share": can_share });
+        // Only a hint for the page, so a node that lags may leave it out. The service decides.
+        if has_secret_key
+            && matches!(self.host.s3_user(&user.name).await, Ok(Some(own)) if own.is_objects_only)
+            && let Some(fields) = fields.as_object_mut()
+        {
+            fields.insert("objects_only".into(), true.into());
+        }
+        Ok(fields)
     }
 
     async fn stat(&self, key: Bytes) -> Result<Value, HttpError> {

@@ -9,8 +9,10 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{ObjectVersion, format_id};
+use kv_client::manage::attributes_of_copy;
 use kv_client::{Attributes, BrowseVersions, Client, Error, ListBudget, ListPosition, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
+use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 use super::Sender;
@@ -85,10 +87,17 @@ fn fields_of(ObjectVersion { stored, facts, is_latest }: &ObjectVersion) -> Valu
         add("value_bytes", stored.value_bytes.into());
         add("written_at", stored.written_at.into());
         add("content_type", Attributes::decode(&stored.attributes).unwrap_or_default().content_type().into());
+        add("fingerprint", fingerprint_of(stored, facts.id).filter(|_| !facts.is_marker).into());
         add("retention", retention.into());
         add("legal_hold", facts.lock.has_legal_hold.into());
     }
     fields.into()
+}
+
+/// Returns a text that a version shares with its copies.
+fn fingerprint_of(stored: &ListedKey, id: u64) -> Option<String> {
+    let attributes = attributes_of_copy(&stored.attributes, id)?;
+    Some(hex::encode(digest(&SHA256, &[&stored.value_bytes.to_be_bytes()[..], &attributes].concat())))
 }
 
 /// Returns path and query of the next page. `parameter` says how it begins at `name`.
@@ -115,7 +124,7 @@ pub(super) async fn restore(
     Gateway { resources, s3, .. }: &Gateway,
 ) -> Result<Response, HttpError> {
     let expect = condition(headers)?;
-    let download = FirstRead::Asked(None).open_by_id(client, key.clone(), id).await?;
+    let (facts, download) = FirstRead::Asked(None).open_by_id(client, key.clone(), id).await?;
     let versioning = s3.versioning_of(client, &key).await;
     let versioning = versioning.map_err(|error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
     if versioning.is_some_and(|it| it.is_suspended) {
@@ -126,6 +135,7 @@ pub(super) async fn restore(
         ));
     }
     let ListedKey { value_bytes, attributes, .. } = download.stored_info().clone();
+    let attributes = attributes_of_copy(&attributes, facts.id).unwrap_or(attributes);
     let content = as_body(download.read(0..value_bytes, &resources.downloads).await?);
     let mut body = RequestBody::new(&HeaderMap::new(), content, resources.bodies.clone());
     body.length = Some(value_bytes);

@@ -169,7 +169,8 @@ async fn administrator_creates_a_bucket_and_changes_each_setting() {
     visit.end();
 }
 
-/// Catches: a secret that is not the one which the cluster has got; an administrator whom its new token locks out.
+/// Catches: a secret that is not the one which the cluster has got; an administrator whom its new token locks out; a blank
+/// that becomes part of a prefix; a question that outlasts its view; buttons that an objects-only user cannot use.
 #[tokio::test(flavor = "multi_thread")]
 async fn administrator_adds_changes_and_rotates_a_user() {
     let Some(mut visit) = Visit::begin(&["bucket create shop", "bucket create logs"]) else { return };
@@ -180,11 +181,15 @@ async fn administrator_adds_changes_and_rotates_a_user() {
     visit.browser.check_screens("settings-with-key");
     visit.choose("Users");
     visit.see("Users need the token of an administrator");
+    visit.go_to("settings=shop/");
+    visit.choose("Block public access");
+    visit.browser.value_of("history.back()");
+    visit.see("Users need the token of an administrator");
     visit.choose("Sign out");
     visit.sign_in(&visit.admin.clone());
     visit.choose("Add user");
     visit.type_into("Name", "bob");
-    visit.type_into("Buckets or folders", "shop/");
+    visit.type_into("Buckets or folders", " shop/ ");
     visit.browser.check_screens("add-user");
     visit.choose("Add");
     let first = visit.shown_token();
@@ -225,7 +230,20 @@ async fn administrator_adds_changes_and_rotates_a_user() {
     visit.browser.wait_for("root is the last administrator");
     visit.choose("Cancel");
     visit.see("bob");
+    visit.choose("Sign out");
+    visit.sign_in(&second);
+    visit.see("bob");
+    visit.go_to("settings=logs/");
+    visit.see("You may look at these settings, but not change them.");
+    visit.choose("Sign out");
+    visit.sign_in(&visit.admin.clone());
+    visit.choose("Users");
     visit.choose_labelled("Remove: bob");
+    // The second half of a double click answers no question.
+    let confirm = "document.querySelector('dialog .danger')";
+    let click =
+        format!("{confirm}.dispatchEvent(new MouseEvent('click', {{ detail: 2, cancelable: true }}))");
+    assert_eq!(visit.browser.value_of(&format!("{click}, {confirm}.disabled")), false);
     visit.choose("Remove");
     visit.browser.wait_until("!document.body.innerText.includes('bob')");
     let users = visit.client().admin().users().await.unwrap();

@@ -39,8 +39,8 @@ async fn person_finds_downloads_and_restores_a_deleted_file() {
     visit.end();
 }
 
-/// Catches: a download or a restore of today's value; a restore that deletes a later file, copies an unchanged one, or leaves
-/// out a folder whose files are all deleted.
+/// Catches: a download or a restore of today's value; a restore that deletes a later file, copies an unchanged or restored one,
+/// or leaves out a folder whose files are all deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn person_looks_at_a_past_time_and_restores_from_there() {
     let prepare = [
@@ -90,6 +90,13 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     visit.wait_for_heading("shop/");
     assert_eq!(value("shop/price.txt").await, "before-versions");
     assert_eq!(client.get("shop/same.txt").await.unwrap().unwrap().revision, same);
+    let copy = client.get("shop/price.txt").await.unwrap().unwrap().revision;
+    visit.go_to(&format!("past={then}/shop/price.txt"));
+    visit.choose("Restore");
+    visit.browser.wait_for("This restores");
+    visit.choose("Restore");
+    visit.wait_for_heading("shop/");
+    assert_eq!(client.get("shop/price.txt").await.unwrap().unwrap().revision, copy);
 
     visit.go_to(&format!("past={then}/shop/"));
     visit.browser.wait_for("Restore this folder");

@@ -1,7 +1,7 @@
 // Dialogs that create a bucket, and that change its settings. The node checks each change, and asks before one that deletes.
 
 import { hasStatus, pathOf } from "./api.js";
-import { bar, count, element, errorBox, field, fill, openDialog, refresh, size } from "./dom.js";
+import { bar, count, element, errorBox, field, fill, openDialog, refresh, size, whileBusy } from "./dom.js";
 import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf } from "./forms.js";
 import { keyOfText, listLink } from "./keys.js";
 import { filesWith, listInWords, readInWords, ruleInWords, selectsAll } from "./words.js";
@@ -134,7 +134,7 @@ export function askForBucket(user) {
     title: "New bucket",
     content: [
       field("Name", name, rule),
-      ...versions.content,
+      ...(user.objects_only ? [] : versions.content),
       shownIf(versions.time, hasVersions, locks.label, shownIf(locks.input, () => locks.input.checked, ...lock.content)),
       ...(isAdmin ? quota.content : [prose("A quota needs the token of an administrator: see the bucket's settings.", "soft")]),
     ],
@@ -213,7 +213,7 @@ export const askForChange = (shown, title, { content, change }, submit = "Save")
 /** Sends a change that needs no form. @param {Shown} shown @param {object} change @param {AbortSignal} signal */
 export async function changeNow(shown, change, signal) {
   try {
-    (await send(shown, change, signal))();
+    (await whileBusy(send(shown, change, signal)))();
   } catch (error) {
     if (!signal.aborted) openDialog({ title: "The change has failed", content: [errorBox(error)] });
   }

@@ -119,6 +119,8 @@ export function openDialog({ title, content, submit, isDanger = false, action })
       cancel.focus();
     }
   };
+  // After the Back button, a question would concern a view that is gone. Running changes and results stay.
+  addEventListener("hashchange", () => submit && !confirm.disabled && dialog.close(), { signal: closed.signal });
   document.body.append(dialog);
   dialog.showModal();
   return closed.signal;

@@ -1,6 +1,6 @@
 // The view of a folder: its entries page by page, a search by prefix, and what changes the folder.
 
-import { getJson, hasStatus, pathOf, request } from "./api.js";
+import { getJson, hasStatus, isSigned, pathOf, request } from "./api.js";
 import { askForBucket } from "./bucket-forms.js";
 import { describeBuckets, versioningOf } from "./buckets.js";
 import { askToDeleteFolder, askToDeleteSelected } from "./deletes.js";
@@ -131,11 +131,12 @@ export async function showFolder(view, prefix) {
   const name = shown(folder.slice(parentOf(folder).length));
   const top = folder ? headingIn(parentOf(folder), name) : [element("nav"), heading("Buckets")];
   const tools = mayWrite(view.user, folder) ? toolsOf(view, folder) : [];
-  const deleted = versioning && button("Deleted files", () => (location.hash = deletedLink(folder)));
+  const hasPast = versioning && mayRead(view.user, folder);
+  const deleted = hasPast && button("Deleted files", () => (location.hash = deletedLink(folder)));
   const settings = folder && !parentOf(folder) && mayRead(view.user, folder) && button("Settings", () => (location.hash = settingsLink(folder)));
   const removal = parentOf(folder) ? "Delete folder" : "Delete all keys";
   const remove = folder && tools.length > 0 && button(removal, () => askToDeleteFolder(folder, versioning), "danger");
-  const all = bar(searchField(view, prefix, listing), ...tools, deleted, versioning && pastButton(folder), settings, remove);
+  const all = bar(searchField(view, prefix, listing), ...tools, deleted, hasPast && pastButton(folder), settings, remove);
   fill(view.area, ...top, selection?.tools(all) ?? all, status, ...listing.elements);
   if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
 }
@@ -171,7 +172,8 @@ function toolsOf({ uploads, user }, folder) {
     return [button(text, () => input.click(), webkitdirectory || !folder ? "" : "primary"), input];
   };
   return [
-    ...picker("Upload files", false),
+    // S3 has no files outside of buckets.
+    ...(folder || !isSigned() ? picker("Upload files", false) : []),
     ...picker("Upload folder", true),
     folder ? button("New folder", () => askForName(folder)) : button("New bucket", () => askForBucket(user), "primary"),
   ];

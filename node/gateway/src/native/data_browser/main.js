@@ -57,7 +57,7 @@ async function show(event) {
     if (hasStatus(error, 421)) return askToSignIn({ isHostUnknown: true });
     // 501: the node has turned S3 off, and with it all access keys.
     if (hasStatus(error, 401) || hasStatus(error, 501)) return askToSignIn({ refusal: hasCredential() && error });
-    fill(area, heading("No answer"), errorBox(error), button("Try again", show));
+    fill(area, heading(hasStatus(error, 0) ? "No answer" : "This cannot be shown"), errorBox(error), button("Try again", show));
   }
   if (signal.aborted) return;
   area.ariaBusy = null;
@@ -99,8 +99,16 @@ function askToSignIn(state) {
   showSignIn(area, state);
 }
 
+/** The second half of a double click would repeat a change, or answer a question that the first has opened. @param {MouseEvent} event */
+function dropSecondClick(event) {
+  if (event.detail < 2 || !(event.target instanceof HTMLButtonElement)) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
 // Otherwise a file that is dropped beside a folder would replace the page.
 for (const type of ["dragover", "drop"]) addEventListener(type, event => event.preventDefault());
+addEventListener("click", dropSecondClick, { capture: true });
 addEventListener("refresh", show);
 addEventListener("hashchange", show);
 await show();

@@ -26,7 +26,7 @@ export function showPast(view, place) {
 }
 
 /** @param {import("./versions.js").Version} version @returns {Entry} */
-const entryOf = version => ({ key: keyOf(version), id: version.id, bytes: version.value_bytes, isCurrent: version.current });
+const entryOf = version => ({ key: keyOf(version), id: version.id, fingerprint: version.fingerprint, bytes: version.value_bytes, isCurrent: version.current });
 
 /** @param {number} time @param {string} key */
 const headingAt = (time, key) => headingIn(parentOf(key), `${shown(key.slice(parentOf(key).length))} at ${dateToSecond(time)}`, above => pastLink(time, above));
@@ -34,7 +34,7 @@ const headingAt = (time, key) => headingIn(parentOf(key), `${shown(key.slice(par
 /** @param {number} time @param {string} folder @param {Entry[]} entries */
 function askToGoBack(time, folder, entries) {
   const later = entries.some(entry => entry.isFolder) ? " Files that were added later stay." : "";
-  const outlook = `Each file gets the value that it had at ${dateToSecond(time)}. A replaced value is kept as an old version.${later}`;
+  const outlook = `Each file gets the value that it had at ${dateToSecond(time)}. If it has this value again, it is not copied. A replaced value is kept as an old version.${later}`;
   askToRestoreAll({ entries, outlook, folder, contentOf: (inner, closed) => changedSince(time, inner, closed) });
 }
 
@@ -80,7 +80,7 @@ async function showPastFolder(view, time, folder) {
   const table = await pagedTable([selection.head("Name"), "Size", "Written"], first, rowsOf, signal);
   const restoreAll = table && mayRestore && button("Restore this folder", () => restore([{ key: folder, isFolder: true }]));
   const tools = bar(timeForm(time, folder), restoreAll, button("Back to the present", () => (location.hash = listLink(folder))));
-  const empty = element("p", { className: "empty" }, "This folder had no files at that time.");
+  const empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
   const caveat = element("p", { className: "soft" }, "If the bucket has not kept the version of that time, a file is missing here, or older.");
   fill(area, ...headingAt(time, folder), selection.tools(tools), status, table ?? empty, caveat);
 }

@@ -11,14 +11,13 @@ import { listLink } from "./keys.js";
 const HISTORY_ENTRIES = 1000;
 
 /** An entry without an id is a deleted file, which gets its last value. @param {Entry} entry @param {AbortSignal} signal */
-async function restore({ key, id, isCurrent }, signal) {
+async function restore({ key, id, fingerprint }, signal) {
   /** @param {string} version @param {Record<string, string>} headers */
   const copy = (version, headers = {}) => request(pathOf(key, `restore&versionId=${version}`), { method: "PUT", headers, signal });
-  if (id && !isCurrent) return copy(id);
   /** @type {import("./versions.js").VersionsPage} */
   const { versions } = await getJson(pathOf(key, `history&limit=${id ? 1 : HISTORY_ENTRIES}`), signal);
-  // It may have changed since the page has listed it.
-  if (id) return versions.some(version => version.id === id && version.current) || copy(id);
+  // It may have changed since the page has listed it, or an earlier restore has made the copy.
+  if (id) return versions.some(it => it.current && (it.id === id || (fingerprint && it.fingerprint === fingerprint))) || copy(id);
   const last = versions.find(version => !version.delete_marker);
   if (!last) throw new ApiError(404, "no version of it is kept");
   return copy(last.id, { "If-None-Match": "*" });

@@ -123,7 +123,7 @@ const section = (title, lines, ...rest) =>
 export async function showSettings(view, folder) {
   /** @type {Shown} */
   const shown = await getJson(pathOf(folder, "settings"), view.signal);
-  const mayChange = mayWrite(view.user, folder);
+  const mayChange = mayWrite(view.user, folder) && !view.user.objects_only;
   const sections = new BucketSections(view, shown, mayChange);
   fill(
     view.area,

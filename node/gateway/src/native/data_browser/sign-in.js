@@ -24,7 +24,9 @@ function formOf(submit, fields, read) {
       await whileBusy(getJson("/?user"));
       refresh();
     } catch (error) {
-      fill(failure, errorBox(hasStatus(error, 401) && !isSigned() ? "This node does not know the token." : error));
+      if (!hasStatus(error, 401)) fill(failure, errorBox(error));
+      else if (!isSigned()) fill(failure, errorBox("This node does not know the token."));
+      else fill(failure, errorBox("The access key or the secret key is wrong."), element("p", { className: "soft" }, `The node says: ${/** @type {Error} */ (error).message}`));
       setCredential(null);
       Array.from(form.querySelectorAll("input")).at(-1)?.select();
     }

@@ -176,7 +176,7 @@ export class UploadQueue {
     this.#replace.hidden = this.#existing.length === 0;
     this.#retry.hidden = this.#failed.length === 0;
     const problems = [
-      ...this.#failed.slice(0, NAMED_MAX).map(({ upload, why }) => `${shown(upload.key)}: ${why}`),
+      ...this.#failed.slice(0, NAMED_MAX).map(({ upload, why }, at) => `${shown(upload.key)}: ${why === this.#failed[at - 1]?.why ? "the same" : why}`),
       ...this.#existing.slice(0, NAMED_MAX).map(({ key }) => `${shown(key)} exists already`),
     ];
     fill(this.#problems, ...problems.map(problem => element("li", {}, problem)));

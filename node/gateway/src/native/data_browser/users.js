@@ -3,7 +3,7 @@
 import { getJson, hasStatus, setCredential } from "./api.js";
 import { bar, button, copyField, element, field, fill, heading, openDialog, refresh } from "./dom.js";
 import { afterWarnings, checkbox, choice, openStep, post, prose, shownIf, tokenAdvice, warningBoxes } from "./forms.js";
-import { keyOf, keyOfText, shown } from "./keys.js";
+import { hex, keyOf, keyOfText, shown } from "./keys.js";
 
 /**
  * @typedef {import("./forms.js").Step} Step
@@ -19,8 +19,8 @@ const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Arra
 /** Returns true if the node may have made a change, although its request has failed. @param {unknown} error */
 const mayHaveHappened = error => [0, 502, 504].some(status => hasStatus(error, status));
 
-/** @param {Rights} rights */
-const prefixesOf = ({ prefixes }) => prefixes.map(prefix => shown(keyOf(prefix)));
+/** Blanks at the ends become \xNN, because the form drops typed ones. @param {Rights} rights */
+const prefixesOf = ({ prefixes }) => prefixes.map(prefix => shown(keyOf(prefix)).replace(/^\s|\s$/g, blank => keyOfText(blank).replace(/[^]/g, byte => `\\x${hex(byte)}`)));
 
 /** Reverses `shown`. @param {string} text */
 const typedKey = text => keyOfText(text).replace(/\\(?:\\|x([\da-f]{2}))/gi, (_, digits) => (digits ? String.fromCharCode(parseInt(digits, 16)) : "\\"));
@@ -52,7 +52,7 @@ function rightsFields(former, isLimited) {
   ];
   /** @returns {Rights} */
   const rights = () => {
-    const prefixes = scope.value === "all" ? [] : lines.value.split("\n").filter(line => line.trim());
+    const prefixes = scope.value === "all" ? [] : lines.value.split("\n").map(line => line.trim()).filter(Boolean);
     // No prefix would mean all keys.
     if (scope.value === "some" && prefixes.length === 0) throw new Error("Name a bucket or a folder.");
     const has = (/** @type {string} */ value) => role.value !== "admin" && limit.value === value;

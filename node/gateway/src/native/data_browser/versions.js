@@ -12,7 +12,7 @@ import { StoredValue, save } from "./value.js";
 /**
  * @typedef {import("./main.js").View} View
  * @typedef {import("./keys.js").Named & { id: string, latest: boolean, current: boolean, delete_marker: boolean,
- *   value_bytes: number, content_type: string | null, written_at: number | null,
+ *   value_bytes: number, content_type: string | null, written_at: number | null, fingerprint: string | null,
  *   legal_hold: boolean, retention: { mode: string, until: number } | null }} Version
  * @typedef {{ versions: Version[], folders: import("./keys.js").Named[], next: string | null }} VersionsPage
  */
