@@ -4,7 +4,7 @@ use crate::product::content::Size;
 use crate::product::rules::{Rule, ensure};
 use crate::product::script::Step;
 use crate::product::site::Site;
-use crate::product::state::Version;
+use crate::product::state::{NEW_ID, Version, Versioning};
 use crate::product::world::World;
 
 /// Puts a public object.
@@ -26,14 +26,21 @@ pub fn publish(world: &mut World, step: &mut Step) -> Option<()> {
 pub fn switch(world: &mut World, step: &mut Step) -> Option<()> {
     let site = &mut world.site;
     let key = &step.key;
+    let has_versions = site.model.versioning_of(key) != Versioning::Off;
     let current = site.model.contents.of_mut(key).0.iter_mut().find(|version| version.is_current)?;
+    let original = current.id;
     current.has_acl = !current.has_acl;
+    // Without versions, the leader writes the value again, and its id follows the new revision.
+    if !has_versions {
+        current.id = NEW_ID;
+    }
     let acl = if current.has_acl { "public-read" } else { "private" };
     site.must(&format!("bucket set {} --allow-acls", step.bucket));
     site.journal.note(format!("{key} becomes {acl}"));
     let answer = site.doors().s3(&format!("PUT /{key}?acl"), &[("x-amz-acl", acl)], "");
     ensure!(Rule::Agreement, answer.is_ok(), "the ACL of {key} was refused: {answer:?}");
     check_visitors(site, step);
+    site.model.share_parts(key, original, site.model.contents.of(key).current()?.id);
     Some(())
 }
 
