@@ -22,7 +22,8 @@ impl PublicKeys {
     pub(super) fn fields_of(&self, ListedKey { key, attributes, .. }: &ListedKey) -> Map<String, Value> {
         let mut fields = Map::new();
         let name = split_key(key).filter(|(_, object)| !object.is_empty() && str::from_utf8(object).is_ok());
-        let (Some(buckets), Some((bucket, object))) = (&self.0, name) else { return fields };
+        let Some(buckets) = &self.0 else { return fields };
+        let Some((bucket, object)) = name else { return fields };
         let mut is_public = buckets.policy(bucket).is_some_and(|policy| policy.allows_read(object));
         if !is_public && buckets.honours_acls(bucket) {
             is_public = buckets.get(bucket).is_some_and(|settings| settings.has_public_acl(attributes));

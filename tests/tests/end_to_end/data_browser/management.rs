@@ -169,8 +169,8 @@ async fn administrator_creates_a_bucket_and_changes_each_setting() {
     visit.end();
 }
 
-/// Catches: a secret that is not the one which the cluster has got; an administrator whom its new token locks out; a blank
-/// that becomes part of a prefix; a question that outlasts its view; buttons that an objects-only user cannot use.
+/// Catches: a shown secret that differs from the stored one; an administrator who is locked out by a new token.
+/// Also a blank that becomes part of a prefix, a question that outlasts its view, and buttons that an objects-only user cannot use.
 #[tokio::test(flavor = "multi_thread")]
 async fn administrator_adds_changes_and_rotates_a_user() {
     let Some(mut visit) = Visit::begin(&["bucket create shop", "bucket create logs"]) else { return };

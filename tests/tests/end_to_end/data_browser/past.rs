@@ -39,8 +39,8 @@ async fn person_finds_downloads_and_restores_a_deleted_file() {
     visit.end();
 }
 
-/// Catches: a download or a restore of today's value; a restore that deletes a later file, copies an unchanged or restored one,
-/// or leaves out a folder whose files are all deleted.
+/// Catches: a download or a restore of today's value; a restore that deletes a later file.
+/// Also a restore that copies an unchanged or restored file, or leaves out a folder whose files are all deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn person_looks_at_a_past_time_and_restores_from_there() {
     let prepare = [
