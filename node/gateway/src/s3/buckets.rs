@@ -8,13 +8,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::BucketChange;
-use kv_api::buckets::{BUCKET_NAME_RULE, BUCKET_TAGS_MAX, Tags, is_bucket_name};
+use kv_api::buckets::{BUCKET_NAME_RULE, BUCKET_TAGS_MAX, BucketChange, PublicPolicy, Tags, is_bucket_name};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::{
-    Batch, Browse, BrowseVersions, BucketCalls, Cause, Error, Expect, Multipart, Revision, Scan, UserRole,
-    VersionCalls, prefix_end,
+    Batch, Browse, BrowseVersions, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, VersionCalls,
+    prefix_end,
 };
 
 use super::call::{S3Call, empty_response};
@@ -137,16 +136,14 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     }
     if is_public && exists {
         public::admit_acl(&*call.api.newest_settings().await?, &call.request)?;
-    } else if is_public {
-        // An older node must not leave a private bucket, which the next attempt would find.
-        call.check_may_write(&marker)?;
-        refuse_objects_only(call, "create a public bucket").await?;
-        BucketCalls::new(&call.client).prepare().await?;
     }
     if exists && !tags.is_empty() {
         require_tags(call, &tags).await?;
     }
     let mut changes = Vec::from_iter((!exists && !tags.is_empty()).then_some(BucketChange::Tags(tags)));
+    if is_public && !exists {
+        changes.push(BucketChange::Policy(PublicPolicy::text_of_acl(bucket)));
+    }
     match ownership {
         Some(ownership) if exists => access_controls::require_ownership(call, ownership).await?,
         Some(asked) if asked.allows_acls() => changes.push(BucketChange::Ownership(ownership)),
@@ -159,7 +156,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         changes.extend([BucketChange::Versioning(true), BucketChange::ObjectLock(None)]);
     }
     if !changes.is_empty() {
-        // Before the marker, so that the bucket never exists without them.
+        // Before the marker, so that the bucket never exists without them, and a refusal leaves none.
         settings::change(call, changes).await?;
     }
     if !exists && ownership.is_some_and(|asked| !asked.allows_acls()) {
@@ -174,9 +171,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         }
     }
     // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
-    if is_public && !exists {
-        public::set_bucket_acl(call).await?;
-    } else if is_public && !public::is_open(&*call.api.newest_settings().await?, bucket) {
+    if is_public && exists && !public::is_open(&*call.api.newest_settings().await?, bucket) {
         return Err(S3Code::BucketAlreadyExists.because(format!(
             "the bucket exists, and stays private: see `kvadmin bucket set {bucket} --public PREFIX`, or --allow-acls"
         )));
@@ -211,11 +206,11 @@ async fn require_tags(call: &S3Call, tags: &Tags) -> Result<(), S3Error> {
         .with_field("BucketName", &call.request.bucket))
 }
 
-/// Refuses a request that changes a marker and then settings. The service would refuse only the second step to this user.
-async fn refuse_objects_only(call: &S3Call, action: &str) -> Result<(), S3Error> {
+/// A deletion removes the marker, and then the settings. The service would refuse only the second step to this user.
+async fn refuse_objects_only(call: &S3Call) -> Result<(), S3Error> {
     let Some(user) = &call.user else { return Ok(()) };
     if call.api.find_user(&user.name).await?.is_some_and(|found| found.is_objects_only) {
-        let refusal = texts::objects_only(&user.name, action);
+        let refusal = texts::objects_only(&user.name, "delete a bucket");
         return Err(S3Code::AccessDenied.because(refusal.denied_reason().unwrap_or_default()));
     }
     Ok(())
@@ -225,7 +220,7 @@ async fn refuse_objects_only(call: &S3Call, action: &str) -> Result<(), S3Error>
 pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     let (bucket, marker) = (&call.request.bucket, call.request.key());
     call.check_may_write(&marker)?;
-    refuse_objects_only(call, "delete a bucket").await?;
+    refuse_objects_only(call).await?;
     let not_empty = || {
         S3Code::BucketNotEmpty
             .because(format!("the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"))

@@ -302,6 +302,7 @@ fn only_a_new_bucket_takes_the_ownership_of_its_creation() {
 }
 
 /// Catches: an ACL that outlasts `s3.public_buckets = false`; a refusal in JSON, which no SDK of S3 can read.
+/// Also a private bucket that the refusal of a public one leaves behind.
 #[test]
 fn closed_node_can_turn_acls_off() {
     simulate(async |world| {
@@ -314,9 +315,10 @@ fn closed_node_can_turn_acls_off() {
         node.set(&[1], "require_tokens", true);
         node.launch(1).await;
         app.send("PUT /shop/b", &PUBLIC, "1").await.fails(403, "AccessDenied");
-        app.send("PUT /site", &[("x-amz-object-ownership", "ObjectWriter")], "")
-            .await
-            .fails(403, "AccessDenied");
+        for opening in [("x-amz-object-ownership", "ObjectWriter"), PUBLIC[0]] {
+            app.send("PUT /site", &[opening], "").await.fails(403, "AccessDenied");
+            assert_eq!(app.ask("HEAD /site").await.status, 404);
+        }
         for request in ["GET /shop/a", "PUT /shop/a", "GET /absent/a"] {
             assert_eq!(node.http(1).ask(request).await.status, 401);
             node.http(1)
