@@ -83,7 +83,7 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     assert_eq!(visit.saved("price.txt"), b"before-versions");
     visit.select("shop/same.txt");
     visit.choose("Restore");
-    visit.browser.wait_for("This restores 1 changed or deleted file, and copies 15 B.");
+    visit.browser.wait_for("This restores at most 1 changed or deleted file, with 15 B.");
     visit.browser.check_screens("restore");
     assert_eq!(value("shop/price.txt").await, "today");
     visit.choose("Restore");
@@ -103,7 +103,7 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     visit.choose("docs/");
     visit.browser.wait_for("deep/");
     visit.choose("Restore this folder");
-    visit.browser.wait_for("This restores 2 changed or deleted files");
+    visit.browser.wait_for("This restores at most 2 changed or deleted files");
     visit.choose("Restore");
     visit.wait_for_heading("docs/");
     for (key, expected) in

@@ -52,7 +52,8 @@ export function askToRestoreAll({ entries, outlook, folder, contentOf = async fu
       keys += changed.length;
       bytes += changed.reduce((sum, entry) => sum + (entry.bytes ?? 0), 0);
     }
-    const copies = `This restores ${count(keys, "changed or deleted file")}${bytes > 0 ? `, and copies ${size(bytes)}` : ""}.`;
+    // The list does not tell whether an earlier restore has copied a version already.
+    const copies = `This restores at most ${count(keys, "changed or deleted file")}${bytes > 0 ? `, with ${size(bytes)}` : ""}.`;
     fill(status, keys > 0 ? copies : "There is nothing to restore: none of these files has changed.");
   };
   preview().catch(error => hasBegun || fill(status, errorBox(error)));

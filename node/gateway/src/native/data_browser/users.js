@@ -13,6 +13,8 @@ import { hex, keyOf, keyOfText, shown } from "./keys.js";
 
 /** @type {Record<string, string>} */
 const ROLES = { read: "Reads", write: "Reads and writes", admin: "Administers" };
+/** Start of the name of a node's own administrator. Its rights are fixed, and its token is in the data directory. */
+const NODE_ADMIN_PREFIX = "admin@node-";
 
 const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Array(32)), byte => byte.toString(16).padStart(2, "0")).join("")}`;
 
@@ -161,12 +163,13 @@ function rowOf(user, own) {
   const isOwn = name === own.name;
   const tool = (/** @type {string} */ text, /** @type {() => void} */ open, className = "") =>
     Object.assign(button(text, open, className), { ariaLabel: `${text}: ${name}` });
+  const isOfNode = name.startsWith(NODE_ADMIN_PREFIX);
   const tools = bar(
-    tool("Change", () => askToChange(user)),
-    tool("New token", () => askToRotate(name, isOwn)),
+    !isOfNode && tool("Change", () => askToChange(user)),
+    !isOfNode && tool("New token", () => askToRotate(name, isOwn)),
     tool("Remove", () => askToRemove(name, isOwn), "danger"),
   );
-  const facts = element("span", {}, element("b", {}, name), isOwn && " (you)", element("small", {}, inWords(user)));
+  const facts = element("span", {}, element("b", {}, name), isOwn && " (you)", element("small", {}, inWords(user), isOfNode && " · belongs to a node"));
   // An administrator of some keys can only add users.
   return element("li", {}, facts, own.prefixes.length === 0 && tools);
 }
