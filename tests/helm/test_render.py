@@ -52,6 +52,7 @@ def wrong_values_are_refused() -> None:
         ({"valueDisks": [disk, disk]}, "d1 twice"),
         ({"backup": {"target": "/backup/kvnode"}}, "needs backup.claim"),
         ({"backup": {"target": "s3://key:password@bucket"}}, "target"),
+        ({"backup": {"target": "s3://bucket", "schedule": "daily"}}, "schedule"),
         ({"backup": {"keep": {"daily": 7}}}, "there would be no backups"),
     ]
     for values, text in cases:
