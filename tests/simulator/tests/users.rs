@@ -145,8 +145,10 @@ fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost() {
             );
             world.net().heal();
         };
-        let (of_s3, of_removed, of_narrowed, native, ()) = tokio::join!(
+        let signer = s3.for_native_api();
+        let (of_s3, signed, of_removed, of_narrowed, native, ()) = tokio::join!(
             join_all(s3_requests.map(|request| s3.ask(request))),
+            join_all(["GET /shop/secret?stat", "GET /shop/?list&delimiter=%2F"].map(|it| signer.ask(it))),
             statuses(&removed),
             statuses(&narrowed),
             ask(&channel, KvRequest::Get { request: get }),
@@ -154,6 +156,7 @@ fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost() {
         );
         let of_s3: Vec<_> = of_s3.iter().map(|answer| answer.status).collect();
         assert_eq!([of_s3, of_removed, of_narrowed], [[403; 4], [401; 4], [403; 4]]);
+        assert_eq!(Vec::from_iter(signed.iter().map(|answer| answer.status)), [401; 2]);
         assert!(matches!(native, KvResponse::Get(Err(_))), "the removed user has read the value");
     });
 }

@@ -359,6 +359,64 @@ fn acls_and_the_block_hold_in_all_groups() {
     });
 }
 
+/// Catches: a restored group that takes a block without the feature, and so would admit a member that ignores it.
+#[test]
+fn restored_group_gets_the_feature_with_the_block() {
+    simulate(async |world| {
+        let mut store = divided_shop(&world, 1, "86400000").await;
+        change(&store.client(), BucketChange::Policy(Some(read_policy("")))).await;
+        let first = store.group(1).ids()[0];
+        store.cluster(1).terminate(first).await;
+        let copy = store.cluster(1).disk(first).backup();
+        store.cluster(1).launch(first).await;
+        change(&store.client(), BucketChange::PublicBlock(Some(PublicAccessBlock::ALL))).await;
+        store.cluster(1).restore(&[copy]).await;
+        store
+            .change(RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false })
+            .await;
+        store.group(1).wait_for_feature(store.group(1).ids()[0], BUCKET_EXTRAS).await;
+    });
+}
+
+/// Catches: a public download that goes on with the bytes of a newer version, after a node has forgotten the old one.
+#[test]
+fn interrupted_download_of_the_public_never_mixes_versions() {
+    const BYTES: usize = 8 << 20;
+    simulate(async |world| {
+        let mut store = divided_shop(&world, 1, "86400000").await;
+        change(&store.client(), ALLOW_ACLS).await;
+        store.s3(2).send("PUT /shop/far/a", &PUBLIC, vec![1; BYTES]).await.ok();
+        let headers = [("origin", "https://app.example"), ("connection", "close")];
+        for is_replaced in [false, true] {
+            let mut download = store.http(1).begin("GET /shop/far/a", &headers).await;
+            assert_eq!(download.status().await, Some(200));
+            if is_replaced {
+                store.s3(2).send("PUT /shop/far/a", &PUBLIC, vec![2; BYTES]).await.ok();
+            }
+            store.cluster(2).kill_all();
+            store.cluster(2).launch_all().await;
+            let body = download.rest().await;
+            assert_eq!((body.len() < BYTES, body.contains(&2)), (is_replaced, false));
+        }
+    });
+}
+
+/// Catches: a full disk that keeps a bucket public, because the first block must switch a feature on.
+#[test]
+fn first_block_can_be_set_on_a_full_disk() {
+    simulate(async |world| {
+        let (mut node, s3) = node_with_bucket(world.nodes(1)).await;
+        let client = node.client();
+        s3.send("PUT /shop/a", &[], "1").await.ok();
+        change(&client, BucketChange::Policy(Some(read_policy("")))).await;
+        node.disk(1).fill(1 << 20);
+        wait().until(async || client.put("other", "1").await.is_err(), |is_full| *is_full).await;
+        assert!(is_public(&node, "a").await);
+        change(&client, BucketChange::PublicBlock(Some(PublicAccessBlock::ALL))).await;
+        assert!(!is_public(&node, "a").await);
+    });
+}
+
 /// Catches: a block that an older member would ignore; a request for the default that has worked, and fails during an upgrade.
 #[test]
 fn acls_and_the_block_wait_for_the_last_upgrade() {
