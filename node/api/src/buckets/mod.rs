@@ -281,7 +281,8 @@ impl BucketSettings {
 }
 
 impl BucketEdit {
-    /// Returns changes that are refused unless the bucket still has the settings `basis`.
+    /// Returns changes that are refused unless the bucket still has the settings `basis`. Only the first record is compared,
+    /// because older programs know no other. Each setting in the others is replaced as a whole.
     #[must_use]
     pub fn derived_from(basis: &BucketSettings, changes: Vec<BucketChange>) -> Self {
         Self { changes, basis: Some(Sha256::digest(basis.encode()).into()) }
