@@ -71,7 +71,7 @@ impl<'a> BucketCalls<'a> {
     ///
     /// # Errors
     /// See [`Client::get`].
-    pub async fn list_with_limits(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
+    pub async fn list_in_full(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
         let mut buckets = self.list(name).await?;
         if buckets.is_empty() {
             return Ok(buckets);

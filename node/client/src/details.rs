@@ -14,9 +14,10 @@ use kv_api::{
 };
 
 use crate::{
-    BucketCalls, Client, Error,
+    Client, Error,
     group::call::{GroupCall, reply_of},
     group::endpoints::Size,
+    manage::bucket_status,
     routing::Sought,
 };
 
@@ -92,9 +93,7 @@ impl KeyDetails {
 fn settings_of<'a>(client: &'a Client, key: &'a [u8]) -> BoxFuture<'a, Option<BucketSettings>> {
     Box::pin(async move {
         let Some((name, _)) = split_key(key) else { return Some(BucketSettings::default()) };
-        let client = client.with_deadline(SETTINGS_TIME);
-        let bucket = BucketCalls::new(&client).list_with_limits(Some(name)).await.ok()?.pop();
-        Some(bucket.map(|bucket| bucket.settings).unwrap_or_default())
+        Some(bucket_status(&client.with_deadline(SETTINGS_TIME), name).await.ok()?.settings)
     })
 }
 

@@ -34,8 +34,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             return view::created(&bucket.name, is_new, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::List => {
-            let buckets =
-                BucketCalls::new(&client).list_with_limits(None).await.map_err(failure_of_new_call)?;
+            let buckets = BucketCalls::new(&client).list_in_full(None).await.map_err(failure_of_new_call)?;
             return view::list(&with_sizes(&client, buckets).await, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::Show(bucket) => {

@@ -11,10 +11,9 @@ use std::pin::pin;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::{BucketSettings, split_key};
+use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
 use kv_api::overview::short_size;
 use kv_api::versions::{VersionChoice, VersionSubset};
-use kv_client::manage::attributes_of_copy;
 use kv_client::{Batch, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls};
 use serde::Serialize;
 
@@ -381,7 +380,7 @@ impl Undoer {
                         .open(key.clone(), VersionChoice::Id(id), 0..u64::MAX)
                         .await?;
                     let (_, content) = opened.ok_or_else(|| no_such_version(key, id, false))?;
-                    let attributes = attributes_of_copy(&stored.attributes, id)
+                    let attributes = ObjectLabels::attributes_of_copy(&stored.attributes, id)
                         .unwrap_or_else(|| stored.attributes.clone());
                     let options =
                         PutOptions::new().expect(*expect).length(stored.value_bytes).discard_on_error();

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use kv_api::buckets::{BucketSettings, DAY_SECONDS, LifecycleRule, ObjectLabels, split_key};
 use kv_api::versions::ObjectVersion;
 use kv_client::Expect;
-use kv_client::manage::attributes_of_copy;
 use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
 
 use crate::views;
@@ -109,7 +108,8 @@ fn has_versions(key: &[u8]) -> bool {
 }
 
 fn is_copy(latest: &ObjectVersion, wanted: &ObjectVersion) -> bool {
-    let [ours, theirs] = [latest, wanted].map(|it| attributes_of_copy(&it.stored.attributes, it.facts.id));
+    let [ours, theirs] =
+        [latest, wanted].map(|it| ObjectLabels::attributes_of_copy(&it.stored.attributes, it.facts.id));
     latest.facts.is_current()
         && latest.stored.value_bytes == wanted.stored.value_bytes
         && ours.is_some()

@@ -149,6 +149,17 @@ impl ObjectLabels {
         (changed.len() <= ATTRIBUTES_BYTES_MAX).then_some(changed)
     }
 
+    /// Returns the encoded attributes for a copy of the version `id`. They identify its content: by the digests of S3, or by
+    /// the revision of its first write. Returns `None` if they cannot.
+    #[must_use]
+    pub fn attributes_of_copy(encoded: &[u8], id: u64) -> Option<Bytes> {
+        let named = Self::with_etag_revision(encoded, id);
+        let attributes = Attributes::decode(named.as_deref().unwrap_or(encoded)).ok()?;
+        let labels = Self { log_time: None, restored_at: None, acl: None, ..Self::of(&attributes) };
+        (labels.etag_revision.is_some() || !labels.digests.is_empty())
+            .then(|| labels.store_in(attributes).encode())
+    }
+
     /// Returns tags as a client sends them.
     #[must_use]
     pub fn encode_tags(tags: &Tags) -> Bytes {

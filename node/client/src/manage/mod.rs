@@ -3,7 +3,6 @@
 //!
 //! The path of a change: [`WantedSettings`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews -> [`BucketPlan::commit`].
 
-mod copies;
 mod options;
 mod plan;
 mod users;
@@ -12,7 +11,6 @@ mod warnings;
 use futures::TryStreamExt as _;
 use kv_api::buckets::{BucketSettings, prefix_of};
 
-pub use self::copies::attributes_of_copy;
 pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes, checked_prefix};
 pub use self::plan::{BucketPlan, DueKind};
 pub use self::users::{SpecialUsers, UserExtras, demotes, last_administrator};
@@ -24,7 +22,7 @@ use crate::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 /// # Errors
 /// See [`BucketCalls::list`].
 pub async fn bucket_status(client: &Client, name: &str) -> Result<BucketStatus, Error> {
-    let listed = BucketCalls::new(client).list_with_limits(Some(name)).await?.pop();
+    let listed = BucketCalls::new(client).list_in_full(Some(name)).await?.pop();
     Ok(listed.unwrap_or_else(|| BucketStatus {
         name: name.into(),
         settings: BucketSettings::default(),

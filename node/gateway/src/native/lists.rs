@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::Sender;
-use super::public::PublicKeys;
+use super::public::PublicReads;
 use crate::connection::answer_memory::{AnswerMemory, LIST_BYTES};
 use crate::reply::{HttpError, item, json_body, named, set};
 use crate::request::{ListPage, header};
@@ -48,7 +48,7 @@ pub(super) async fn list(
         return Err(HttpError::invalid("a list with from takes neither after nor reverse"));
     }
     if let Some(delimiter) = page.delimiter.clone() {
-        return browse(client, sender, prefix, delimiter, page, &PublicKeys::read(s3).await, memory).await;
+        return browse(client, sender, prefix, delimiter, page, &PublicReads::read(s3).await, memory).await;
     }
     let mut from = Bound::Included(page.from.clone().unwrap_or_default().max(prefix.clone()));
     let mut to = prefix_end(&prefix);
@@ -88,7 +88,7 @@ async fn browse(
     prefix: Bytes,
     delimiter: Bytes,
     page: &ListPage,
-    public: &PublicKeys,
+    public: &PublicReads,
     memory: &AnswerMemory,
 ) -> Result<Response, HttpError> {
     if page.is_reverse {

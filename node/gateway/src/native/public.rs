@@ -10,9 +10,9 @@ use serde_json::{Map, Value};
 use crate::s3::S3Api;
 
 /// The settings of buckets that this node has applied; none if it serves no public reads.
-pub(super) struct PublicKeys(Option<Arc<dyn BucketLookup>>);
+pub(super) struct PublicReads(Option<Arc<dyn BucketLookup>>);
 
-impl PublicKeys {
+impl PublicReads {
     pub(super) async fn read(s3: &S3Api) -> Self {
         let host = &s3.resources.host;
         Self(if s3.is_enabled() { host.current_buckets().await.ok() } else { None })

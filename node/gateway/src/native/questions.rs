@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use super::Sender;
 use super::manage::settings_of;
-use super::public::PublicKeys;
+use super::public::PublicReads;
 use crate::connection::answer_memory::AnswerMemory;
 use crate::reply::{HttpError, item, json_body, named, no_such_key};
 use crate::request::{Question, header};
@@ -86,7 +86,7 @@ impl Asker<'_> {
             RuleExpiry::Never => add("lifecycle", Value::Null),
             RuleExpiry::At(time, rule) => add("lifecycle", json!({ "expires_at": time, "rule": rule })),
         };
-        fields.extend(PublicKeys::read(self.s3).await.fields_of(stored));
+        fields.extend(PublicReads::read(self.s3).await.fields_of(stored));
         Ok(fields.into())
     }
 
@@ -121,7 +121,7 @@ impl Asker<'_> {
             }
             split => split.map(|(name, _)| name),
         };
-        let buckets = BucketCalls::new(self.client).list_with_limits(name).await?;
+        let buckets = BucketCalls::new(self.client).list_in_full(name).await?;
         Ok(
             json!({ "buckets": Value::from_iter(buckets.iter().map(|bucket| settings_of(bucket, self.sender, self.s3))) }),
         )

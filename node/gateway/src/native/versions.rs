@@ -7,9 +7,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use kv_api::buckets::ObjectLabels;
 use kv_api::listing::ListedKey;
 use kv_api::versions::{ObjectVersion, format_id};
-use kv_client::manage::attributes_of_copy;
 use kv_client::{Attributes, BrowseVersions, Client, Error, ListBudget, ListPosition, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
 use ring::digest::{SHA256, digest};
@@ -96,7 +96,7 @@ fn fields_of(ObjectVersion { stored, facts, is_latest }: &ObjectVersion) -> Valu
 
 /// Returns a text that a version shares with its copies.
 fn fingerprint_of(stored: &ListedKey, id: u64) -> Option<String> {
-    let attributes = attributes_of_copy(&stored.attributes, id)?;
+    let attributes = ObjectLabels::attributes_of_copy(&stored.attributes, id)?;
     Some(hex::encode(digest(&SHA256, &[&stored.value_bytes.to_be_bytes()[..], &attributes].concat())))
 }
 
@@ -135,7 +135,7 @@ pub(super) async fn restore(
         ));
     }
     let ListedKey { value_bytes, attributes, .. } = download.stored_info().clone();
-    let attributes = attributes_of_copy(&attributes, facts.id).unwrap_or(attributes);
+    let attributes = ObjectLabels::attributes_of_copy(&attributes, facts.id).unwrap_or(attributes);
     let content = as_body(download.read(0..value_bytes, &resources.downloads).await?);
     let mut body = RequestBody::new(&HeaderMap::new(), content, resources.bodies.clone());
     body.length = Some(value_bytes);

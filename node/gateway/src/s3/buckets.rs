@@ -11,6 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BUCKET_NAME_RULE, BUCKET_TAGS_MAX, BucketChange, PublicPolicy, Tags, is_bucket_name};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
+use kv_client::manage::mark_bucket;
 use kv_client::{
     Batch, Browse, BrowseVersions, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, VersionCalls,
     prefix_end,
@@ -163,12 +164,9 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         access_controls::spell_out_default(call, BucketChange::Ownership(ownership)).await?;
     }
     // An existing bucket can do without its marker, whose group may be down.
-    if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker.clone()).await == Ok(false)
-    {
-        match call.client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
-            Ok(_) | Err(Error::Refused { .. }) => call.api.buckets.add(bucket),
-            Err(error) => return Err(error.into()),
-        }
+    if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker).await == Ok(false) {
+        mark_bucket(&call.client, bucket).await?;
+        call.api.buckets.add(bucket);
     }
     // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
     if is_public && exists && !public::is_open(&*call.api.newest_settings().await?, bucket) {

@@ -13,7 +13,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::service::call::ClientCall;
 
 /// Grants the marks for which a write asks, and removes all others. `attributes`: by the number of their change.
-pub(super) async fn settle(
+pub(super) async fn grant_or_remove(
     call: &ClientCall,
     write: &AtomicWrite,
     attributes: &mut BTreeMap<usize, Bytes>,

@@ -312,7 +312,7 @@ async fn propose(
     if !matches!(write_time, WriteTime::Kept(_))
         && context.attributes.values().any(|it| AclMark::of(it).is_some())
     {
-        Box::pin(acl_marks::settle(&call, &write, &mut context.attributes)).await?;
+        Box::pin(acl_marks::grant_or_remove(&call, &write, &mut context.attributes)).await?;
     }
     context.orders = orders;
     if has_sums || keeps_ttl {
