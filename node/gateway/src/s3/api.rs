@@ -29,7 +29,7 @@ use crate::resources::GatewayResources;
 use crate::web_rules::subdomain;
 
 /// Time for which a node remembers that a bucket exists.
-const KNOWN_TIME: Duration = Duration::from_secs(3);
+pub(super) const KNOWN_TIME: Duration = Duration::from_secs(3);
 /// Maximum number of buckets that it remembers.
 const KNOWN_MAX: usize = 1_024;
 /// Maximum length of the name of a remembered bucket. Native clients can make longer ones.
@@ -270,13 +270,14 @@ impl KnownBuckets {
         self.0.lock().get(bucket).is_some_and(|seen| seen.elapsed() < KNOWN_TIME)
     }
 
-    pub(super) fn add(&self, bucket: &str) {
+    /// `seen`: a time before the request that has found the bucket.
+    pub(super) fn add(&self, bucket: &str, seen: Instant) {
         let mut known = self.0.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
         if bucket.len() <= KNOWN_NAME_BYTES_MAX {
-            known.insert(bucket.into(), Instant::now());
+            known.insert(bucket.into(), seen);
         }
     }
 

@@ -16,7 +16,9 @@ use kv_client::{
     Batch, Browse, BrowseVersions, Cause, Error, Expect, Multipart, Revision, Scan, UserRole, VersionCalls,
     prefix_end,
 };
+use tokio::time::Instant;
 
+use super::api::KNOWN_TIME;
 use super::call::{S3Call, empty_response};
 use super::conditions::no_such_key;
 use super::error::{S3Code, S3Error};
@@ -79,6 +81,7 @@ pub(super) async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3E
     if call.may(UserRole::Read, &marker) && has_settings(call, bucket).await? {
         return Ok(true);
     }
+    let asked_at = Instant::now();
     // Many deleted keys may follow the marker, and a list would look for the next key.
     let first_key = async {
         let browse = Browse::prefix(marker.clone()).limit(1);
@@ -97,7 +100,7 @@ pub(super) async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3E
         true = find_in_any_group(call, &marker) => true,
     };
     match exists {
-        true => call.api.buckets.add(bucket),
+        true => call.api.buckets.add(bucket, asked_at),
         false => call.api.buckets.remove(bucket),
     }
     Ok(exists)
@@ -165,8 +168,9 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     }
     // An existing bucket can do without its marker, whose group may be down.
     if !exists || call.may(UserRole::Write, &marker) && call.client.exists(marker).await == Ok(false) {
+        let asked_at = Instant::now();
         mark_bucket(&call.client, bucket).await?;
-        call.api.buckets.add(bucket);
+        call.api.buckets.add(bucket, asked_at);
     }
     // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
     if is_public && exists && !public::is_open(&*call.api.newest_settings().await?, bucket) {
@@ -283,12 +287,31 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
             {
                 tracing::warn!(target: LOG, %error, "uploads of a deleted bucket remain until they expire");
             }
+            outwait_other_nodes(call).await?;
             Ok(empty_response(StatusCode::NO_CONTENT))
         }
         Err(Error::Refused { .. }) if find_bucket(call, bucket).await? => Err(not_empty()),
         Err(Error::Refused { .. }) => Err(no_such_bucket(bucket)),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Waits until no node remembers the deleted bucket, so that no write after the answer revives it. Fails if one has done so
+/// meanwhile.
+async fn outwait_other_nodes(call: &S3Call) -> Result<(), S3Error> {
+    let host = call.api.host();
+    if host.members().len() > 1 || host.has_other_groups() {
+        tokio::time::sleep(KNOWN_TIME).await;
+    }
+    let marker = call.request.key();
+    let first_object = Browse::prefix(marker.clone()).after(marker).limit(1);
+    if call.client.browse_stored(first_object).try_next().await?.is_some() {
+        return Err(S3Code::BucketNotEmpty.because(
+            "a client has stored an object during the deletion, so the bucket remains, but without its settings: delete \
+             the object and the bucket, or set them again",
+        ));
+    }
+    Ok(())
 }
 
 /// Deletes the marker of a bucket, if it has this revision, and is the only key.

@@ -100,6 +100,27 @@ fn settings_hold_on_each_node_until_their_bucket_is_deleted() {
     });
 }
 
+/// Catches: a node that remembers a deleted bucket, and so revives it with a put; success although a put has done so.
+#[test]
+fn no_put_revives_a_bucket_after_its_deletion() {
+    simulate(async |world| {
+        let (cluster, s3) = node_with_bucket(world.nodes(3)).await;
+        let other = cluster.s3(2);
+        other.ask("HEAD /shop").await.ok();
+        s3.ask("DELETE /shop").await.ok();
+        other.send("PUT /shop/a", &[], "late").await.fails(404, "NoSuchBucket");
+
+        other.ask("PUT /shop").await.ok();
+        let put_meanwhile = async {
+            while cluster.client().exists("shop/").await.unwrap() {}
+            other.send("PUT /shop/a", &[], "early").await.ok();
+        };
+        let (deleted, ()) = tokio::join!(s3.ask("DELETE /shop"), put_meanwhile);
+        deleted.fails(409, "BucketNotEmpty");
+        cluster.stop().await;
+    });
+}
+
 /// Catches: a user who publishes more than its own keys, or gets rid of its quota.
 #[test]
 fn setting_needs_the_right_to_the_whole_bucket() {
