@@ -5,6 +5,8 @@
 
 use kv_client::{Client, Error, Scan, prefix_end};
 
+use crate::exit::{Exit, Failure};
+
 /// Error of a text that is not a valid key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadEscape {
@@ -36,6 +38,33 @@ pub fn wildcard_hint(prefix: &[u8]) -> String {
         Some("") => "; '*' is no wildcard: the empty prefix stands for all keys".into(),
         Some(rest) => format!("; '*' is no wildcard: write the prefix alone, as in '{rest}'"),
     }
+}
+
+/// Refuses a prefix that has selected nothing, if its `*` was probably meant as a wildcard.
+///
+/// # Errors
+/// [`Exit::NotFound`] if the prefix has a `*`.
+pub fn refuse_wildcard(prefix: &[u8]) -> Result<(), Failure> {
+    let text = format(prefix);
+    let advice = match text.split_once('*') {
+        None => return Ok(()),
+        // The start alone would select more keys than `dir/*.jpg` means.
+        Some((_, rest)) if rest.contains(|c| c != '*') => "a prefix is only the start of the keys".into(),
+        Some(("", _)) => "the empty prefix stands for all keys".into(),
+        Some((start, _)) => format!("write the prefix alone, as in '{start}'"),
+    };
+    Err(Failure::new(Exit::NotFound, format!("nothing found for '{text}'; '*' is no wildcard: {advice}")))
+}
+
+/// Does [`refuse_wildcard`] before a command begins, unless a key has this prefix.
+///
+/// # Errors
+/// Also if the scan fails.
+pub async fn check_prefix(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
+    if prefix.contains(&b'*') && none_with_prefix(client, prefix).await? {
+        refuse_wildcard(prefix)?;
+    }
+    Ok(())
 }
 
 /// Returns a text form that a command reads as this key: it has no blanks, and does not look like an option.

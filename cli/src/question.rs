@@ -7,14 +7,20 @@ use crate::local::blocking;
 
 const ANSWER_BYTES_MAX: u64 = 1024;
 
+/// Returns true if a person can answer a question.
+pub fn is_at_terminal() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// Asks whether to do `action`.
 ///
 /// # Errors
 /// [`Exit::Refused`] unless the answer is yes, and without a terminal.
-pub async fn confirm(action: &'static str) -> Result<(), Failure> {
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+pub async fn confirm(action: &str) -> Result<(), Failure> {
+    if !is_at_terminal() {
         return Err(Failure::new(Exit::Refused, format!("nothing was changed: add --yes to {action}")));
     }
+    let action = action.to_owned();
     let answer = blocking(move || {
         write!(io::stderr(), "Do you want to {action}? [y/N] ")?;
         let mut answer = String::new();

@@ -31,7 +31,7 @@ class Events:
         event()
         self._cluster.wait_until_healthy()
         self._cluster.admin("bucket", "prune", "versioned", "--older-than", f"{VERSION_SECONDS}s", "--yes")
-        self._cluster.admin("uploads", "--idle", "120s", "--abort")
+        self._cluster.admin("uploads", "--idle", "120s", "--abort", "--yes")
 
     def kill_follower(self) -> None:
         self._kill(leader=1)

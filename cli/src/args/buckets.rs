@@ -28,7 +28,7 @@ pub enum Bucket {
     Resume {
         #[command(flatten)]
         bucket: NamedBucket,
-        /// Also continue if objects are due.
+        /// Do not ask if objects are due.
         #[arg(long)]
         yes: bool,
     },
@@ -128,7 +128,7 @@ pub struct SetBucket {
     /// Remove the quota.
     #[arg(long, group = "change", conflicts_with = "quota")]
     pub no_quota: bool,
-    /// Also set a rule that deletes objects or old versions now.
+    /// Do not ask if a rule deletes objects or old versions now, if versioning ends, or if it begins beside times to live.
     #[arg(long)]
     pub yes: bool,
 }

@@ -73,8 +73,12 @@ pub enum Cluster {
         id: u64,
     },
     /// Set log time to the clock of the leader, however far that is ahead. Keys that have expired by that
-    /// clock are then deleted, also those written since the leader was started.
-    TrustClock,
+    /// clock are then deleted, also those written since the leader was started. Asks first.
+    TrustClock {
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Make another node the leader.
     TransferLeader {
         /// Number of the node.
@@ -108,9 +112,12 @@ pub struct Compact {
     /// End, exclusive.
     #[arg(long, value_name = "KEY", value_parser = key())]
     pub to: Option<Key>,
-    /// Also delete all unfinished uploads, those of earlier versions included. Running ones fail.
+    /// Also delete all unfinished uploads, those of earlier versions included. Running ones fail, so this asks.
     #[arg(long)]
     pub unfinished_uploads: bool,
+    /// Do not ask.
+    #[arg(long)]
+    pub yes: bool,
     /// Nodes.
     #[command(flatten)]
     pub nodes: Nodes,

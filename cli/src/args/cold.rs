@@ -45,12 +45,15 @@ pub enum Cold {
         #[command(flatten)]
         cold: ColdLocation,
     },
-    /// List the objects of data directories that are no longer members, and delete them with --yes.
+    /// List the folders in object storage that belong to no member, or delete the named ones.
     Prune {
+        /// Folders to delete, as the list shows them. Name only those of former members: a stopped copy or cluster may need others.
+        #[arg(value_name = "HOME")]
+        homes: Vec<String>,
         /// Keep folders that were written within this time. A node writes to its folder once a day.
         #[arg(long, value_name = "TIME", default_value = "7d", value_parser = time_with_unit)]
         unused_for: Duration,
-        /// Delete them.
+        /// Do not ask.
         #[arg(long)]
         yes: bool,
     },

@@ -33,14 +33,20 @@ pub enum FeedAction {
     Skip {
         /// Name of the feed.
         name: String,
-        /// Pass over all changes up to now, for instance after a gap.
+        /// Pass over all changes up to now, for instance after a gap. Asks, unless the feed has stopped at a gap.
         #[arg(long)]
         all: bool,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
     },
-    /// Remove a feed. Exit 4 if there is none.
+    /// Remove a feed with its position. Asks first. Exit 4 if there is none.
     Remove {
         /// Name of the feed.
         name: String,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
     },
 }
 

@@ -182,13 +182,13 @@ pub struct Delete {
     /// The key.
     #[arg(group = "what", value_parser = key())]
     pub key: Option<Key>,
-    /// Delete all keys with this prefix; needs --yes.
+    /// Delete all keys with this prefix. Counts them, and asks.
     #[arg(long, group = "what", value_name = "PREFIX", value_parser = key())]
     pub prefix: Option<Key>,
-    /// Delete all keys of the store; needs --yes.
+    /// Delete all keys of the store. Counts them, and asks.
     #[arg(long, group = "what")]
     pub all: bool,
-    /// Confirm --prefix or --all. Without it, the command only counts the keys, and fails.
+    /// Do not ask.
     #[arg(long)]
     pub yes: bool,
     /// Remove this version permanently, whose id `history` shows. If it is the newest one, the next takes its place.
@@ -335,12 +335,15 @@ pub struct Uploads {
     /// Only uploads that have stored nothing for this time: 30s, 5m, 2h.
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub idle: Option<Duration>,
-    /// Delete their parts. A running upload fails, and its key keeps the old value.
+    /// Delete their parts. A running upload fails, and its key keeps the old value. Asks, unless --idle is 1h or more.
     #[arg(long)]
     pub abort: bool,
     /// Delete the uploads of which `scrub status` names a damaged key.
     #[arg(long, conflicts_with_all = ["prefix", "idle", "abort"])]
     pub abort_damaged: bool,
+    /// Do not ask.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 /// Store a directory tree.
@@ -357,6 +360,12 @@ pub struct Import {
     /// Store the modification time of each file, as rclone does: in the metadata mtime.
     #[arg(long)]
     pub times: bool,
+    /// Exit 0 although symbolic links are left out.
+    #[arg(long)]
+    pub skip_links: bool,
+    /// Do not ask about a prefix such as `photos`, which runs into the names of the files.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 /// Write a directory tree.
@@ -391,7 +400,7 @@ pub(super) fn ttl(text: &str) -> Result<Duration, String> {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("length"))]
 pub struct Bench {
-    /// fill: write keys bench/0000000000 .. in a shuffled order, the same keys in each run.
+    /// fill: write keys bench/kvadmin-0000000000 .. in a shuffled order, the same keys in each run.
     /// overwrite: write random keys of this range.
     /// read: read random existing keys, and verify their values.
     /// a, b, c, d, e, f: the core workloads of YCSB, after all missing keys are written.
@@ -421,7 +430,7 @@ pub struct Bench {
     /// --ops, or else all existing keys; overwrite: 1000000; a to f: 100000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=crate::workload::values::KEYS_MAX))]
     pub keys: Option<u64>,
-    /// Delete all keys under bench/ afterwards.
+    /// Delete the keys of this run and of earlier ones afterwards. Other keys under bench/ stay.
     #[arg(long)]
     pub clean: bool,
 }

@@ -146,7 +146,7 @@ pub struct MoveKeys {
     /// Number of the group that gets the keys.
     #[arg(long, value_name = "N", value_parser = group)]
     pub to: GroupId,
-    /// Only begin the move. Of keys in several ranges, only the first range moves.
+    /// Only begin the move. Keys in several ranges are refused, because they need several moves.
     #[arg(long)]
     pub no_wait: bool,
 }

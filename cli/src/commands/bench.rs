@@ -78,12 +78,13 @@ pub async fn run(args: args::Bench, context: &mut Context) -> Result<Exit, Failu
         return Ok(Exit::Unreachable);
     }
     if args.clean {
-        context.repeating_client()?.delete_prefix(values::KEY_PREFIX).await?;
+        let client = context.repeating_client()?;
+        client.delete_keys(existing(&client, values::KEYS_MAX).map_ok(values::key)).await?;
     } else if args.workload != Workload::Read
         && keys::none_with_prefix(client, values::KEY_PREFIX).await.is_ok_and(|is_empty| !is_empty)
     {
         message(
-            "the written keys stay under bench/; delete them with --clean, or `kvadmin delete --prefix bench/ --yes`",
+            "the written keys stay; delete them with --clean, or `kvadmin delete --prefix bench/kvadmin- --yes`",
         );
     }
     Ok(if outcome.counts.errors == 0 { Exit::Ok } else { Exit::Error })

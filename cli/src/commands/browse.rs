@@ -26,10 +26,12 @@ const COLUMNS: [(&str, Align); 6] = [
 /// # Errors
 /// The node is too old, or the list fails.
 pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failure> {
+    let client = context.client()?;
+    keys::check_prefix(&client, args.prefix()).await?;
     let browse = Browse::prefix(args.prefix())
         .delimiter(if args.folders { "/" } else { "" })
         .limit(args.limit.unwrap_or(u64::MAX));
-    let (mut entries, out) = (context.client()?.browse(browse), &mut context.out);
+    let (mut entries, out) = (client.browse(browse), &mut context.out);
     let (mut rows, mut is_empty, mut has_parts) = (Rows::begin(out, args), true, false);
     while !out.is_closed()
         && let Some(entry) = entries.try_next().await.map_err(failure_of_new_call)?
@@ -40,7 +42,7 @@ pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failu
     }
     rows.end(out)?;
     if is_empty && !out.is_json() {
-        message(&format!("no keys found{}", keys::wildcard_hint(args.prefix())));
+        message("no keys found");
     }
     if has_parts {
         message("long values of earlier versions are listed as their parts: `kvadmin compact` converts them");

@@ -21,6 +21,8 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::keys;
 use crate::output::{Align, TextTable};
+use crate::progress::message;
+use crate::question::confirm;
 use crate::views::count;
 
 /// Runs the command.
@@ -33,7 +35,7 @@ pub async fn run(command: &Cluster, context: &mut Context) -> Result<Exit, Failu
         Cluster::Health { ignore } => health(ignore, context).await,
         Cluster::Compare => compare(context).await,
         Cluster::RebuildNode { id } => rebuild_node(*id, context).await,
-        Cluster::TrustClock => trust_clock(context).await,
+        Cluster::TrustClock { yes } => trust_clock(*yes, context).await,
         Cluster::TransferLeader { id, dry_run: false } => transfer_leader(*id, context).await,
         change => change_members(change, context).await,
     }
@@ -86,7 +88,11 @@ async fn rebuild_node(id: u64, context: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-async fn trust_clock(context: &mut Context) -> Result<Exit, Failure> {
+async fn trust_clock(yes: bool, context: &mut Context) -> Result<Exit, Failure> {
+    if !yes {
+        message("first check `date` on the leader: log time never goes back");
+        confirm("delete all that has expired by the clock of the leader").await?;
+    }
     context.client()?.admin().trust_clock().await?;
     context.out.result(&json!({ "trusted": true }), "the cluster has adopted the clock of its leader")?;
     Ok(Exit::Ok)
@@ -434,7 +440,7 @@ fn requested_change(command: &Cluster) -> Option<(MemberChange, Change)> {
         | Cluster::RebuildNode { .. }
         | Cluster::Status
         | Cluster::Health { .. }
-        | Cluster::TrustClock => return None,
+        | Cluster::TrustClock { .. } => return None,
     })
 }
 

@@ -24,6 +24,7 @@ use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::progress::message;
+use crate::question::confirm;
 use crate::views::{self, count};
 
 /// Runs the command.
@@ -56,7 +57,7 @@ pub async fn run(command: Cold, context: &mut Context) -> Result<Exit, Failure> 
             context.out.result(&json!({ "released": hold }), &format!("released {hold}"))?;
             Ok(Exit::Ok)
         }
-        Cold::Prune { unused_for, yes } => prune(unused_for, yes, context).await,
+        Cold::Prune { homes, unused_for, yes } => prune(&homes, unused_for, yes, context).await,
     }
 }
 
@@ -278,6 +279,8 @@ fn release(name: &str, objects: &BlockingObjects) -> Result<(), Failure> {
 /// A folder that belongs to no member.
 #[derive(Serialize)]
 struct HomeRow {
+    #[serde(skip)]
+    number: u64,
     home: String,
     objects: u64,
     bytes: u64,
@@ -318,10 +321,14 @@ async fn homes_of_members(url: &StorageUrl, admin: Admin) -> Result<BTreeSet<Str
     Ok(homes)
 }
 
-async fn prune(unused_for: Duration, yes: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let url = url_of(&decode(context.chosen_node().await?.1.cold_status(false).await)?)?;
-    let members = homes_of_store(&url, context).await?;
-    let (objects, storage) = (BlockingObjects::open(&url)?, ObjectStorage::open(&url)?);
+/// Returns the folders that belong to no member.
+async fn other_homes(
+    url: &StorageUrl,
+    unused_for: Duration,
+    context: &Context,
+) -> Result<Vec<HomeRow>, Failure> {
+    let members = homes_of_store(url, context).await?;
+    let (objects, storage) = (BlockingObjects::open(url)?, ObjectStorage::open(url)?);
     let (now, mut rows) = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), Vec::new());
     for found in cold::homes(&objects).map_err(failure)? {
         let home = cold::home_name(found.home);
@@ -334,25 +341,65 @@ async fn prune(unused_for: Duration, yes: bool, context: &mut Context) -> Result
         let is_recent = now.saturating_sub(Duration::from_secs(written)) < unused_for;
         let kept = is_recent.then_some("written recently: see --unused-for");
         let kept = (found.holds > 0).then_some("it has holds: see `kvadmin cold holds`").or(kept);
-        if yes && kept.is_none() {
-            cold::delete_home(&objects, found.home).map_err(failure)?;
-        }
-        rows.push(HomeRow { home, objects: found.objects, bytes: found.bytes, written, kept });
+        rows.push(HomeRow {
+            number: found.home,
+            home,
+            objects: found.objects,
+            bytes: found.bytes,
+            written,
+            kept,
+        });
     }
-    let line = |HomeRow { home, objects, bytes, written, kept }: &HomeRow| {
-        let outcome = if yes { "deleted" } else { "unused" };
+    Ok(rows)
+}
+
+/// Deletes only named folders. Nothing in a folder tells that of a former member from that of a stopped cluster: two clusters
+/// can even have the same id.
+async fn prune(
+    named: &[String],
+    unused_for: Duration,
+    yes: bool,
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let url = url_of(&decode(context.chosen_node().await?.1.cold_status(false).await)?)?;
+    let mut rows = other_homes(&url, unused_for, context).await?;
+    let deletes = !named.is_empty();
+    if deletes {
+        rows.retain(|row| named.contains(&row.home));
+        named.iter().try_for_each(|home| require_unused(home, &rows))?;
+        if !yes {
+            let size = short_size(rows.iter().map(|row| row.bytes).sum());
+            confirm(&format!("delete {} with {size}", count(rows.len() as u64, "folder"))).await?;
+        }
+        let objects = BlockingObjects::open(&url)?;
+        for row in &rows {
+            cold::delete_home(&objects, row.number).map_err(failure)?;
+        }
+    }
+    let line = |HomeRow { home, objects, bytes, written, kept, .. }: &HomeRow| {
+        let outcome = if deletes { "deleted" } else { "unused" };
         let outcome = kept.map_or_else(|| outcome.to_owned(), |why| format!("kept, {why}"));
         let (objects, written) = (count(*objects, "object"), views::seconds(*written));
         format!("{url}/{home}: {objects}, {}, last written {written}: {outcome}", short_size(*bytes))
     };
     let text = rows.iter().map(line).reduce(|text, line| format!("{text}\n{line}"));
-    let json = json!({ "url": url.to_string(), "deleted": yes, "homes": rows });
+    let json = json!({ "url": url.to_string(), "deleted": deletes, "homes": rows });
     context.out.result(&json, text.as_deref().unwrap_or("all folders belong to members"))?;
-    if yes || rows.iter().all(|row| row.kept.is_some()) {
+    if deletes || rows.iter().all(|row| row.kept.is_some()) {
         return Ok(Exit::Ok);
     }
     message(
-        "add --yes to delete the unused folders; a stopped copy or another cluster that needs one loses its cold values",
+        "nothing was deleted, because a stopped copy or another cluster may need an unused folder. If its last write was \
+         when one of your members left, delete it with `kvadmin cold prune HOME`",
     );
     Ok(Exit::Refused)
+}
+
+fn require_unused(home: &str, rows: &[HomeRow]) -> Result<(), Failure> {
+    let refusal = match rows.iter().find(|row| row.home == home).map(|row| row.kept) {
+        Some(None) => return Ok(()),
+        Some(Some(why)) => Failure::error(why),
+        None => Failure::new(Exit::NotFound, "`kvadmin cold prune` lists no such folder"),
+    };
+    Err(refusal.of(home).and("; nothing was deleted"))
 }

@@ -52,11 +52,13 @@ pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failu
         }
         is_empty = false;
     }
+    if is_empty {
+        keys::refuse_wildcard(args.prefix())?;
+    }
     if out.is_json() {
         array.end(out)?;
     } else if is_empty {
-        let hint = keys::wildcard_hint(args.prefix());
-        message(&format!("no deleted keys found; only a bucket that keeps versions remembers them{hint}"));
+        message("no deleted keys found; only a bucket that keeps versions remembers them");
     } else {
         table.end(out)?;
     }

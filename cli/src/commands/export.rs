@@ -18,6 +18,7 @@ use crate::exit::{Exit, Failure};
 use crate::local::{self, AtomicFile, TargetDirectory};
 use crate::progress::{ProgressLine, Unit, mb_per_second, message};
 use crate::tree::download::Downloader;
+use crate::tree::unkept::UnkeptProperties;
 use crate::tree::{self, Ancestors, BYTES_MAX, Budget};
 use crate::{args, keys, offline, views};
 
@@ -33,6 +34,7 @@ struct Summary {
     skipped: Skipped,
     damaged: u64,
     failed: u64,
+    not_kept: UnkeptProperties,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -52,14 +54,15 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     context.client()?.limits().await?;
     let client = context.patient_client()?;
-    // Only checks the right to read, before the directory is created. The result does not matter.
-    keys::none_with_prefix(&client, &args.prefix.0).await?;
+    // Also checks the right to read, before the directory is created.
+    if keys::none_with_prefix(&client, &args.prefix.0).await? {
+        keys::refuse_wildcard(&args.prefix.0)?;
+    }
     if args.times {
         require_attributes(&client, &args.prefix.0).await?;
     }
     prepare(&root, args.yes).await?;
-    let hint = keys::wildcard_hint(&args.prefix.0);
-    if hint.is_empty() && args.prefix.0.last().is_some_and(|last| *last != b'/') {
+    if args.prefix.0.last().is_some_and(|last| *last != b'/') {
         let prefix = keys::format(&args.prefix.0);
         message(&format!(
             "file names are the keys without '{prefix}'; for a directory, write --prefix '{prefix}/'"
@@ -96,7 +99,10 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     summary.mb_per_second = mb_per_second(summary.bytes, summary.seconds);
     let Skipped { unsafe_keys, below_files } = summary.skipped;
     if summary.files + summary.damaged + summary.failed + unsafe_keys + below_files == 0 {
-        message(&format!("no file to export under this prefix{hint}"));
+        message("no file to export under this prefix");
+    }
+    if let Some(unkept) = summary.not_kept.text() {
+        message(&format!("the files lack {unkept}; only a backup has all of a key"));
     }
     print(&summary, context)?;
     Ok(summary.exit())
@@ -124,8 +130,8 @@ async fn prepare(root: &Path, yes: bool) -> Result<(), Failure> {
 
 /// Result for one key.
 enum Done {
-    /// Length of the file.
-    Written(u64),
+    /// Length of the file, and what it lacks.
+    Written(u64, UnkeptProperties),
     /// The key was deleted after it was listed.
     Gone,
     Damaged,
@@ -217,9 +223,9 @@ impl Export {
         Box::pin(async move {
             let written = self.try_write(&item, file).await;
             match written {
-                Ok(Some(bytes)) => {
+                Ok(Some((bytes, unkept))) => {
                     self.progress.count_file();
-                    Ok(Done::Written(bytes))
+                    Ok(Done::Written(bytes, unkept))
                 }
                 Ok(None) => Ok(Done::Gone),
                 Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(keys::format(&item.key))),
@@ -233,8 +239,12 @@ impl Export {
         })
     }
 
-    /// Returns the length of the file; `None` if the key was deleted after it was listed.
-    async fn try_write(&self, item: &Item, file: PathBuf) -> Result<Option<u64>, Failure> {
+    /// Returns `None` if the key was deleted after it was listed.
+    async fn try_write(
+        &self,
+        item: &Item,
+        file: PathBuf,
+    ) -> Result<Option<(u64, UnkeptProperties)>, Failure> {
         let sink = local::blocking(move || AtomicFile::at(file)).await?;
         self.downloader.fetch(item.key.clone(), item.value_bytes, sink).await
     }
@@ -256,7 +266,8 @@ struct Layout {
 impl Summary {
     fn add(&mut self, done: &Done) {
         match done {
-            Done::Written(bytes) => {
+            Done::Written(bytes, unkept) => {
+                self.not_kept.add(unkept.clone());
                 self.files += 1;
                 self.bytes += bytes;
             }
@@ -295,7 +306,7 @@ mod tests {
     #[test]
     fn the_worst_result_decides_the_exit_code() {
         let mut summary = Summary::default();
-        summary.add(&Done::Written(5));
+        summary.add(&Done::Written(5, UnkeptProperties::default()));
         summary.add(&Done::Gone);
         assert_eq!(summary.exit(), Exit::Ok);
         summary.skipped.below_files = 1;

@@ -108,6 +108,9 @@ pub async fn run(args: &args::Du, context: &mut Context) -> Result<Exit, Failure
         value_sizes.add(item.value_bytes);
         key_sizes.add(item.key.len() as u64);
     }
+    if key_sizes.rows.is_empty() {
+        keys::refuse_wildcard(prefix)?;
+    }
     let out = &mut context.out;
     if out.is_json() {
         out.json(&serde_json::json!({
@@ -116,7 +119,7 @@ pub async fn run(args: &args::Du, context: &mut Context) -> Result<Exit, Failure
             "keys": Vec::from_iter(key_sizes.rows.values()),
         }))?;
     } else if key_sizes.rows.is_empty() {
-        message(&format!("no keys found{}", keys::wildcard_hint(prefix)));
+        message("no keys found");
     } else {
         value_sizes.print("VALUE SIZE", out)?;
         out.line("")?;

@@ -17,6 +17,8 @@ use super::node::require_attributes;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::progress::{ProgressLine, Style, TOTAL_FOLLOWS, Unit, mb_per_second, message};
+use crate::question::confirm;
+use crate::tree::unkept::UnkeptProperties;
 use crate::tree::upload::{FoundFile, Skip, Stored, Uploader, Walk};
 use crate::tree::{self, BYTES_MAX, Budget};
 use crate::{args, keys, local, views};
@@ -34,6 +36,8 @@ struct Summary {
     mb_per_second: f64,
     skipped: Skipped,
     failed: u64,
+    /// Properties of the replaced values.
+    not_kept: UnkeptProperties,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -64,6 +68,10 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
         message(&format!(
             "keys begin with '{prefix}' and no slash: for a directory write --prefix '{prefix}/'"
         ));
+        // An end such as `-` or `:` is meant to separate.
+        if !args.yes && prefix.ends_with(|end: char| end.is_alphanumeric() || end == '*') {
+            confirm(&format!("store keys such as '{prefix}cat.jpg'")).await?;
+        }
     }
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     let limits = context.client()?.limits().await?;
@@ -104,7 +112,16 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
         return Err(failure);
     }
     print(&summary, context)?;
-    Ok(if summary.failed == 0 { Exit::Ok } else { Exit::Error })
+    if let Some(unkept) = summary.not_kept.text() {
+        message(&format!("the files have replaced {unkept}"));
+    }
+    let lacks_links = summary.skipped.symbolic_links > 0 && !args.skip_links;
+    if lacks_links {
+        message(
+            "the targets of the symbolic links are not stored: copy them into the tree, or accept this with --skip-links",
+        );
+    }
+    Ok(if summary.failed > 0 || lacks_links { Exit::Error } else { Exit::Ok })
 }
 
 async fn check_directory(root: &Path) -> Result<(), Failure> {
@@ -132,7 +149,7 @@ fn count_ahead(root: PathBuf, progress: &Arc<ProgressLine>) {
 
 /// Result for one directory entry.
 enum Done {
-    Stored(Stored),
+    Stored(Stored, UnkeptProperties),
     Skipped(Skip),
     Failed,
 }
@@ -173,12 +190,27 @@ impl Import {
         })
     }
 
+    /// Returns the properties that a key loses if a file replaces its value.
+    async fn replaced(&self, key: &Bytes) -> Result<UnkeptProperties, Failure> {
+        // The prefix had no keys.
+        if self.uploader.has_no_old_parts {
+            return Ok(UnkeptProperties::default());
+        }
+        match self.uploader.client.stored_info(key.clone()).await.map_err(Failure::from) {
+            Ok(Some(stored)) => Ok(UnkeptProperties::of(&stored, self.uploader.keeps_times)),
+            Err(failure) if failure.exit == Exit::Unreachable => Err(failure),
+            // The file may replace a damaged value. The write meets any other error itself.
+            Ok(None) | Err(_) => Ok(UnkeptProperties::default()),
+        }
+    }
+
     async fn store(&self, path: PathBuf) -> Result<Done, Failure> {
-        let key = tree::file_key(&self.prefix, &path);
-        match self.uploader.store(self.root.join(&path), key.into()).await {
+        let key = Bytes::from(tree::file_key(&self.prefix, &path));
+        let unkept = self.replaced(&key).await.map_err(|failure| failure.of(name(&path)))?;
+        match self.uploader.store(self.root.join(&path), key).await {
             Ok(stored) => {
                 self.progress.count_file();
-                Ok(Done::Stored(stored))
+                Ok(Done::Stored(stored, unkept))
             }
             Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(name(&path))),
             // The other files would fail, too.
@@ -215,7 +247,8 @@ fn name(path: &Path) -> String {
 impl Summary {
     fn add(&mut self, done: &Done) {
         match done {
-            Done::Stored(stored) => {
+            Done::Stored(stored, unkept) => {
+                self.not_kept.add(unkept.clone());
                 self.files += 1;
                 self.bytes += stored.bytes;
                 self.files_in_parts += u64::from(stored.in_parts);
@@ -230,7 +263,7 @@ impl Summary {
 }
 
 fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
-    let Summary { files, bytes, files_in_parts, seconds, mb_per_second, skipped, failed } = summary;
+    let Summary { files, bytes, files_in_parts, seconds, mb_per_second, skipped, failed, .. } = summary;
     let Skipped { symbolic_links, empty_directories, special_files, unfinished_files } = skipped;
     let unfinished = match unfinished_files {
         0 => String::new(),

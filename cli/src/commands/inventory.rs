@@ -111,9 +111,8 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
     }
     let exit = if owners.silent.is_empty() { Exit::Ok } else { Exit::Unreachable };
     let (PrefixUsage { groups, other_groups, total, largest }, old) = usage.map_err(failure_of_new_call)?;
-    let hint = keys::wildcard_hint(prefix);
-    if total.keys == 0 && !hint.is_empty() {
-        message(&format!("no keys found{hint}"));
+    if total.keys == 0 && old.is_empty() && exit == Exit::Ok {
+        keys::refuse_wildcard(prefix)?;
     }
     if context.out.is_json() {
         let group = |KeyGroup { prefix, keys, live_bytes, past_bytes }: &KeyGroup, old: &KeptUsage| {

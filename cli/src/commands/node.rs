@@ -122,16 +122,16 @@ pub async fn flush(id: u64, context: &mut Context) -> Result<Exit, Failure> {
 /// # Errors
 /// No node answers, the command fails on the node, or the range is empty.
 pub async fn compact(args: args::Compact, context: &mut Context) -> Result<Exit, Failure> {
-    let bytes = |key: Option<Key>| key.map(|key| key.0);
-    let prefix = bytes(args.prefix).unwrap_or_default();
-    let range = Range::prefix(&prefix).within(bytes(args.from), bytes(args.to));
+    let bytes = |key: &Option<Key>| key.as_ref().map(|key| key.0.clone());
+    let prefix = bytes(&args.prefix).unwrap_or_default();
+    let range = Range::prefix(&prefix).within(bytes(&args.from), bytes(&args.to));
     let Some(((from, to), keys)) = range.clone().bounds().zip(range.scan()) else {
         return Err(Failure::new(
             Exit::Usage,
             "this range is empty: --from is not before --to, or outside --prefix",
         ));
     };
-    let exit = super::uploads::convert_objects(keys, args.unfinished_uploads, context).await?;
+    let exit = super::uploads::convert_objects(keys, &args, context).await?;
     let compact = async |_, context: &mut Context| {
         let compact =
             async |admin: Admin| admin.compact(from.clone().into(), to.clone().map(Into::into)).await;

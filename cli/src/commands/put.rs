@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::multipart::is_multipart;
 use kv_api::uploads::is_leased;
 use kv_api::versions::{VersionChoice, VersionEdit, VersionFacts};
-use kv_client::{Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload, VersionCalls};
+use kv_client::{Client, Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload, VersionCalls};
 use serde::Serialize;
 
 use super::node::require_attributes;
@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::local::{self, PIECE_BYTES, Source};
 use crate::progress::{ProgressLine, Unit, message};
+use crate::question::{confirm, is_at_terminal};
 use crate::tree::upload::upload_failure;
 use crate::versions::no_such_version;
 use crate::views::count;
@@ -55,6 +56,9 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
                     .find(|path| local::is_file(Path::new(path)))
             {
                 message(&format!("this stores the text '{text}'; to store the file, use --file '{path}'"));
+                if is_at_terminal() {
+                    confirm("store this text").await?;
+                }
             }
             whole(args::literal(value))
         }
@@ -171,7 +175,7 @@ struct Deleted {
 /// Runs `delete`. Deleting a key that does not exist is no error.
 ///
 /// # Errors
-/// The cluster refuses, or `--yes` is missing.
+/// The cluster refuses, the user does not agree, or a `*` or a folder selects nothing.
 pub async fn delete(args: args::Delete, context: &mut Context) -> Result<Exit, Failure> {
     match (args.key, args.prefix) {
         (Some(key), _) => match args.version {
@@ -192,20 +196,30 @@ pub async fn delete(args: args::Delete, context: &mut Context) -> Result<Exit, F
 async fn delete_key(key: Bytes, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     if !client.exists(key.clone()).await? {
-        // A user who types `dir/*` or `dir/` probably means all keys with this prefix.
-        let name = keys::format(&key);
-        let prefix = name.trim_end_matches('*');
-        let is_pattern = prefix.len() < name.len() || name.ends_with('/');
-        let hint = match prefix {
-            _ if !is_pattern => String::new(),
-            "" => "; to delete all keys: --all".to_owned(),
-            _ => format!("; to delete all keys below it: --prefix '{prefix}'"),
-        };
-        message(&format!("there is no key {name}{hint}"));
+        refuse_pattern(&client, &key).await?;
+        message(&format!("there is no key {}", keys::format(&key)));
     }
     let revision = client.delete_object(key).await?;
     context.out.result(&Deleted { revision: Some(revision), deleted: None }, &revision.to_string())?;
     Ok(Exit::Ok)
+}
+
+/// Refuses a missing key such as `dir/*` or `dir/`, if there are keys that the user probably means.
+async fn refuse_pattern(client: &Client, key: &[u8]) -> Result<(), Failure> {
+    let start = key.split(|byte| *byte == b'*').next().unwrap_or_default();
+    let is_pattern = start.len() < key.len() || key.ends_with(b"/");
+    // A user who may not list these keys gets the advice, too.
+    if !is_pattern || keys::none_with_prefix(client, start).await == Ok(true) {
+        return Ok(());
+    }
+    let advice = if key.iter().skip(start.len()).any(|byte| *byte != b'*') {
+        "'*' is no wildcard".to_owned()
+    } else if start.is_empty() {
+        "to delete all keys: --all".to_owned()
+    } else {
+        format!("to delete all keys below it: --prefix '{}'", keys::format(start))
+    };
+    Err(Failure::new(Exit::NotFound, format!("there is no key {}; {advice}", keys::format(key))))
 }
 
 async fn remove_version(key: Bytes, id: u64, is_lost: bool, context: &mut Context) -> Result<Exit, Failure> {
@@ -223,28 +237,20 @@ async fn remove_version(key: Bytes, id: u64, is_lost: bool, context: &mut Contex
 
 async fn delete_prefix(prefix: &[u8], yes: bool, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.repeating_client()?;
-    let keys = client.walk(Scan::prefix(prefix).keys_only()).map_ok(|item| item.key);
+    keys::check_prefix(&client, prefix).await?;
+    let listed = || client.walk(Scan::prefix(prefix).keys_only()).map_ok(|item| item.key);
     if !yes {
-        let total = keys.try_fold(0_u64, |count, _| std::future::ready(Ok(count + 1))).await?;
-        let (hint, prefix) = (keys::wildcard_hint(prefix), keys::format(prefix));
-        let why = match total {
-            0 if !hint.is_empty() => format!("no key begins with '{prefix}'{hint}"),
-            _ if prefix.is_empty() => {
-                format!("the store has {}; add --yes to delete all", count(total, "key"))
-            }
-            1 => format!("1 key begins with '{prefix}'; add --yes to delete it"),
-            _ => format!("{total} keys begin with '{prefix}'; add --yes to delete them"),
+        let total = listed().try_fold(0_u64, |count, _| std::future::ready(Ok(count + 1))).await?;
+        let scope = match keys::format(prefix) {
+            all if all.is_empty() => ", the whole store".to_owned(),
+            start => format!(" with the prefix '{start}'"),
         };
-        return Err(Failure::new(Exit::Refused, why));
+        confirm(&format!("delete {}{scope}", count(total, "key"))).await?;
     }
-    let deleted = client.delete_keys(keys).await.map_err(|error| match error.may_have_happened() {
+    let deleted = client.delete_keys(listed()).await.map_err(|error| match error.may_have_happened() {
         true => failure_with_advice(error, "repeat the command to delete the remaining keys"),
         false => error.into(),
     })?;
-    let hint = keys::wildcard_hint(prefix);
-    if deleted == 0 && !hint.is_empty() {
-        message(&format!("no keys found{hint}"));
-    }
     context.out.result(
         &Deleted { revision: None, deleted: Some(deleted) },
         &format!("deleted {}", count(deleted, "key")),

@@ -23,6 +23,10 @@ const PREVIEW_WIDTH: usize = 40;
 /// The scan fails.
 pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
+    // A past revision may have keys that are deleted now.
+    if args.revision.is_none() {
+        keys::check_prefix(&client, args.prefix()).await?;
+    }
     if args.count {
         return count(&client, &args, context).await;
     }
@@ -41,8 +45,11 @@ pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Fa
         is_empty = false;
     }
     listing.end(&mut context.out)?;
+    if is_empty && args.revision.is_some() {
+        keys::refuse_wildcard(args.prefix())?;
+    }
     if is_empty && !context.out.is_json() {
-        message(&format!("no keys found{}", keys::wildcard_hint(args.prefix())));
+        message("no keys found");
     }
     Ok(Exit::Ok)
 }
@@ -61,9 +68,8 @@ async fn count(client: &Client, args: &args::Scan, context: &mut Context) -> Res
         }
         None => 0,
     };
-    let hint = keys::wildcard_hint(args.prefix());
-    if keys == 0 && !hint.is_empty() {
-        message(&format!("no keys found{hint}"));
+    if keys == 0 && args.revision.is_some() {
+        keys::refuse_wildcard(args.prefix())?;
     }
     context.out.result(&Count { keys }, &keys.to_string())?;
     Ok(Exit::Ok)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kv_api::multipart::is_multipart;
 use kv_api::overview::short_size;
-use kv_client::{Conversion, Error, Scan, UnfinishedUpload};
+use kv_client::{Client, Conversion, Error, Scan, UnfinishedUpload};
 use kv_vlog::UploadId;
 use serde_json::{Value, json};
 
@@ -13,13 +13,17 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
+use crate::question::confirm;
 use crate::views::count;
 use crate::{args, keys};
+
+/// Shortest `--idle` with which `--abort` does not ask.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
 /// Runs the command.
 ///
 /// # Errors
-/// No leader answers, or the user may not write these keys.
+/// No leader answers, or the user does not agree, or may not write these keys.
 pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Failure> {
     if args.abort_damaged {
         return Box::pin(abort_damaged(context)).await;
@@ -31,12 +35,14 @@ pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Fa
         }
         _ => error.into(),
     })?;
+    if uploads.is_empty() {
+        keys::refuse_wildcard(&args.prefix.0)?;
+    }
     let none =
         if uploads.is_empty() { "no unfinished uploads" } else { "no upload has been idle for so long" };
     uploads.retain(|upload| args.idle.is_none_or(|idle| Duration::from_secs(upload.idle_seconds) >= idle));
-    for upload in uploads.iter().filter(|_| args.abort) {
-        let ended = client.end_upload(upload.name.clone()).await;
-        ended.map_err(|error| Failure::from(error).of(keys::format(&upload.name.key)))?;
+    if args.abort {
+        abort(&client, &uploads, args.yes || args.idle >= Some(ABANDONED_AFTER)).await?;
     }
     if context.out.is_json() {
         context.out.json(&uploads.iter().map(upload_json).collect::<Vec<_>>())?;
@@ -60,6 +66,23 @@ pub async fn run(args: &args::Uploads, context: &mut Context) -> Result<Exit, Fa
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Ends uploads. Asks first, because they may be running, and belong to other users.
+async fn abort(client: &Client, uploads: &[UnfinishedUpload], is_confirmed: bool) -> Result<(), Failure> {
+    if !is_confirmed && let Some(latest) = uploads.iter().min_by_key(|upload| upload.idle_seconds) {
+        message(&format!(
+            "the upload of {} was active {} ago; `kvadmin uploads --idle 1h --abort` ends only abandoned ones",
+            keys::format(&latest.name.key),
+            humantime::format_duration(Duration::from_secs(latest.idle_seconds))
+        ));
+        confirm(&format!("abort {}", count(uploads.len() as u64, "upload"))).await?;
+    }
+    for upload in uploads {
+        let ended = client.end_upload(upload.name.clone()).await;
+        ended.map_err(|error| Failure::from(error).of(keys::format(&upload.name.key)))?;
+    }
+    Ok(())
 }
 
 /// Ends the uploads in which the node knows of damage. It finds them by their hidden keys, because their records may be lost.
@@ -96,13 +119,12 @@ fn upload_json(UnfinishedUpload { name, user, parts, bytes, idle_seconds, .. }: 
 ///
 /// # Errors
 /// Parts were to be deleted, and the cluster refuses. Other failures must not prevent the compaction of one node.
-pub async fn convert_objects(range: Scan, delete_unused: bool, context: &Context) -> Result<Exit, Failure> {
+pub async fn convert_objects(range: Scan, args: &args::Compact, context: &Context) -> Result<Exit, Failure> {
     let client = context.client()?;
+    let delete_unused = args.unfinished_uploads;
     if delete_unused {
         let uploads = client.uploads(range.clone()).await?;
-        for upload in &uploads {
-            client.end_upload(upload.name.clone()).await?;
-        }
+        abort(&client, &uploads, args.yes).await?;
         message(&format!("aborted {}", count(uploads.len() as u64, "upload")));
     }
     let is_of_other_group = |error: &Error| match error {

@@ -28,6 +28,7 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
         range = range.limit(limit);
     }
     let client = context.patient_client()?;
+    keys::check_prefix(&client, &prefix).await?;
     let mut changes = match &args.after {
         Some(position) => client.resume_at(range, position),
         None => client.watch(range, None),
@@ -37,10 +38,6 @@ pub async fn run(args: args::WatchChanges, context: &mut Context) -> Result<Exit
     let position =
         changes.store_position().await.map_err(|error| failure(error, args.after.as_ref(), false))?;
     message(&format!("watching after {position}"));
-    let hint = keys::wildcard_hint(&prefix);
-    if !hint.is_empty() {
-        message(&format!("only keys that begin with '{}' are watched{hint}", keys::format(&prefix)));
-    }
     while !context.out.is_closed() {
         let next = changes.try_next().await;
         let position = changes.store_position().await?;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use kv_client::{Cause, Client, Error};
 
+use super::unkept::UnkeptProperties;
 use super::{Budget, STREAM_BYTES, mtime};
 use crate::exit::Failure;
 use crate::local::{self, AtomicFile};
@@ -27,8 +28,8 @@ pub struct Downloader {
 }
 
 impl Downloader {
-    /// Writes the value of a key to `sink`, and commits `sink` when it is complete. Returns the length of the value;
-    /// `None` if the key no longer exists. `listed_bytes`: its length when the key was listed.
+    /// Writes the value of a key to `sink`, and commits `sink` when it is complete. Returns the length of the value,
+    /// and what the file lacks; `None` if the key no longer exists. `listed_bytes`: its length when the key was listed.
     ///
     /// # Errors
     /// The file cannot be written; the cluster refuses; the value is damaged.
@@ -37,12 +38,13 @@ impl Downloader {
         key: Bytes,
         listed_bytes: u64,
         sink: AtomicFile,
-    ) -> Result<Option<u64>, Failure> {
+    ) -> Result<Option<(u64, UnkeptProperties)>, Failure> {
         let (sink, _share) = (Arc::new(sink), self.budget.take(listed_bytes.min(STREAM_BYTES)).await);
         for _ in 0..ATTEMPTS {
             let Some(value) = self.client.get_stream(key.clone()).await? else { return Ok(None) };
             let (bytes, time) =
                 (value.value_bytes, self.keeps_times.then(|| mtime::of(&value.info())).flatten());
+            let unkept = UnkeptProperties::of(value.stored_info(), self.keeps_times);
             match write_all(&sink, value.inspect_ok(|piece| self.progress.advance(piece.len() as u64))).await
             {
                 Ok(()) => {
@@ -51,7 +53,7 @@ impl Downloader {
                         sink.commit()
                     };
                     local::blocking(end).await?;
-                    return Ok(Some(bytes));
+                    return Ok(Some((bytes, unkept)));
                 }
                 Err(failure) if is_replaced(&failure) => {}
                 Err(failure) => return Err(failure),

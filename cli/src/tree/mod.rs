@@ -6,6 +6,7 @@
 mod content_type;
 pub mod download;
 mod mtime;
+pub mod unkept;
 pub mod upload;
 
 use std::ffi::OsStr;

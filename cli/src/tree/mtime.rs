@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_client::{Attributes, KeyInfo};
 
-const NAME: &str = "mtime";
+/// Name of the metadata.
+pub const NAME: &str = "mtime";
 
 /// Returns the attributes of a file with this modification time.
 pub fn attributes(time: SystemTime) -> Attributes {

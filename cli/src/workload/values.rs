@@ -10,18 +10,18 @@ const OFFSETS: usize = 1 << 20;
 /// Length of the stamp at the start of each value: the number of the key and the length of the value.
 const STAMP_BYTES: usize = 16;
 
-/// Prefix of all keys of `bench`.
-pub const KEY_PREFIX: &[u8] = b"bench/";
+/// Prefix of all keys of `bench`. A user may have a bucket `bench`, also with numbers as names.
+pub const KEY_PREFIX: &[u8] = b"bench/kvadmin-";
 
-/// End of all keys with [`KEY_PREFIX`], exclusive: in ASCII, `0` follows `/`.
-pub const KEYS_END: &[u8] = b"bench0";
+/// End of all keys with [`KEY_PREFIX`], exclusive: in ASCII, `.` follows `-`.
+pub const KEYS_END: &[u8] = b"bench/kvadmin.";
 
 /// Maximum number of keys, because a key contains its number as ten digits.
 pub const KEYS_MAX: u64 = 10_000_000_000;
 
 /// Returns the key with this number.
 pub fn key(number: u64) -> Bytes {
-    Bytes::from(format!("bench/{number:010}"))
+    Bytes::from(format!("bench/kvadmin-{number:010}"))
 }
 
 /// Returns the number of a key that [`key`] created; `None` for other keys.
@@ -159,10 +159,12 @@ mod tests {
     #[test]
     fn keys_have_ten_digits() {
         assert!(&key(KEYS_MAX - 1)[..] < KEYS_END);
-        assert_eq!(key(0), "bench/0000000000");
-        assert_eq!(key(KEYS_MAX - 1), "bench/9999999999");
+        assert_eq!(key(0), "bench/kvadmin-0000000000");
+        assert_eq!(key(KEYS_MAX - 1), "bench/kvadmin-9999999999");
         assert_eq!(number(&key(1234)), Some(1234));
-        for other in ["bench/", "bench/12", "bench/+000000012", "bench/00000000120", "other/0000000000"] {
+        for other in
+            ["bench/0000000012", "bench/kvadmin-12", "bench/kvadmin-+000000012", "bench/kvadmin-00000000120"]
+        {
             assert_eq!(number(other.as_bytes()), None, "{other}");
         }
     }

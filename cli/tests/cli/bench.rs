@@ -24,7 +24,7 @@ fn a_fill_writes_the_same_keys_again_and_a_read_checks_them() {
         let keys = node.keys();
         assert_eq!(
             (keys.len(), &keys[0][..], &keys[299][..]),
-            (300, &b"bench/0000000000"[..], &b"bench/0000000299"[..])
+            (300, &b"bench/kvadmin-0000000000"[..], &b"bench/kvadmin-0000000299"[..])
         );
     }
     let report =
@@ -32,12 +32,25 @@ fn a_fill_writes_the_same_keys_again_and_a_read_checks_them() {
             .json(0);
     assert_eq!((&report["ops"], &report["bytes"]), (&json!(500), &json!(50_000)));
 
-    node.put("bench/0000000007", vec![7; 100]);
+    node.put("bench/kvadmin-0000000007", vec![7; 100]);
     let read = ["bench", "--workload", "read", "--ops", "500", "--keys", "8", "--clients", "3"];
     let wrong = kvadmin(&node, read);
     assert_eq!(wrong.code, 1, "{}", wrong.stderr);
     assert!(wrong.stderr.contains("key 7 has a wrong value"), "{}", wrong.stderr);
     assert!(String::from_utf8(wrong.stdout).unwrap().contains("p99.9"), "no report");
+}
+
+/// Catches: a run that overwrites or deletes the objects of a bucket with the name `bench`.
+#[test]
+fn keys_of_users_stay() {
+    let node = Node::start(small_limits());
+    let foreign = ["bench/", "bench/0000000001", "bench/kvadmin-notes", "bench/results.csv"];
+    for key in foreign {
+        node.put(key, "mine");
+    }
+    kvadmin(&node, "bench --value-size 100 --ops 5 --clean".split(' ')).stdout(0);
+    assert_eq!(node.keys(), foreign);
+    assert_eq!(node.value("bench/0000000001").unwrap(), "mine");
 }
 
 #[test]

@@ -12,21 +12,79 @@ use kv_client::object::part_key;
 use serde_json::json;
 
 use crate::node::{Node, small_limits};
-use crate::run::{command, kvadmin, with_stdin, without_node};
+use crate::run::{at_terminal, command, kvadmin, with_stdin, without_node};
 
-/// Catches: a prefix with `*` that silently matches nothing; a hint although keys match.
+/// Catches: success although a `*` or a folder has selected nothing; a refusal although keys match.
 #[test]
-fn star_in_a_prefix_gets_a_hint_unless_keys_have_it() {
+fn pattern_that_selects_nothing_is_not_found() {
     let (node, dir) = (Node::start(small_limits()), tempfile::tempdir().unwrap());
-    let hint = "'*' is no wildcard: write the prefix alone, as in 'shop/'";
-    kvadmin(&node, ["put", "shop/a", "v"]).stdout(0);
-    let export = ["export", dir.path().to_str().unwrap(), "--prefix", "shop/*"];
-    for line in [&["ls", "shop/*"][..], &export] {
-        let run = kvadmin(&node, line);
-        assert!(run.code == 0 && run.stderr.contains(hint), "{line:?}: {run:?}");
+    let run = |line: &str| kvadmin(&node, line.split(' '));
+    node.put("shop/a.jpg", "v");
+    let export = format!("export {} --prefix shop/*", dir.path().display());
+    for (line, advice) in [
+        ("ls shop/*", "as in 'shop/'"),
+        ("ls shop/* --long", "as in 'shop/'"),
+        ("ls shop/* --count", "as in 'shop/'"),
+        ("du shop/* --histogram", "as in 'shop/'"),
+        ("watch shop/* --limit 1", "as in 'shop/'"),
+        ("feed add search --prefix shop/*", "as in 'shop/'"),
+        ("uploads --prefix shop/* --abort", "as in 'shop/'"),
+        ("range pin shop/* --to 2", "as in 'shop/'"),
+        (&export, "as in 'shop/'"),
+        ("delete --prefix shop/* --yes", "as in 'shop/'"),
+        ("delete --prefix shop/*.jpg --yes", "only the start"),
+        ("delete shop/*.jpg", "no wildcard"),
+        ("delete shop/*", "--prefix 'shop/'"),
+        ("delete shop/", "--prefix 'shop/'"),
+    ] {
+        let said = run(line).failure(4);
+        assert!(said.contains(advice), "{line}: {said}");
     }
-    kvadmin(&node, ["put", "shop/*", "v"]).stdout(0);
-    assert_eq!(kvadmin(&node, ["ls", "shop/*"]).stderr, "");
+    node.put("shop/*", "v");
+    assert_eq!(run("ls shop/*").stderr, "");
+    assert_eq!(run("delete --prefix shop/ --yes").stdout(0), "deleted 2 keys\n");
+    run("delete shop/").stdout(0);
+}
+
+/// Catches: success although only the first of several ranges moves.
+#[test]
+fn move_without_waiting_takes_keys_of_only_one_range() {
+    let node = Node::start(Limits::default());
+    node.state().stores = [crate::ranges::store(&node.address)].into();
+    let move_to = |group| kvadmin(&node, ["range", "move", "--prefix=photos/", "--no-wait", "--to", group]);
+    assert!(move_to("2").failure(1).contains("2 ranges"));
+    assert_eq!(node.state().range_commands, []);
+    move_to("1").stdout(0);
+}
+
+/// Catches: the name of a file as its value, although a person could have been asked; a question that stops a script.
+#[test]
+fn terminal_is_asked_before_a_loss() {
+    let (node, file) = (Node::start(small_limits()), tempfile::NamedTempFile::new().unwrap());
+    let put = ["put", "photo", file.path().to_str().unwrap()];
+    assert_eq!((at_terminal(&node, &put, "n"), node.keys().len()), (5, 0));
+    assert_eq!((at_terminal(&node, &put, "y"), node.keys().len()), (0, 1));
+    assert_eq!((at_terminal(&node, &["delete", "--all"], ""), node.keys().len()), (5, 1));
+    assert_eq!((at_terminal(&node, &["delete", "--all"], "y"), node.keys().len()), (0, 0));
+    kvadmin(&node, put).stdout(0);
+}
+
+/// Catches: a command that drops data or changes without a question.
+#[test]
+fn script_needs_a_yes_for_a_loss() {
+    let node = Node::start(small_limits());
+    node.put("photos/cat", "v");
+    kvadmin(&node, ["bucket", "set", "photos", "--keep-versions", "forever"]).stdout(0);
+    for line in [
+        "cluster trust-clock",
+        "feed skip search --all",
+        "feed remove search",
+        "bucket set photos --keep-versions off",
+    ] {
+        assert!(kvadmin(&node, line.split(' ')).failure(5).contains("add --yes"), "{line}");
+        kvadmin(&node, line.split(' ').chain(["--yes"])).stdout(0);
+    }
+    assert_eq!(node.state().trusted, 1);
 }
 
 #[test]
@@ -175,7 +233,7 @@ fn a_slip_of_the_hand_neither_deletes_nor_stores() {
     assert_eq!(kvadmin(&node, ["get", "k"]).stdout(0), "--fil");
     assert_eq!(
         kvadmin(&node, ["delete", "--all"]).failure(5),
-        "kvadmin: the store has 1 key; add --yes to delete all\n"
+        "kvadmin: nothing was changed: add --yes to delete 1 key, the whole store\n"
     );
     kvadmin(&node, ["rm", "--all", "--yes"]).stdout(0);
     assert!(node.keys().is_empty());

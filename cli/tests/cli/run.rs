@@ -2,9 +2,11 @@
 
 use std::ffi::OsStr;
 use std::io::Write as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
+use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
 use tokio::net::TcpSocket;
 
 use crate::node::Node;
@@ -29,6 +31,18 @@ pub fn kvadmin<A: AsRef<OsStr>>(node: &Node, args: impl IntoIterator<Item = A>) 
 
 pub fn with_stdin(node: &Node, args: &[&str], stdin: &[u8]) -> Run {
     finish(command(node).args(args).stdin(Stdio::piped()), stdin)
+}
+
+/// Runs kvadmin at a terminal where this line is typed. Returns the exit code.
+pub fn at_terminal(node: &Node, args: &[&str], answer: &str) -> i32 {
+    let screen = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+    unlockpt(&screen).unwrap();
+    let name = ptsname(&screen, []).unwrap();
+    let open =
+        || std::fs::File::options().read(true).write(true).open(OsStr::from_bytes(name.as_bytes())).unwrap();
+    let (input, errors) = (open(), open());
+    rustix::io::write(&screen, format!("{answer}\n").as_bytes()).unwrap();
+    command(node).args(args).stdin(input).stderr(errors).output().unwrap().status.code().unwrap()
 }
 
 /// Returns an address that refuses connections. No process can listen there while the test program runs.

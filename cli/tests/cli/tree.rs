@@ -129,7 +129,7 @@ fn import_and_export_a_tree(node: &Node) {
         {
             assert!(run.stderr.contains(message), "{}", run.stderr);
         }
-        let summary = run.json(0);
+        let summary = run.json(1);
         assert_eq!((&summary["files"], &summary["files_in_parts"]), (&json!(12), &json!(4)));
         let skipped = json!({ "symbolic_links": 1, "empty_directories": 1, "special_files": 1 });
         assert_eq!((&summary["skipped"], &summary["failed"]), (&skipped, &json!(0)));
@@ -388,6 +388,20 @@ fn modification_times_are_kept_on_request() {
     assert!(modified("a") > written);
     export(&node, &dirs.to, &["--times", "--yes"]).json(0);
     assert_eq!(["a", "plain/a", "invalid"].map(modified), [time, written, written]);
+}
+
+/// Catches: success although a linked folder is left out, or although the prefix has run into the names.
+#[test]
+fn import_does_not_pass_over_a_slip() {
+    let (node, dirs) = (Node::start(small_limits()), dirs());
+    write(&dirs.from, b"a", b"1");
+    write(&dirs.to, b"b", b"2");
+    assert!(import(&node, &dirs.from, "photos").failure(5).contains("--prefix 'photos/'"));
+    std::os::unix::fs::symlink(&dirs.to, dirs.from.join("linked")).unwrap();
+    let run = import(&node, &dirs.from, "photos-");
+    assert!(run.code == 1 && run.stderr.contains("--skip-links"), "{run:?}");
+    kvadmin(&node, ["import", dirs.from.to_str().unwrap(), "--skip-links", "--prefix=p", "--yes"]).stdout(0);
+    assert_eq!(node.keys(), ["pa", "photos-a"]);
 }
 
 #[test]

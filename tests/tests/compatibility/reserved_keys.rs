@@ -39,6 +39,6 @@ async fn puts_below_the_reserved_prefix_are_refused_by_every_command_and_call() 
         assert!(refused.stderr.contains(r"prefix \x00kv/ is reserved"), "{args:?}: {}", refused.stderr);
     }
     node.kvadmin(["put", r"\x00kv", "1"]).expect_code(0);
-    node.kvadmin(["import", tree, "--prefix", r"\x00kv"]).expect_code(0);
+    node.kvadmin(["import", tree, "--prefix", r"\x00kv", "--yes"]).expect_code(0);
     node.terminate().expect_code(0);
 }

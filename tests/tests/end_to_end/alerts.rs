@@ -324,7 +324,7 @@ fn uploads(dir: &Path) -> Vec<Case> {
     let health = node.kvadmin(["cluster", "health"]);
     let text = String::from_utf8_lossy(&health.stdout);
     assert!(health.code != Some(0) && text.contains("4 of at most 5 open multipart uploads"), "{text}");
-    node.kvadmin(["uploads", "--abort"]).expect_code(0);
+    node.kvadmin(["uploads", "--abort", "--yes"]).expect_code(0);
     read_until(|| Samples::of(&node), Samples::are_healthy);
     vec![Case { alert: "KvnodeUploads", nodes: vec![ALONE], minutes: 5, seen: vec![before, now] }]
 }

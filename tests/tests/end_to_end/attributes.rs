@@ -150,7 +150,10 @@ async fn kvadmin_lists_and_ends_multipart_uploads() {
 
     let listed = kvadmin(&node, "uploads --prefix b/", 0);
     assert_eq!((&listed[0]["multipart"], &listed[0]["bytes"]), (&json!(true), &json!(3)), "{listed}");
-    assert_eq!(kvadmin(&node, "uploads --abort", 0)[0]["upload"], listed[0]["upload"]);
+    for line in ["uploads --abort", "uploads --abort --idle 0s", "compact --unfinished-uploads"] {
+        node.kvadmin(line.split(' ')).fails_with_code(5, &["b/video", "add --yes to abort 1 upload"]);
+    }
+    assert_eq!(kvadmin(&node, "uploads --abort --yes", 0)[0]["upload"], listed[0]["upload"]);
     assert_eq!(kvadmin(&node, "uploads", 0), json!([]));
     assert_eq!(upload.receipts(1..=5).await.unwrap_err().cause(), Some(Cause::UploadEnded));
 }

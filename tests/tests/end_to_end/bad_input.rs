@@ -99,7 +99,7 @@ fn exit_code_of_kvadmin_tells_the_kind_of_error() {
     node.kvadmin(["--timeout", "0", "get", "k"]).fails_with_code(2, &["--timeout", "above 0"]);
     node.kvadmin(["get", r"bad\escape"]).fails_with_code(2, &[r"\xNN"]);
     node.kvadmin(["get", "absent"]).fails_with_code(4, &["no such key: absent"]);
-    node.kvadmin(["delete", "--prefix", "p/"]).fails_with_code(5, &["2 keys begin with 'p/'", "--yes"]);
+    node.kvadmin(["delete", "--prefix", "p/"]).fails_with_code(5, &["2 keys with the prefix 'p/'", "--yes"]);
     assert_eq!(node.kvadmin(["get", "p/1"]).expect_code(0), "v", "the refused command deleted a key");
     node.kvadmin(["delete", "--prefix", "p/", "--yes"]).expect_code(0);
     node.kvadmin(["get", "p/1"]).fails_with_code(4, &["no such key"]);

@@ -364,9 +364,16 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
     let old_home = &homes[replaced as usize - 1];
     assert!(node.kvadmin(["cold", "prune", "--yes"]).expect_code(0).contains("written recently"));
     node.kvadmin(["cold", "prune", "--unused-for=7", "--yes"]).expect_code(2);
-    node.kvadmin(["cold", "prune", "--unused-for=1ms"]).expect_code(5);
+    // The folder might as well be that of a stopped cluster.
+    node.kvadmin(["cold", "prune", "--unused-for=1ms", "--yes"]).expect_code(5);
+    let prune = |home: &Value, more: &[&str]| {
+        node.kvadmin([&["cold", "prune", home.as_str().unwrap()], more].concat())
+    };
+    prune(old_home, &["--yes"]).fails_with_code(1, &["written recently"]);
+    prune(old_home, &["--unused-for=1ms"]).expect_code(5);
+    prune(&homes[leader as usize - 1], &["--unused-for=1ms", "--yes"]).expect_code(4);
     assert!(place.objects(old_home) > 0);
-    node.kvadmin(["cold", "prune", "--unused-for=1ms", "--yes"]).expect_code(0);
+    prune(old_home, &["--unused-for=1ms", "--yes"]).expect_code(0);
     assert_eq!(place.objects(old_home), 0);
 
     let other = next_node(replaced);

@@ -143,7 +143,7 @@ async fn wall_clock_only_measures_the_time_for_which_a_machine_was_off() {
         .within(PATIENCE)
         .until(async || node.kvadmin(["cluster", "health"]), |health| health.prints("trust-clock"))
         .await;
-    node.kvadmin(["cluster", "trust-clock"]).expect_code(0);
+    node.kvadmin(["cluster", "trust-clock", "--yes"]).expect_code(0);
     assert_eq!(expires_at(&node).await, None);
     node.terminate().expect_code(0);
 }

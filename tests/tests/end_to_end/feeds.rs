@@ -70,7 +70,7 @@ fn failing_change_stops_the_feed_until_it_is_skipped() {
     let newer = fed.run(&["--keys"], "cat");
     assert_eq!(newer.line().unwrap(), "bad");
     older.wait().fails_with_code(1, &["another consumer"]);
-    fed.admin("feed remove search").expect_code(0);
+    fed.admin("feed remove search --yes").expect_code(0);
     fed.admin("feed remove search").fails_with_code(4, &["no feed search"]);
 }
 
@@ -125,7 +125,7 @@ fn lines_have_kinds_and_leave_out_old_versions() {
     run.terminate().expect_code(143);
 
     // The old value becomes current again.
-    fed.admin("feed skip search --all").expect_code(0);
+    fed.admin("feed skip search --all --yes").expect_code(0);
     fed.admin(&format!("delete shop/a --version {}", delete["version_id"].as_str().unwrap())).expect_code(0);
     assert_eq!(fed.run(&["--keys"], "cat").line().unwrap(), "a");
 }

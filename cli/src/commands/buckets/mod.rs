@@ -2,6 +2,7 @@
 
 mod prune;
 mod removal;
+mod versioning;
 mod view;
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,6 +20,7 @@ use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::progress::{ProgressLine, Style, Unit, message, warn};
+use crate::question::confirm;
 use crate::views::count;
 
 /// Runs the command.
@@ -152,6 +154,7 @@ async fn change(
     let name = &before.name;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let plan = BucketPlan::new(before, changes, now)?;
+    let mut losses = Vec::new();
     for kind in plan.previews() {
         let progress = ProgressLine::start(style, "preview", Unit::Entries, None);
         let mut sums = ExpirySums::default();
@@ -169,9 +172,11 @@ async fn change(
             ),
         };
         progress.note(&note);
-        if due > 0 && !is_confirmed {
-            return Err(Failure::new(Exit::Refused, format!("nothing was changed: add --yes to {effect}")));
-        }
+        losses.extend((due > 0).then_some(effect));
+    }
+    losses.extend(versioning::loss(client, before, plan.after(), style).await?);
+    if !losses.is_empty() && !is_confirmed {
+        confirm(&losses.join(", and ")).await?;
     }
     let warning = plan.commit(client).await.map_err(|error| match error {
         Error::Protocol { .. } => failure_of_new_call(error),

@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
+use crate::question::confirm;
 use crate::{groups, keys};
 
 /// Default time for which `group remove` waits for feeds.
@@ -36,9 +37,13 @@ pub async fn run(action: FeedAction, context: &mut Context) -> Result<Exit, Fail
         }
         FeedAction::List => return list(context).await,
         FeedAction::Run(args) => return run::run(&args, context).await,
-        FeedAction::Skip { name, all } => skip(&context.client()?, &name, all).await?,
-        FeedAction::Remove { name } => {
-            if !FeedCalls::new(&context.client()?).remove(&name).await.map_err(failure_of_change)? {
+        FeedAction::Skip { name, all, yes } => skip(&context.client()?, &name, all, yes).await?,
+        FeedAction::Remove { name, yes } => {
+            let client = context.client()?;
+            if !yes {
+                confirm_loss("remove", &find(&client, &name).await?).await?;
+            }
+            if !FeedCalls::new(&client).remove(&name).await.map_err(failure_of_change)? {
                 return Err(no_such_feed(&name));
             }
             (json!({ "removed": name }), format!("removed the feed {name}"))
@@ -92,9 +97,10 @@ async fn add(
     prefix: &[u8],
     user: Option<&str>,
 ) -> Result<(Value, String), Failure> {
+    keys::check_prefix(client, prefix).await?;
     let position = client.watch(Scan::prefix(prefix.to_vec()), None).store_position().await?;
     FeedCalls::new(client).add(name, prefix, user, &position).await.map_err(failure_of_change)?;
-    let text = format!("added the feed {name}{}", keys::wildcard_hint(prefix));
+    let text = format!("added the feed {name}");
     Ok((json!({ "added": name, "position": position.to_string() }), text))
 }
 
@@ -135,9 +141,13 @@ fn feed_json(feed: &ListedFeed) -> Value {
     })
 }
 
-async fn skip(client: &Client, name: &str, skips_all: bool) -> Result<(Value, String), Failure> {
+async fn skip(client: &Client, name: &str, skips_all: bool, yes: bool) -> Result<(Value, String), Failure> {
     let feed = find(client, name).await?;
     let state = feed.state.clone();
+    // No consumer can get the changes behind a gap.
+    if skips_all && !yes && state != FeedState::Gap {
+        confirm_loss("skip all of", &feed).await?;
+    }
     let backlog = FeedBacklog::new(client, feed);
     if skips_all {
         backlog.skip_all().await.map_err(failure_of_change)?;
@@ -154,6 +164,12 @@ async fn skip(client: &Client, name: &str, skips_all: bool) -> Result<(Value, St
     let json =
         json!({ "feed": name, "skipped": "one", "key": Base64(&change.key), "revision": change.revision });
     Ok((json, format!("skipped revision {} of '{}'", change.revision, keys::format(&change.key))))
+}
+
+async fn confirm_loss(verb: &str, feed: &ListedFeed) -> Result<(), Failure> {
+    let behind = short_time(feed.behind.as_secs());
+    message(&format!("the consumer is {behind} behind, and will never get the changes of that time"));
+    confirm(&format!("{verb} the feed {}", feed.name)).await
 }
 
 async fn find(client: &Client, name: &str) -> Result<ListedFeed, Failure> {

@@ -125,6 +125,9 @@ async fn change(
 
 /// Refuses a slip that nodes accept, because they cannot tell it from a repeated request.
 async fn refuse_without_effect(client: &Client, command: &RangeCommand) -> Result<(), Failure> {
+    if let RangeCommand::Allow(UnitRule { prefix, .. }) | RangeCommand::Pin(prefix, Some(_)) = command {
+        keys::check_prefix(client, prefix).await?;
+    }
     let missing = |what: &str, prefix: &[u8]| {
         let why = format!(
             "there is no {what} with the prefix '{}': see `kvadmin range list`",
@@ -207,7 +210,6 @@ async fn allow(
     let before = rules.0.iter().find(|rule| rule.prefix == prefix).map(|rule| rule.depth);
     let rule = UnitRule { prefix, depth: depth.or(before).unwrap_or_default(), is_enforced };
     let (json, mut text) = (lists::rule_json(&rule), lists::rule_text(&rule));
-    text.push_str(&keys::wildcard_hint(&rule.prefix));
     if !is_enforced {
         text.push_str("\n`kvadmin range list` counts the requests that it would refuse.");
         text.push_str("\nIf there are none, repeat this command with --enforce.");

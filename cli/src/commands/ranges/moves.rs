@@ -12,15 +12,15 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::groups::waiting::{MoveWait, holding_planner};
 use crate::groups::{self, answer_of, answers, last_moves, span_json, span_text};
-use crate::keys::Range;
+use crate::keys::{self, Range};
 
 /// Number of moves without a result after which a drain fails, if the planner repeats them faster than they are seen to end.
 const FUTILE_MOVES_MAX: u32 = 3;
 
 pub(super) async fn move_keys(args: MoveKeys, context: &mut Context) -> Result<Exit, Failure> {
     let (bytes, target) = (|key: Option<Key>| key.map(|key| key.0), args.to);
-    let range =
-        Range::prefix(&bytes(args.prefix).unwrap_or_default()).within(bytes(args.from), bytes(args.until));
+    let prefix = bytes(args.prefix).unwrap_or_default();
+    let range = Range::prefix(&prefix).within(bytes(args.from), bytes(args.until));
     let Some((from, to)) = range.bounds() else {
         return Err(Failure::new(
             Exit::Usage,
@@ -28,9 +28,11 @@ pub(super) async fn move_keys(args: MoveKeys, context: &mut Context) -> Result<E
         ));
     };
     let (span, client) = (KeySpan { from: from.into(), to: to.map(Into::into) }, context.client()?);
-    let is_there =
-        answer_of(&groups::status(&client).await?, target)?.is_some_and(|group| group.owned.covers(&span));
+    keys::check_prefix(&client, &prefix).await?;
+    let status = groups::status(&client).await?;
+    let is_there = answer_of(&status, target)?.is_some_and(|group| group.owned.covers(&span));
     if args.no_wait {
+        require_one_part(&status, &span, target)?;
         groups::change(&client, RangeCommand::Move(span.clone(), target)).await?;
     } else {
         holding_planner(&client, move_all(&client, &span, target, MoveWait::new(context))).await?;
@@ -42,6 +44,17 @@ pub(super) async fn move_keys(args: MoveKeys, context: &mut Context) -> Result<E
     };
     context.out.result(&json!({ "keys": span_json(&span), "group": target, "complete": complete }), &text)?;
     Ok(Exit::Ok)
+}
+
+/// Refuses keys that need several moves: the store begins only the first one, and this command the others.
+fn require_one_part(status: &StoreStatus, span: &KeySpan, target: GroupId) -> Result<(), Failure> {
+    let placement = status.map.placement();
+    match placement.iter().filter(|(own, owner)| *owner != target && own.overlap(span).is_some()).count() {
+        0 | 1 => Ok(()),
+        parts => Err(Failure::error(format!(
+            "nothing was moved: these keys are in {parts} ranges, which move one after the other; leave out --no-wait"
+        ))),
+    }
 }
 
 /// Moves one part after the other, and waits until the sources have deleted their copies.

@@ -75,7 +75,7 @@ const NODE: &[&str] = &[
     "cluster replace-node 2 3 h:3",
     "cluster transfer-leader 1 --dry-run",
     "cluster transfer-leader 1",
-    "cluster trust-clock",
+    "cluster trust-clock --yes",
     "cluster compare",
     "cluster rebuild-node 2",
     "scrub status",
@@ -144,7 +144,7 @@ const NODE: &[&str] = &[
     "feed run missing -- true",
     "feed skip search",
     "feed skip far --all",
-    "feed remove search",
+    "feed remove search --yes",
     "completions bash",
 ];
 

@@ -78,6 +78,13 @@ impl ValueStream {
     pub fn info(&self) -> KeyInfo {
         self.stored.clone().into()
     }
+
+    /// [`info`](Self::info) with the attributes as they are stored.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_info(&self) -> &ListedKey {
+        &self.stored
+    }
 }
 
 impl Stream for ValueStream {

@@ -65,7 +65,7 @@ const SCRIPT: &[&str] = &[
     "stats --all",
     "status",
     "cluster health",
-    "cluster trust-clock",
+    "cluster trust-clock --yes",
     "cluster transfer-leader 1 --dry-run",
     "user add ann --role read --prefix a",
     "user list",

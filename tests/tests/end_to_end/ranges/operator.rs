@@ -63,7 +63,7 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     let gap = FeedProgress { position: feed.position, age: std::time::Duration::ZERO, state: FeedState::Gap };
     calls.advance("search", feed.revision, gap).await.unwrap();
     assert_eq!(run(third, "cluster health").expect_code(0).matches("the feed search has stopped").count(), 1);
-    json(third, "feed skip search --all");
+    json(third, "feed skip search --all --yes");
     json(third, "group remove 2");
     groups.cluster(2).kill_all();
     assert_eq!(json(groups.node(1), "ls photos/ --count")["keys"], 4);
@@ -87,7 +87,7 @@ fn use_keys_of_all_groups(node: &Node, dir: &str) {
         json(node, &format!("import {dir}/tree --prefix photos/ --times"));
     }
     json(node, &format!("export {dir}/exported --prefix photos/"));
-    json(node, "compact --unfinished-uploads");
+    json(node, "compact --unfinished-uploads --yes");
     json(node, "range allow bench/ --enforce");
     assert_eq!(json(node, "bench --workload e --keys 50 --ops 50 --value-size 100 --clean")["errors"], 0);
 }

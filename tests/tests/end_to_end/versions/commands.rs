@@ -19,7 +19,9 @@ async fn one_option_sets_how_long_versions_stay() {
         shop.json("bucket set shop --keep-versions forever")["lifecycle"].as_array().unwrap().len(),
         1
     );
-    assert!(shop.run("bucket set shop --keep-versions off").stderr.contains("destroys the version null"));
+    assert!(
+        shop.run("bucket set shop --keep-versions off --yes").stderr.contains("destroys the version null")
+    );
     assert_eq!(shop.json("bucket show shop")["versioning"], "suspended");
     shop.json("bucket set shop --keep-versions forever --object-lock");
     shop.shows("bucket list", &["forever, object lock"]);
@@ -130,12 +132,31 @@ async fn value_that_a_repair_has_lost_returns_by_restore_or_undo() {
 async fn native_writes_leave_the_past_readable() {
     let shop = Shop::without_versions();
     shop.json("put shop/a first --ttl 1h");
-    shop.json("bucket set shop --keep-versions 1d");
+    shop.json("bucket set shop --keep-versions 1d --yes");
     let past = format!("shop--at-{}", finished_second().replace(':', ""));
     shop.json("delete shop/a");
     shop.shows("history shop/a", &["expires 20"]);
     shop.json(&format!("put {past}/stray x"));
     S3Client::new(&shop.node.listen).send(&format!("GET /{past}/a"), &[], "").await.ok();
+}
+
+/// Catches: a time to live or metadata that a command ignores without a word; advice that does not end the question.
+#[test]
+fn times_to_live_and_metadata_are_not_passed_over() {
+    let shop = Shop::without_versions();
+    shop.json("put shop/a.txt first --ttl 1h --content-type text/plain");
+    shop.json("put shop/b.txt second --content-type image/png");
+    let both = json!({ "metadata": 1, "times_to_live": 1 });
+    assert_eq!(shop.json("export {dir}/out --prefix shop/")["not_kept"], both);
+
+    let keep = "bucket set shop --keep-versions forever";
+    shop.run(keep).fails_with_code(5, &["1 value", "shop/a.txt", "touch KEY --no-ttl"]);
+    shop.json("touch shop/a.txt --no-ttl");
+    shop.json(keep);
+
+    let import = "import {dir}/out --prefix shop/";
+    assert!(shop.run(import).stderr.contains("replaced the metadata of 1 key, such as shop/b.txt"));
+    assert_eq!(shop.json(import)["not_kept"]["metadata"], 0);
 }
 
 /// Catches: a record that is sought under its hidden key; a report that only has the bytes of that key.
@@ -187,7 +208,7 @@ async fn http_restores_a_version_only_while_the_current_one_is_kept() {
     for line in [
         "bucket set shop --keep-versions 1d",
         "put shop/a old",
-        "bucket set shop --keep-versions off",
+        "bucket set shop --keep-versions off --yes",
         "put shop/a new",
     ] {
         shop.json(line);

@@ -44,7 +44,7 @@ async fn age_counts_from_the_replacement() {
     for line in [
         "bucket set shop --keep-versions forever",
         "put shop/busy old",
-        "bucket set shop --keep-versions off",
+        "bucket set shop --keep-versions off --yes",
         "put shop/busy 1",
     ] {
         shop.json(line);

@@ -26,7 +26,7 @@ async fn commands_name_each_gap_until_it_is_closed() {
     assert_eq!(warnings(&shop, "bucket set shop --keep-versions 30d"), "");
     let check = "user set app --objects-only";
     assert_eq!(warnings(&shop, check), "");
-    shop.json("bucket set shop --keep-versions off");
+    shop.json("bucket set shop --keep-versions off --yes");
     assert!(warnings(&shop, check).contains("suspended"));
 
     assert!(warnings(&shop, "bucket set shop --keep-versions 30d --object-lock").contains("--retention-max"));

@@ -74,7 +74,7 @@ fn undo_asks_and_keeps_what_clients_write_meanwhile() {
         shop.run("get shop/a").expect_code(code_of_get);
         shop.shows("get shop/b", &["meanwhile"]);
     }
-    shop.json("bucket set shop --keep-versions off");
+    shop.json("bucket set shop --keep-versions off --yes");
     shop.run("undo shop --to 2020-01-01").fails_with_code(1, &["suspended"]);
 }
 

@@ -83,7 +83,7 @@ impl Site {
             self.must(&format!("bucket set {bucket} --keep-versions {keeping} --yes"));
         }
         if versioning == Versioning::Suspended {
-            self.must(&format!("bucket set {bucket} --keep-versions off"));
+            self.must(&format!("bucket set {bucket} --keep-versions off --yes"));
         }
     }
 

@@ -101,7 +101,7 @@ pub fn check_feed(site: &mut Site) -> Option<()> {
             listed.contains("\"gap\""),
             "the feed fails with {error}, and the list is {listed}"
         );
-        site.must(&format!("feed skip {} --all", feed.name));
+        site.must(&format!("feed skip {} --all --yes", feed.name));
         feed = ModelledFeed::new(site, feed.name, feed.prefix);
     }
     site.model.feed = Some(feed);
@@ -111,7 +111,7 @@ pub fn check_feed(site: &mut Site) -> Option<()> {
 pub fn remove(world: &mut World, _: &mut Step) -> Option<()> {
     let site = &mut world.site;
     let name = site.model.feed.take()?.name;
-    site.must(&format!("feed remove {name}"));
+    site.must(&format!("feed remove {name} --yes"));
     let listed = site.must("feed list").to_string();
     ensure!(Rule::Feeds, !listed.contains(&name), "a removed feed is in {listed}");
     site.check_prediction();
