@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use kv_tests::{Launch, Node, files};
+use kv_tests::{Launch, Node, ProcessResult, files};
 use tempfile::TempDir;
 
 pub const SEGMENT_BYTES: u64 = 64 << 10;
@@ -25,8 +25,8 @@ const SETTINGS: [(&str, &str); 10] = [
     ("engine.full_disk_reserve_bytes", "0"),
 ];
 
-/// Settings with which each complete file moves to a value disk at once.
-const DISK_SETTINGS: [(&str, &str); 2] = [("cold.disk_percent", "0"), ("cold.value_bytes_min", "0")];
+/// Settings with which each complete file moves to a value disk or to the object storage at once.
+const COLD_SETTINGS: [(&str, &str); 2] = [("cold.disk_percent", "0"), ("cold.value_bytes_min", "0")];
 
 /// Returns true if the nodes of a seed have value disks. Such seeds have each shape in turn.
 pub fn has_disks(seed: u64) -> bool {
@@ -57,6 +57,8 @@ pub struct Machine {
     pub dir: PathBuf,
     /// The setting `value_dirs` of its next start.
     pub disks: Vec<PathBuf>,
+    /// The setting `cold.url` of its next start.
+    pub cold_url: Option<PathBuf>,
     /// The flag by which it finds its group.
     flag: Option<String>,
     node: Option<Node>,
@@ -65,16 +67,23 @@ pub struct Machine {
 impl Machine {
     /// Returns the only member of a new cluster. Does not start it.
     pub fn alone(id: u64, dir: PathBuf, disks: Vec<PathBuf>) -> Self {
-        Self { id, address: new_address(), dir, disks, flag: None, node: None }
+        Self { id, address: new_address(), dir, disks, cold_url: None, flag: None, node: None }
     }
 
     /// Returns a new member for a running group. Does not start it.
     pub fn joining(group: &[Self], dir: PathBuf, disks: Vec<PathBuf>) -> Self {
         let id = group.iter().map(|member| member.id).max().unwrap() + 1;
-        Self { flag: Some(format!("--join={}", addresses(group).join(","))), ..Self::alone(id, dir, disks) }
+        let flag = Some(format!("--join={}", addresses(group).join(",")));
+        Self { flag, cold_url: group[0].cold_url.clone(), ..Self::alone(id, dir, disks) }
     }
 
-    fn start(&mut self) {
+    /// Returns true if its complete files leave the data directory.
+    pub fn moves_files(&self) -> bool {
+        !self.disks.is_empty() || self.cold_url.is_some()
+    }
+
+    /// Starts the node. The error is that of a node which exits before it is ready.
+    pub fn start(&mut self) -> Result<(), ProcessResult> {
         let mut launch = Launch::new(&self.dir)
             .listen(&self.address)
             .arg(format!("--node-id={}", self.id))
@@ -88,14 +97,25 @@ impl Machine {
         if !self.disks.is_empty() {
             let paths = Vec::from_iter(self.disks.iter().map(|disk| disk.to_str().unwrap()));
             launch = launch.setting("value_dirs", paths.join(","));
-            for (name, value) in DISK_SETTINGS {
+        }
+        if let Some(url) = &self.cold_url {
+            launch = launch.setting("cold.url", url.display()).setting("cold.age_ms", 0);
+        }
+        if self.moves_files() {
+            for (name, value) in COLD_SETTINGS {
                 launch = launch.setting(name, value);
             }
         }
         if let Some(flag) = &self.flag {
             launch = launch.arg(flag);
         }
-        self.node = Some(launch.start());
+        self.node = Some(launch.try_start()?);
+        Ok(())
+    }
+
+    /// Returns the log of the running node.
+    pub fn log(&self) -> String {
+        self.node.as_ref().map(|node| node.process.stderr()).unwrap_or_default()
     }
 
     /// Kills the node if it runs.
@@ -117,13 +137,21 @@ pub struct Machines {
     pub groups: Vec<Vec<Machine>>,
     /// True if each node gets value disks.
     pub have_disks: bool,
+    /// The object storage of new groups.
+    pub cold_url: Option<PathBuf>,
     dir: TempDir,
     paths: u32,
 }
 
 impl Machines {
     pub fn new() -> Self {
-        Self { groups: Vec::new(), have_disks: false, dir: tempfile::tempdir().unwrap(), paths: 0 }
+        Self {
+            groups: Vec::new(),
+            have_disks: false,
+            cold_url: None,
+            dir: tempfile::tempdir().unwrap(),
+            paths: 0,
+        }
     }
 
     /// Adds the members of an empty cluster. Does not start them.
@@ -134,6 +162,7 @@ impl Machines {
         for member in group.iter_mut().filter(|_| nodes > 1) {
             member.flag = Some(format!("--initial-cluster={}", list.join(",")));
         }
+        group.iter_mut().for_each(|member| member.cold_url.clone_from(&self.cold_url));
         self.groups.push(group);
     }
 
@@ -171,7 +200,7 @@ impl Machines {
     pub fn start_all(&mut self) {
         std::thread::scope(|scope| {
             for machine in self.groups.iter_mut().flatten().filter(|machine| machine.node.is_none()) {
-                scope.spawn(|| machine.start());
+                scope.spawn(|| machine.start().unwrap());
             }
         });
     }
@@ -184,7 +213,7 @@ impl Machines {
     pub fn last_warnings(&self) -> String {
         let mut text = String::new();
         for machine in self.all() {
-            let log = machine.node.as_ref().map(|node| node.process.stderr()).unwrap_or_default();
+            let log = machine.log();
             let lines =
                 Vec::from_iter(log.lines().filter(|line| line.contains("WARN") || line.contains("ERROR")));
             for line in &lines[lines.len().saturating_sub(5)..] {

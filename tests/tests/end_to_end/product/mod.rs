@@ -9,6 +9,7 @@
 
 mod content;
 mod doors;
+mod losses;
 mod machines;
 mod rules;
 mod script;
@@ -21,7 +22,7 @@ mod writer;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Mutex;
 use std::thread;
 use std::time::Instant;
 
@@ -76,17 +77,7 @@ fn run_all(seeds: Range<u64>) {
         assert!(sums.remove(*name).is_some(), "{WITHOUT} names {name}, which is none of {:?}", sums.keys());
     }
 
-    let next = AtomicU64::new(seeds.start);
-    let work = || {
-        let taken = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        Vec::from_iter(taken.take_while(|seed| *seed < seeds.end).map(|seed| run(seed, &left_out)))
-    };
-    // A script waits for about half of its time.
-    let threads = 2 * thread::available_parallelism().map_or(1, usize::from);
-    let mut results: Vec<SeedResult> = thread::scope(|scope| {
-        let workers = Vec::from_iter((0..threads).map(|_| scope.spawn(work)));
-        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
-    });
+    let mut results = in_parallel(seeds.clone(), |seed| run(seed, &left_out));
     results.sort_by_key(|result| result.seed);
 
     for (name, count) in results.iter().flat_map(|result| &result.tally) {
@@ -100,6 +91,26 @@ fn run_all(seeds: Range<u64>) {
     assert!(seeds.end - seeds.start < MANY_SEEDS || sums.is_empty(), "never ran: {:?}", sums.keys());
 }
 
+/// Runs several jobs at a time. Returns their results in any order.
+fn in_parallel<J, R: Send>(jobs: impl Iterator<Item = J> + Send, run: impl Fn(J) -> R + Sync) -> Vec<R> {
+    let jobs = Mutex::new(jobs);
+    let work = || Vec::from_iter(std::iter::from_fn(|| jobs.lock().unwrap().next()).map(&run));
+    // A job waits for about half of its time.
+    let threads = 2 * thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| {
+        let workers = Vec::from_iter((0..threads).map(|_| scope.spawn(work)));
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+    })
+}
+
+/// Returns the message of the panic, if there is one.
+fn failure_of(job: impl FnOnce()) -> Option<String> {
+    catch_unwind(AssertUnwindSafe(job)).err().map(|panic| match panic.downcast::<String>() {
+        Ok(text) => *text,
+        Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or_default().to_owned(),
+    })
+}
+
 /// Runs the script of one seed, and prints its result.
 fn run(seed: u64, left_out: &[&str]) -> SeedResult {
     let begun = Instant::now();
@@ -110,11 +121,7 @@ fn run(seed: u64, left_out: &[&str]) -> SeedResult {
     let mut world = World::new(journal.clone());
     world.site.machines.have_disks = has_disks(seed);
     let steps = script(seed, shape, left_out);
-    let ended = catch_unwind(AssertUnwindSafe(|| play(&mut world, shape, steps, &mut tally)));
-    let failure = ended.err().map(|panic| match panic.downcast::<String>() {
-        Ok(text) => *text,
-        Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or_default().to_owned(),
-    });
+    let failure = failure_of(|| play(&mut world, shape, steps, &mut tally));
     match &failure {
         None => println!("seed {seed} ({shape:?}) has passed in {:.1?}", begun.elapsed()),
         Some(failure) => println!(

@@ -156,9 +156,9 @@ pub fn fullest_disk(machine: &Machine) -> usize {
     (0..machine.disks.len()).max_by_key(|position| files_on(&machine.disks[*position])).unwrap()
 }
 
-/// Waits until all complete files of a node are on its disks, if it has some. So a step finds values where they stay.
+/// Waits until all complete files of a node have moved, if its files move. So a step finds values where they stay.
 pub fn wait_for_moves(site: &Site, machine: &Machine) {
-    if machine.disks.is_empty() {
+    if !machine.moves_files() {
         return;
     }
     let admin = site.admin_of(machine);
