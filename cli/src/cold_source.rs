@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::cold::DiskSet;
-use kv_lsm::offline::{Problem, StoppedDisks};
+use kv_lsm::offline::{KnownDisks, Problem, StoppedDisks};
 use kv_vfs::{Objects, RealVfs};
 
 use crate::args::{ColdUrl, CopiedValues};
 use crate::cold_storage;
 use crate::exit::{Exit, Failure};
-use crate::offline::{environment, failure};
+use crate::offline::{directory_number, environment, failure};
 use crate::progress::message;
 use crate::value_disks::normalized;
 use crate::views::count;
@@ -28,7 +28,7 @@ pub enum ColdSource {
     Unknown,
     /// The object storage that the user has named.
     Storage(Arc<dyn Objects>),
-    /// The value disks that the directory records.
+    /// The value disks that the directory records, or the user has named.
     Disks(Arc<StoppedDisks>),
 }
 
@@ -38,7 +38,7 @@ impl ColdSource {
     /// # Errors
     /// The object storage cannot be opened, or the directory cannot be read.
     pub fn of(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
-        let source = Self::on_demand(dir, cold)?;
+        let source = Self::on_demand(dir, cold, &[])?;
         source.ask_disks()?;
         Ok(source)
     }
@@ -47,12 +47,12 @@ impl ColdSource {
     ///
     /// # Errors
     /// The object storage cannot be opened.
-    pub fn on_demand(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
+    pub fn on_demand(dir: &Path, cold: &ColdUrl, named_disks: &[PathBuf]) -> Result<Self, Failure> {
         if let Some(objects) = cold_storage::open(cold)? {
             return Ok(Self::Storage(objects));
         }
-        let disks = recorded_disks(dir).map(|paths| StoppedDisks::on_demand(&environment().vfs, dir, paths));
-        Ok(disks.map_or(Self::Unknown, Self::Disks))
+        let disks = value_disks(dir, normalized(named_disks)?);
+        Ok(disks.map_or(Self::Unknown, |(paths, known)| Self::on_disks(dir, paths, known)))
     }
 
     /// Finds out which value disks are present. Says so if that takes long.
@@ -79,48 +79,55 @@ impl ColdSource {
     /// user can name disks that were mounted elsewhere.
     ///
     /// # Errors
-    /// Those of [`Self::of`]; a disk is absent, and the user has not given it up.
-    pub fn for_repair(dir: &Path, values: &CopiedValues) -> Result<Self, Failure> {
+    /// Those of [`Self::of`]. A disk is absent or may be unknown, and the user has not given its values up.
+    pub fn for_repair(dir: &Path, values: &CopiedValues, accepts_loss: bool) -> Result<Self, Failure> {
         if let Some(objects) = cold_storage::open(&values.cold)? {
             return Ok(Self::Storage(objects));
         }
         let given_up = normalized(&values.without_disks)?;
-        let new_disks = normalized(&values.value_dirs)?;
-        let recorded = recorded_disks(dir);
-        let has_record = recorded.is_some();
-        let mut paths = recorded.unwrap_or_default();
-        let named = StoppedDisks::open(&environment().vfs, dir, new_disks.clone()).map_err(failure)?;
-        // Without a record, any of these disks may be one that is not mounted.
-        let needs_all = !has_record && !named.absent_files().is_empty();
-        let further = new_disks.iter().filter(|path| needs_all || !named.absent().contains(path));
-        let further = Vec::from_iter(further.filter(|path| !paths.contains(path)).cloned());
-        paths.extend(further);
-
-        let all =
-            if has_record || !paths.is_empty() { Self::on_disks(dir, paths.clone())? } else { Self::Unknown };
-        let absent = all.disks().map(StoppedDisks::absent).unwrap_or_default();
-        if let Some(path) = given_up.iter().find(|path| !absent.contains(path)) {
+        let mut with_home = normalized(&values.value_dirs)?;
+        let named = StoppedDisks::open(&environment().vfs, dir, with_home.clone()).map_err(failure)?;
+        with_home.retain(|path| !named.absent().contains(path));
+        let found = value_disks(dir, with_home);
+        if found.is_none() && given_up.is_empty() && !accepts_loss {
+            return Ok(Self::Unknown);
+        }
+        let (mut paths, known) = found.unwrap_or((Vec::new(), KnownDisks::Some));
+        let disks = StoppedDisks::on_demand(&environment().vfs, dir, paths.clone(), known);
+        Self::Disks(disks.clone()).ask_disks()?;
+        let absent = disks.absent();
+        let is_absent = |path: &PathBuf| {
+            absent.contains(path) || known == KnownDisks::Some && named.absent().contains(path)
+        };
+        if let Some(path) = given_up.iter().find(|path| !is_absent(path)) {
             let why = format!("{} is no absent value disk of {}", path.display(), dir.display());
             return Err(Failure::new(Exit::Usage, why).of("--without-disk"));
         }
-        if let Some(path) = absent.iter().find(|path| !given_up.contains(path)) {
+        if known == KnownDisks::All
+            && let Some(path) = absent.iter().find(|path| !given_up.contains(path))
+        {
             let path = path.display();
             return Err(Failure::error(format!(
                 "the value disk {path} is absent: mount it. If it is lost, add --without-disk {path}, which loses the values \
                  that only this disk has"
             )));
         }
-        if given_up.is_empty() {
-            return Ok(all);
+        if known == KnownDisks::Some && !accepts_loss && !disks.absent_files().is_empty() {
+            return Err(Failure::error(format!(
+                "no known value disk has {}: {}. If no disk has them, add --accept-loss, which loses their values",
+                count(disks.absent_files().len() as u64, "cold file"),
+                disks.absence().unwrap_or_default()
+            )));
         }
-        paths.retain(|path| !given_up.contains(path));
-        Self::on_disks(dir, paths)
-    }
-
-    fn on_disks(dir: &Path, paths: Vec<PathBuf>) -> Result<Self, Failure> {
-        let source = Self::Disks(StoppedDisks::on_demand(&environment().vfs, dir, paths));
+        // From here on, an object that these disks lack is lost.
+        paths.retain(|path| !absent.contains(path));
+        let source = Self::on_disks(dir, paths, KnownDisks::All);
         source.ask_disks()?;
         Ok(source)
+    }
+
+    fn on_disks(dir: &Path, paths: Vec<PathBuf>, known: KnownDisks) -> Self {
+        Self::Disks(StoppedDisks::on_demand(&environment().vfs, dir, paths, known))
     }
 
     /// Returns the objects, if their location is known.
@@ -137,7 +144,7 @@ impl ColdSource {
         if let Self::Disks(disks) = self { Some(disks) } else { None }
     }
 
-    /// Returns the cold files that no present disk has, while a disk is absent.
+    /// Returns the cold files that no present disk has, while a disk is absent or may be unknown.
     pub fn absent_files(&self) -> &BTreeSet<u64> {
         static NONE: BTreeSet<u64> = BTreeSet::new();
         self.disks().map_or(&NONE, StoppedDisks::absent_files)
@@ -156,7 +163,7 @@ impl ColdSource {
             message(&format!("note: {absence}"));
             return Exit::Ok;
         }
-        message(&format!("skipped {}, which is no damage: {absence}", count(skipped_files, "cold file")));
+        message(&format!("could not read {}: {absence}", count(skipped_files, "cold file")));
         Exit::Error
     }
 
@@ -173,16 +180,17 @@ impl ColdSource {
     }
 }
 
-/// Returns the value disks of a directory, which may all be given up. `None`: it has no list of them, or, with a note, a damaged one.
-fn recorded_disks(dir: &Path) -> Option<Vec<PathBuf>> {
+/// Returns the value disks that a directory records, which may all be given up, and the `named` ones. Returns `None` if nothing
+/// shows that it has value disks.
+fn value_disks(dir: &Path, named: Vec<PathBuf>) -> Option<(Vec<PathBuf>, KnownDisks)> {
     // The command itself reports a directory that it cannot enter.
     if !crate::local::is_file(&dir.join(kv_manifest::names::DISKS)) {
-        return None;
+        return (!named.is_empty()).then_some((named, KnownDisks::Some));
     }
-    let note = |error: &kv_lsm::StoreError| {
-        message(&format!(
-            "note: the value disks are unknown, but `repair` reads those of --value-dir: {error}"
-        ));
-    };
-    DiskSet::recorded_paths(&RealVfs, dir).inspect_err(note).ok()
+    let recorded = DiskSet::recorded_paths(&RealVfs, dir)
+        .inspect_err(|error| message(&format!("note: the value disks are unknown: {error}")));
+    // A node updates only the list in its own directory.
+    let is_current = recorded.is_ok() && matches!(directory_number(dir), Ok(Some(_)));
+    let paths = BTreeSet::from_iter(recorded.unwrap_or_default().into_iter().chain(named));
+    Some((Vec::from_iter(paths), if is_current { KnownDisks::All } else { KnownDisks::Some }))
 }

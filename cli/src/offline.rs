@@ -8,11 +8,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use kv_api::members::Membership;
 use kv_lsm::offline::{ReplayedDirectory, change_set_after, missing_change_sets, segment_input};
 use kv_lsm::table::TableError;
 use kv_lsm::{Environment, StoreError};
 use kv_manifest::names::{self, FileName};
-use kv_manifest::{ManifestDump, ManifestState, SalvagedManifest, SegmentMeta};
+use kv_manifest::{DirectoryIdentity, ManifestDump, ManifestState, SalvagedManifest, SegmentMeta};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, RealVfs, SystemClock, ThreadExecutor, Vfs, resolved,
 };
@@ -29,6 +30,9 @@ const DEFAULT_DIRECTORY: &str = "kvnode-data";
 
 /// Number of times that a read begins again, because a running node has dropped files.
 const REREADS_MAX: usize = 3;
+
+/// Message for a directory that lacks the result of a transfer.
+pub const UNFINISHED_TRANSFER: &str = "any key may be missing or outdated: a transfer from another node is unfinished; read the directory of another node";
 
 /// A data directory, and the contents of its manifest.
 pub struct OfflineDirectory {
@@ -170,14 +174,15 @@ impl OfflineDirectory {
         ReplayedDirectory::open(&self.vfs, &self.path, self.state())
     }
 
-    /// Does the same as [`Self::replay`], but only warns of lost entries. Also returns the exit code for a command that
-    /// otherwise succeeds.
+    /// Does the same as [`Self::replay`], but includes the last writes of a single node, and only warns of lost entries. Also
+    /// returns the exit code for a command that otherwise succeeds.
     ///
     /// # Errors
     /// A failed read; a running node has dropped files meanwhile.
     pub fn replay_up_to_damage(&self) -> Result<(ReplayedDirectory<'_>, Exit), Failure> {
-        let replayed =
+        let mut replayed =
             ReplayedDirectory::open_up_to_damage(&self.vfs, &self.path, self.state()).map_err(failure)?;
+        replayed.apply_rest(sole_voter_of).map_err(failure)?;
         let Some(lost) = replayed.lost_entries() else { return Ok((replayed, Exit::Ok)) };
         let lost = self.unless_outdated(Failure::new(Exit::Corruption, lost));
         if lost.exit != Exit::Corruption {
@@ -267,6 +272,35 @@ pub fn lost_end(dir: &Path, state: &ManifestState) -> Option<String> {
     (!has_grown).then(|| missing_change_sets(state.number, durable))
 }
 
+/// Returns the number by which a cluster recognises the data directory; `None` for a copy that no cluster has
+/// accepted yet.
+///
+/// # Errors
+/// The file `PLACE` cannot be read.
+pub fn directory_number(dir: &Path) -> Result<Option<u64>, Failure> {
+    let path = dir.join(names::DIRECTORY_IDENTITY);
+    let Some(identity) = DirectoryIdentity::read(&RealVfs, &path)? else { return Ok(None) };
+    // A copy made with `cp` has no `copy_of` yet. But PLACE records the inode and the creation time of its own
+    // file, and the copy of PLACE has others.
+    let is_original = identity.copy_of.is_none() && identity.is_of(RealVfs.identity(&path)?);
+    Ok(is_original.then_some(identity.number))
+}
+
+/// Returns the only voter of an encoded membership; `None` if it has several, or is invalid.
+pub fn sole_voter_of(members: &[u8]) -> Option<u64> {
+    let voters = BTreeSet::from_iter(Membership::decode(members).ok()?.voters.into_iter().flatten());
+    voters.first().copied().filter(|_| voters.len() == 1)
+}
+
+/// Returns the message for a key whose last write the log of a cluster's member does not record as committed.
+pub fn uncommitted_write(key: &[u8]) -> String {
+    format!(
+        "{} may be missing or outdated: its last write is left out, because only the cluster knows whether it is committed. \
+         Ask the cluster; if that is lost, read the result of `kvadmin repair DIR --into NEWDIR --whole-log`",
+        crate::keys::format(key)
+    )
+}
+
 /// Returns the environment for operations that create a data directory.
 pub fn environment() -> Environment {
     Environment {
@@ -283,7 +317,7 @@ pub fn failure(error: impl Into<StoreError>) -> Failure {
         _ if error.is_damage() => Failure::new(Exit::Corruption, error.to_string()),
         _ if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {
             Failure::error(format!(
-                "{error}; check the URL of the cold files (offline: --cold URL), and the credentials in the environment"
+                "{error}; check the URL of the cold files (offline: --cold URL, or --value-dir PATH for each value disk), and the credentials in the environment"
             ))
         }
         StoreError::Table(TableError::Foreign { .. }) => Failure::new(Exit::Corruption, error.to_string()),

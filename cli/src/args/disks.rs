@@ -1,6 +1,8 @@
 //! Arguments of commands on value disks.
 
-use clap::Subcommand;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
 
 use super::cluster::Nodes;
 
@@ -26,4 +28,21 @@ pub enum DiskAction {
         #[arg(long)]
         lose_data: bool,
     },
+}
+
+/// Value disks that an offline command reads beside those that the data directory records.
+#[derive(Clone, Debug, Default, Args)]
+pub struct NamedDisks {
+    /// Also read cold files from this value disk; repeat it for each disk. A checkpoint needs it for the disks that its node has
+    /// got later.
+    #[arg(long = "value-dir", value_name = "PATH", conflicts_with = "url")]
+    pub value_dirs: Vec<PathBuf>,
+}
+
+/// Consent to a repair without the cold files that unknown value disks may have.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct AcceptedLoss {
+    /// Go on although a checkpoint or a copy has cold files that are on no known value disk, and lose their values.
+    #[arg(long = "accept-loss", conflicts_with = "url")]
+    pub is_accepted: bool,
 }

@@ -8,6 +8,7 @@ use kv_objects::StorageUrl;
 
 use super::cluster::Nodes;
 use super::cold::{ColdUrl, CopiedValues};
+use super::disks::{AcceptedLoss, NamedDisks};
 use super::keys::{Key, key};
 use crate::file_set::kind_of;
 
@@ -333,6 +334,9 @@ pub struct Find {
     /// Object storage.
     #[command(flatten)]
     pub cold: ColdUrl,
+    /// Value disks.
+    #[command(flatten)]
+    pub disks: NamedDisks,
 }
 
 /// Options of `check`.
@@ -347,6 +351,9 @@ pub struct Check {
     /// Object storage.
     #[command(flatten)]
     pub cold: ColdUrl,
+    /// Value disks.
+    #[command(flatten)]
+    pub disks: NamedDisks,
 }
 
 /// Options of `repair`.
@@ -361,13 +368,16 @@ pub struct Repair {
     /// Number of the node for the new directory. [default: the number in the damaged directory, if known]
     #[arg(long, value_name = "N")]
     pub node_id: Option<u64>,
-    /// Include log entries that are not known to be committed. Correct for a single node, because no other
-    /// node can have replaced them. [default: for embedded stores only]
+    /// Include log entries that are not known to be committed. In a cluster, a new leader may have replaced them.
+    /// [default: for a single node, and for an embedded store]
     #[arg(long)]
     pub whole_log: bool,
     /// Object storage and value disks.
     #[command(flatten)]
     pub values: CopiedValues,
+    /// Consent to a loss.
+    #[command(flatten)]
+    pub loss: AcceptedLoss,
 }
 
 /// Steps after a majority of the nodes is permanently lost.
@@ -398,6 +408,9 @@ pub enum Recover {
         /// Object storage and value disks.
         #[command(flatten)]
         values: CopiedValues,
+        /// Consent to a loss.
+        #[command(flatten)]
+        loss: AcceptedLoss,
     },
 }
 

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use kv_api::members::{Directory, Membership};
 use kv_lsm::offline::{self, segment_input};
-use kv_manifest::{DirectoryIdentity, names};
-use kv_vfs::{RealVfs, Vfs as _};
+use kv_vfs::RealVfs;
 use kv_vlog::{Payload, Position, Record, walk_segment};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +16,7 @@ use crate::context::Context;
 use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
 use crate::local::read_up_to;
-use crate::offline::{OfflineDirectory, failure, lock_to_read};
+use crate::offline::{OfflineDirectory, directory_number, failure, lock_to_read};
 use crate::output::{Align, TextTable};
 
 /// Maximum size of a file written by `recover collect`.
@@ -75,7 +74,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
             check(&surveys)?;
             plan(surveys, context)
         }
-        Recover::Apply { at, into, node_id, values } => {
+        Recover::Apply { at, into, node_id, values, loss } => {
             let (directory, into) = (at.path().to_owned(), into.clone());
             let recorded_id =
                 || OfflineDirectory::open(&directory).ok().map(|found| found.state().identity.node_id);
@@ -95,6 +94,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
                 node_id,
                 whole_log: true,
                 values: values.clone(),
+                loss: *loss,
             };
             repair::create_repaired(&options, message_if_complete, context)
         }
@@ -139,7 +139,8 @@ impl LogEnd {
 /// Summarises a data directory. Reads its log from the newest segment backwards, until the members are known.
 fn survey(dir: &Path) -> Result<Survey, Failure> {
     let _lock = lock_to_read(&RealVfs, dir, "kvadmin recover")?;
-    let directory = OfflineDirectory::open(dir)?;
+    // A manifest without its end would make the newest directory seem outdated.
+    let directory = OfflineDirectory::open_whole(dir)?;
     let state = directory.state();
     let flushed = state.flushed.map(|at| Position { term: at.term, index: at.index });
     let (mut last_entry, mut members) = (None, None);
@@ -203,17 +204,6 @@ fn survey(dir: &Path) -> Result<Survey, Failure> {
         directory: directory_number(dir)?,
         recorded: recorded.collect(),
     })
-}
-
-/// Returns the number by which a cluster recognises the data directory; `None` for a copy that no cluster has
-/// accepted yet.
-fn directory_number(dir: &Path) -> Result<Option<u64>, Failure> {
-    let path = dir.join(names::DIRECTORY_IDENTITY);
-    let Some(identity) = DirectoryIdentity::read(&RealVfs, &path)? else { return Ok(None) };
-    // A copy made with `cp` has no `copy_of` yet. But PLACE records the inode and the creation time of its own
-    // file, and the copy of PLACE has others.
-    let is_original = identity.copy_of.is_none() && identity.is_of(RealVfs.identity(&path)?);
-    Ok(is_original.then_some(identity.number))
 }
 
 fn read(file: &Path) -> Result<Vec<Survey>, Failure> {

@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
 use crate::local::UnfinishedDirectory;
-use crate::offline::{environment, failure, lock_to_read, new_directory, require_outside_of};
+use crate::offline::{environment, failure, lock_to_read, new_directory, require_outside_of, sole_voter_of};
 use crate::output::Base64;
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::stored::kept::{hidden_key_json, key_text};
@@ -46,7 +46,7 @@ pub fn create_repaired(
     let into = new_directory(&args.into)?;
     let dir = args.at.path();
     let _lock = lock_to_read(&RealVfs, dir, "kvadmin repair")?;
-    let source = ColdSource::for_repair(dir, &args.values)?;
+    let source = ColdSource::for_repair(dir, &args.values, args.loss.is_accepted)?;
     let old_homes = StoppedDisks::homes(&RealVfs, dir).map_err(failure)?;
     let mut report = match ValueDirs::check(&args.values.value_dirs, &into, &old_homes)? {
         Some(disks) => repair_to_disks(args, &source, &into, &disks, context)?,
@@ -99,13 +99,14 @@ fn copy_intact(
 ) -> Result<RepairReport, Failure> {
     let options = RepairOptions {
         node_id: args.node_id,
-        // `None`: only an embedded store is restored with its whole log.
+        // `None`: the whole log counts only if no other node votes.
         whole_log: args.whole_log.then_some(true),
         store: kv_lsm::Options { cold, closes_after_loss: true, ..RepairOptions::default().store },
     };
     let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
     let advance = |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
-    repair_from(&environment(), args.at.path(), source.objects(), into, options, &advance).map_err(failure)
+    repair_from(&environment(), args.at.path(), source.objects(), into, options, sole_voter_of, &advance)
+        .map_err(failure)
 }
 
 /// Creates the directory `into` with a new home on the disks. It gets its name only when it also records them.

@@ -2,6 +2,7 @@
 
 use kv_api::admin::{TablesReport, VerifyReport};
 use kv_api::overview::short_size;
+use kv_client::Admin;
 use serde::Serialize;
 
 use super::cold::status_of;
@@ -42,8 +43,17 @@ pub async fn segments(cold: bool, context: &mut Context) -> Result<VerifyReport,
             .map_err(failure_of_new_call);
     }
     let report = context.long_request(async |admin| admin.verify().await).await??;
-    note_skipped(status_of(&node, false).await?.files);
+    note_skipped(files_in_object_storage(&node).await?);
     Ok(report)
+}
+
+/// Returns the number of the cold files that a node reads only on request. Those on value disks are not among them.
+///
+/// # Errors
+/// The node does not answer.
+pub async fn files_in_object_storage(node: &Admin) -> Result<u64, Failure> {
+    let status = status_of(node, false).await?;
+    Ok(if status.url.is_some() { status.files } else { 0 })
 }
 
 /// Tells the user that a verification has not read this many cold files.

@@ -144,9 +144,9 @@ impl StoppedKeys {
         match error {
             StoreError::Invalid(why) => KvError::Invalid(why),
             StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest },
-            _ if error.object_error().is_some() && !self.has_objects => {
-                KvError::Failed("the value is in a cold file: add --cold URL".into())
-            }
+            _ if error.object_error().is_some() && !self.has_objects => KvError::Failed(
+                "the value is in a cold file: add --cold URL, or --value-dir PATH for each value disk".into(),
+            ),
             _ if error.is_damage() => KvError::Corrupt(without_check_advice(&error)),
             _ => KvError::Failed(crate::offline::failure(error).to_string()),
         }
@@ -161,6 +161,12 @@ impl StoppedKeys {
 
     /// Names the losses that concern an answer about these keys. `found`: the sequence number of the only version in it.
     fn name_losses(&self, read: &KeySpan, found: Option<u64>) {
+        let uncommitted = self.store.uncommitted_keys().range(read.from.clone()..);
+        for key in uncommitted.take_while(|key| read.contains(key)) {
+            if self.owned.contains(key) && !self.is_hidden(key) {
+                self.omissions.add_uncommitted(key);
+            }
+        }
         let lost_ranges = self.group.iter().flat_map(|group| group.lost.spans()).map(|span| KeyLoss {
             keys: range_of(span),
             newest: 0,
@@ -182,12 +188,16 @@ impl StoppedKeys {
         }
     }
 
-    /// Refuses what a node refuses, and a past revision that only a node can translate.
+    /// Refuses what a node refuses, a key of another group, and a past revision that only a node can translate.
     fn admit(&self, key: Option<&[u8]>, revision: Option<u64>) -> Result<(), StoreError> {
         let why = match key {
             Some([]) => "a key must not be empty".into(),
             Some(key) if self.is_hidden(key) => {
                 format!("{} is a key of the system: see `kvadmin find`", keys::format(key))
+            }
+            // It may well exist.
+            Some(key) if !self.owned.contains(key) => {
+                format!("{} belongs to another group: read a directory of that group", keys::format(key))
             }
             _ if revision.is_some() && self.group.is_some() => {
                 "in a store with ranges, --revision needs a running node".into()
@@ -199,9 +209,6 @@ impl StoppedKeys {
 
     fn find(&self, GetRequest { key, at_revision, .. }: &GetRequest) -> Result<Option<ScanItem>, StoreError> {
         self.admit(Some(key), *at_revision)?;
-        if !self.owned.contains(key) {
-            return Ok(None);
-        }
         let found = self.store.find(key, *at_revision)?;
         self.name_losses(&KeySpan::of_key(key), found.as_ref().map(|item| item.revision));
         Ok(found)
@@ -238,7 +245,6 @@ impl StoppedKeys {
         let mut unlimited = u64::MAX;
         let mut found = None;
         while found.is_none()
-            && self.owned.contains(key)
             && let VersionStep::Version(version) = scan.next_within(&mut unlimited)?
         {
             found = Some(version).filter(|it| it.stamp.id == id || it.stamp.is_null && id == NULL_VERSION);

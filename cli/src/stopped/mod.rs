@@ -26,9 +26,8 @@ use crate::args::ColdUrl;
 use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
 use crate::groups::span_text;
-use crate::offline::{environment, failure, require_existing};
+use crate::offline::{environment, failure, require_existing, sole_voter_of};
 use crate::progress::message;
-use crate::views::count;
 use crate::{keys, local};
 
 /// A stopped store that answers like a node. Clones share it.
@@ -47,7 +46,7 @@ impl StoppedNode {
     pub fn open(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
         require_existing(dir)?;
         let environment = environment();
-        let objects = ColdSource::on_demand(dir, cold)?.objects();
+        let objects = ColdSource::on_demand(dir, cold, &[])?.objects();
         let has_objects = objects.is_some();
         // Unlike the other locks, this one writes no name into the file.
         let lock = environment.vfs.lock_shared(&dir.join(kv_manifest::names::LOCK), "kvadmin").map_err(
@@ -59,8 +58,8 @@ impl StoppedNode {
                 kv_vfs::LockError::Io(error) => error.into(),
             },
         )?;
-        let store =
-            StoppedStore::open(&environment.vfs, &environment.clock, dir, objects).map_err(failure)?;
+        let store = StoppedStore::open(&environment.vfs, &environment.clock, dir, objects, sole_voter_of)
+            .map_err(failure)?;
         let unknown =
             || Failure::error("the ranges of this directory have an unknown format: use a newer kvadmin");
         let group =
@@ -130,12 +129,6 @@ fn print_notes(store: &StoppedStore, group: Option<&RecordedGroup>) {
     if let Some(torn) = store.torn() {
         message(&format!(
             "note: leaves out the last write of the log, which is unfinished or damaged: {torn}"
-        ));
-    }
-    if store.uncommitted_writes() > 0 {
-        let writes = count(store.uncommitted_writes() as u64, "write");
-        message(&format!(
-            "note: leaves out {writes} at the end of the log, not known to be committed: a start of the cluster decides"
         ));
     }
     if let Some(RecordedGroup { group, owned, .. }) =

@@ -1,13 +1,16 @@
 //! Names what the answers of a stopped store leave out, and remembers it for the exit code.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use kv_api::ranges::{KeySpan, SpanSet};
 use kv_lsm::keeping::object_of;
 use kv_lsm::offline::KeyLoss;
 
 use crate::exit::Exit;
 use crate::keys;
+use crate::offline::{UNFINISHED_TRANSFER, uncommitted_write};
 use crate::progress::message;
 
 /// Values and intervals that were left out.
@@ -17,6 +20,7 @@ pub(super) struct Omissions(Mutex<NamedOmissions>);
 #[derive(Default)]
 struct NamedOmissions {
     intervals: SpanSet,
+    uncommitted_keys: BTreeSet<Bytes>,
     exit: Option<Exit>,
 }
 
@@ -36,11 +40,18 @@ impl Omissions {
         named.exit.get_or_insert(Exit::Error);
     }
 
+    /// Names a key whose last write is left out, unless that was done.
+    pub(super) fn add_uncommitted(&self, key: &Bytes) {
+        let mut named = self.named();
+        if named.uncommitted_keys.insert(key.clone()) {
+            message(&uncommitted_write(key));
+            named.exit.get_or_insert(Exit::Error);
+        }
+    }
+
     /// Says that the directory lacks the result of a transfer.
     pub(super) fn add_transfer(&self) {
-        message(
-            "any key may be missing or outdated: a transfer from another node is unfinished; read the directory of another node",
-        );
+        message(UNFINISHED_TRANSFER);
         self.named().exit.get_or_insert(Exit::Error);
     }
 

@@ -1,15 +1,18 @@
-//! Directories that look whole, but are not: the manifest or the log has lost its end, or a transfer is unfinished.
+//! Directories that look whole, but are not: the manifest or the log has lost its end, a transfer is unfinished, or
+//! the last writes are not recorded as committed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_api::members::Membership;
 use kv_fixture::dice::noise;
-use kv_lsm::{Db, Options};
+use kv_lsm::{Db, Options, Store, StoreIdentity};
 use kv_manifest::{Edit, Manifest, ManifestDump, TransferMark, names};
 use kv_testkit::damage::{flip, listing, replace, truncate};
 use kv_vfs::{ManualClock, RealVfs};
+use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue, Vote};
 use tempfile::TempDir;
 
 use crate::run::{Run, without_node};
@@ -105,7 +108,12 @@ fn tools_of_the_manifest_name_its_lost_end() {
             let words = if line.starts_with("report") { "1 problem" } else { "change-sets are missing" };
             assert!(text.contains(words) && !text.contains("next start"), "{line}: {text}");
         }
-        require_all(dir.path(), &["find k", "vlog verify"], 6, "change-sets are missing");
+        require_all(
+            dir.path(),
+            &["find k", "vlog verify", "recover collect", "manifest rewrite"],
+            6,
+            "change-sets are missing",
+        );
     }
 }
 
@@ -136,6 +144,9 @@ fn torn_last_write_gets_a_note() {
     bytes.truncate((bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1).next_multiple_of(BLOCK));
     replace(&segment, &[bytes, vec![b'x'; BLOCK]].concat());
     require_all(dir.path(), &["get k", "ls --plain"], 0, note);
+    for line in ["check", "repair --into OUT"] {
+        assert!(run(dir.path(), line).stdout(0).contains("or it was acknowledged, and is damaged"), "{line}");
+    }
 
     let first = manifest(dir.path()).state.segments.values().next().unwrap().file;
     let in_overwritten_value = 25_000;
@@ -162,7 +173,85 @@ fn unfinished_transfer_is_an_error() {
     mark(1);
     run(dir.path(), "ls").stdout(0);
     mark(1_000);
-    require_all(dir.path(), &READS, 1, "a transfer from another node is unfinished");
+    for lines in [&READS[..], &["find k"]] {
+        require_all(dir.path(), lines, 1, "a transfer from another node is unfinished");
+    }
+}
+
+fn put(key: &'static str, value: &'static str) -> Payload {
+    let value = StoredValue::new(key.as_bytes(), value.into(), &Compression::default());
+    Payload::Ops(vec![Op::Put { key: key.into(), value: OpValue::Full(value) }])
+}
+
+fn voters(sets: &[&[u64]]) -> Payload {
+    let voters = sets.iter().map(|set| set.iter().copied().collect()).collect();
+    Payload::Membership(Membership { voters, ..Membership::default() }.encode().unwrap().into())
+}
+
+/// Returns the directory of node 1, killed after it has written `k` anew. Its log records neither that as committed, nor the `later`
+/// membership before it.
+fn killed_node(committed: &[&[u64]], later: Option<&[&[u64]]>, is_flushed: bool) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let (environment, _executor) = kv_fixture::stepped();
+    let identity = StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: 1 };
+    let store = Store::open(&environment, dir.path(), Options::default(), Some(identity)).unwrap();
+    let log = store.log();
+    log.save_vote(Vote { term: 1, node: Some(1), committed: true }, Box::new(|_| {})).unwrap();
+    let payloads = [voters(committed), put("d", "other"), put("k", "old")].into_iter();
+    for (index, payload) in (0..).zip(payloads.chain(later.map(voters)).chain([put("k", "new")])) {
+        let entry = Entry { at: Position { term: 1, index }, time: 0, payload };
+        log.append(vec![entry.clone()], Box::new(|_| {})).unwrap();
+        log.wait_durable().unwrap();
+        if index <= 2 {
+            log.set_committed(index + 1);
+            store.apply(&entry).unwrap();
+        }
+        if index == 2 && is_flushed {
+            store.flush().unwrap();
+        }
+    }
+    store.stop();
+    dir
+}
+
+/// Catches: the value before the last acknowledged write; a repair of an intact directory that drops this write.
+#[test]
+fn last_write_of_the_only_voter_counts() {
+    for (is_flushed, later) in [(false, None), (true, None), (true, Some(&[&[1u64][..]][..]))] {
+        let dir = killed_node(&[&[1]], later, is_flushed);
+        for line in ["get k", "find k --dump-value"] {
+            assert_eq!(run(dir.path(), line).stdout(0), "new", "{line}");
+        }
+        let home = tempfile::tempdir().unwrap();
+        let new = home.path().join("new");
+        run(dir.path(), &format!("repair --into {}", new.display())).stdout(0);
+        assert_eq!(run(&new, "get k").stdout(0), "new");
+        fs::remove_file(dir.path().join(names::CURRENT)).unwrap();
+        let checked = run(dir.path(), "check").stdout(6);
+        assert!(checked.contains("a repair would keep 2 keys; nothing is lost"), "{checked}");
+    }
+}
+
+/// Catches: an outdated value with exit code 0; a write that counts although a new leader may have replaced it; a failure for
+/// keys that this write does not touch.
+#[test]
+fn last_write_of_a_member_fails_the_reads_of_its_key() {
+    let joint: &[&[u64]] = &[&[1], &[1, 2]];
+    for dir in [
+        killed_node(&[&[1, 2, 3]], None, false),
+        killed_node(&[&[2]], None, true),
+        killed_node(&[&[1]], Some(joint), true),
+        killed_node(joint, Some(&[&[1]]), false),
+    ] {
+        let lines = ["get k", "find k", "ls", "du", "export OUT"];
+        require_all(dir.path(), &lines, 1, "k may be missing or outdated");
+        require_all(dir.path(), &["get d", "find d", "ls d"], 0, "");
+        assert!(run(dir.path(), "repair --into OUT").stdout(6).contains("left out"));
+        let home = tempfile::tempdir().unwrap();
+        let new = home.path().join("new");
+        run(dir.path(), &format!("repair --into {} --whole-log", new.display())).stdout(0);
+        assert_eq!(run(&new, "get k").stdout(0), "new");
+    }
 }
 
 /// Catches: a new file in a directory that is not recognised as a data directory.

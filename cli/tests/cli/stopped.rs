@@ -96,6 +96,21 @@ fn lost_values_are_named_and_all_others_are_read() {
     assert_eq!(run(dir.path(), "get large/039").bytes(0), value_of("large/039"));
 }
 
+/// Catches: a `find` that reads only the list of the parts.
+#[test]
+fn find_verifies_each_part_of_a_long_value() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path(), Options { part_bytes: 64 << 10, ..Options::default() }).unwrap();
+    db.put_from("long", &noise("long", 200_000)[..]).unwrap();
+    db.close().unwrap();
+    let found = run(dir.path(), "find long -o json").json(0);
+    let part = &found["part_list"][1];
+    flip(&dir.path().join(part["file"].as_str().unwrap()), part["offset"].as_u64().unwrap() + 1_000);
+    let damaged = run(dir.path(), "find long -o json");
+    assert!(damaged.stderr.contains(&format!("damaged: {}", part["file"].as_str().unwrap())), "{damaged:?}");
+    assert_eq!(damaged.json(6), found);
+}
+
 /// Catches: a scan that ends at a damaged block, in either direction; an interval that lacks a lost key; a lost key that counts
 /// as missing.
 #[test]

@@ -19,14 +19,24 @@ use kv_vfs::{
 use crate::cold::stub::{Stub, home_name};
 use crate::error::StoreError;
 
-/// The value disks of a data directory, as an object store that cannot be written. While a disk is absent, no object counts as
-/// missing.
+/// The value disks of a data directory, as an object store that cannot be written. While a disk is absent, or may be unknown,
+/// no object counts as missing.
 #[derive(Debug)]
 pub struct StoppedDisks {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     paths: Vec<PathBuf>,
+    known: KnownDisks,
     survey: OnceLock<DiskSurvey>,
+}
+
+/// Extent of a list of value disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KnownDisks {
+    /// No other disk has objects of the directory.
+    All,
+    /// Other disks may have objects. For example, the node may have moved those of a checkpoint to a disk that it got later.
+    Some,
 }
 
 /// Result of a look at each disk.
@@ -40,7 +50,7 @@ struct DiskSurvey {
 }
 
 impl DiskSurvey {
-    fn take(vfs: &dyn Vfs, dir: &Path, paths: &[PathBuf]) -> Result<Self, StoreError> {
+    fn take(vfs: &dyn Vfs, dir: &Path, paths: &[PathBuf], known: KnownDisks) -> Result<Self, StoreError> {
         let stubs = intact_stubs(vfs, dir)?;
         let homes = homes_of(vfs, dir, &stubs);
         let mut survey = Self::default();
@@ -55,7 +65,7 @@ impl DiskSurvey {
             }
             if is_present { &mut survey.present } else { &mut survey.absent }.push(path.clone());
         }
-        if !survey.absent.is_empty() {
+        if !survey.absent.is_empty() || known == KnownDisks::Some {
             let on_no_disk =
                 stubs.iter().filter(|(_, stub)| survey.disk_of(vfs, &stub.object_name()).is_none());
             survey.absent_files = on_no_disk.map(|(file, _)| *file).collect();
@@ -75,15 +85,15 @@ impl StoppedDisks {
     /// # Errors
     /// Those of [`Self::ask`].
     pub fn open(vfs: &Arc<dyn Vfs>, dir: &Path, paths: Vec<PathBuf>) -> Result<Arc<Self>, StoreError> {
-        let disks = Self::on_demand(vfs, dir, paths);
+        let disks = Self::on_demand(vfs, dir, paths, KnownDisks::All);
         disks.ask()?;
         Ok(disks)
     }
 
     /// Does [`Self::open`] at the first use. So a disk that hangs stops no command that needs no object.
     #[must_use]
-    pub fn on_demand(vfs: &Arc<dyn Vfs>, dir: &Path, paths: Vec<PathBuf>) -> Arc<Self> {
-        Arc::new(Self { vfs: vfs.clone(), dir: dir.into(), paths, survey: OnceLock::new() })
+    pub fn on_demand(vfs: &Arc<dyn Vfs>, dir: &Path, paths: Vec<PathBuf>, known: KnownDisks) -> Arc<Self> {
+        Arc::new(Self { vfs: vfs.clone(), dir: dir.into(), paths, known, survey: OnceLock::new() })
     }
 
     /// Asks the disks for the home, unless that was done.
@@ -96,7 +106,7 @@ impl StoppedDisks {
 
     fn survey(&self) -> &DiskSurvey {
         self.survey.get_or_init(|| {
-            DiskSurvey::take(&*self.vfs, &self.dir, &self.paths).unwrap_or_else(|error| {
+            DiskSurvey::take(&*self.vfs, &self.dir, &self.paths, self.known).unwrap_or_else(|error| {
                 let kind = if let StoreError::Io(error) = &error { error.kind() } else { ErrorKind::Other };
                 DiskSurvey { failure: Some((kind, error.to_string())), ..DiskSurvey::default() }
             })
@@ -123,20 +133,26 @@ impl StoppedDisks {
         &self.survey().absent
     }
 
-    /// Returns the cold files that no present disk has, if a disk is absent.
+    /// Returns the cold files that no present disk has, if a disk is absent or may be unknown.
     #[must_use]
     pub fn absent_files(&self) -> &BTreeSet<u64> {
         &self.survey().absent_files
     }
 
-    /// Names the absent disks, if there are any.
+    /// Names the absent disks, and says if unknown ones may have files. Returns `None` if neither applies.
     #[must_use]
     pub fn absence(&self) -> Option<String> {
-        match self.absent() {
+        let absent = match self.absent() {
             [] => None,
             [one] => Some(format!("the value disk {} is absent; is it mounted?", one.display())),
             several => Some(format!("the value disks {} are absent; are they mounted?", listed(several))),
+        };
+        if self.known == KnownDisks::All || self.absent_files().is_empty() {
+            return absent;
         }
+        let unknown = "this directory is a checkpoint or a copy, or has lost its list of value disks: add --value-dir PATH for \
+                       each disk that the node has now";
+        Some(absent.map_or_else(|| unknown.into(), |absent| format!("{absent} Also, {unknown}")))
     }
 
     /// Returns the disk that has an object.

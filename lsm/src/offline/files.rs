@@ -15,7 +15,7 @@ use kv_manifest::{Manifest, ManifestState, SegmentMeta, SegmentRef, TableMeta};
 use kv_vfs::Vfs;
 use kv_vlog::{Op, Record, RemapEntry, SalvageFile, ScannedGroup, read_moves, walk_segment};
 
-use super::{DirectoryCheck, Problem};
+use super::{DirectoryCheck, Problem, TORN_WRITE};
 use crate::error::StoreError;
 use crate::gc::{ScannedUsage, audit};
 use crate::store::segment_input;
@@ -317,8 +317,7 @@ impl DirectoryCheck<'_> {
                 pointers.end();
                 if let Some(torn) = verified.torn {
                     let end = verified.end;
-                    let what = "what follows was never acknowledged and does not count";
-                    self.report.note(format!("{file}, offset {end}: {what}: {torn}"));
+                    self.report.note(format!("{file}, offset {end}: {TORN_WRITE}: {torn}"));
                 }
             }
             Err(error) => {

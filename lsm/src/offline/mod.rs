@@ -19,6 +19,7 @@ mod disks;
 mod ends;
 pub(crate) mod files;
 mod replayed;
+mod sole_voter;
 mod stopped;
 mod values;
 
@@ -36,10 +37,13 @@ pub use cold::cold_report;
 pub(crate) use contents::ContentHash;
 pub use contents::{UnflushedKey, disk_map, unflushed_key};
 #[doc(hidden)]
-pub use disks::StoppedDisks;
+pub use disks::{KnownDisks, StoppedDisks};
 pub use ends::change_set_after;
 pub use files::{missing_change_sets, table_identity};
 pub use replayed::{OfflinePieces, ReplayedDirectory, SessionsSummary, ownership_detail};
+pub(crate) use sole_voter::LogOwner;
+#[doc(hidden)]
+pub use sole_voter::SoleVoterOf;
 pub use stopped::StoppedStore;
 pub use values::DistinctValues;
 
@@ -119,7 +123,7 @@ pub fn check_except(
         progress: CheckProgress::default(),
         suspect: BTreeSet::new(),
         skipped: absent.clone(),
-        skip_reason: if objects.is_some() { "their disk is absent" } else { "--cold reads them" },
+        skip_reason: if objects.is_some() { "no present disk has them" } else { "--cold reads them" },
         report: CheckReport::default(),
     };
     // Reading the manifest needs no clock.
@@ -209,7 +213,7 @@ impl DirectoryCheck<'_> {
         if let Some(torn) = manifest.torn_tail() {
             let (file, offset, why) = (file_name(&torn.file), torn.offset, &torn.why);
             self.report.note(format!(
-                "{file}: from offset {offset} on, a change-set that was never acknowledged is left out: {why}"
+                "{file}: from offset {offset} on, the last change-set is unfinished or damaged, and is left out: {why}"
             ));
         }
         let orphans = self.check_directory(manifest)?;
@@ -291,6 +295,10 @@ fn total_bytes(state: &ManifestState) -> u64 {
     let segments = state.segments.values().filter_map(|segment| segment.sealed.as_ref()).map(|info| info.end);
     tables.chain(values).chain(segments).fold(0, u64::saturating_add)
 }
+
+/// Note on an invalid last write of the log. No later write shows whether it was complete.
+pub(crate) const TORN_WRITE: &str =
+    "the last write is left out: a crash has interrupted it, or it was acknowledged, and is damaged";
 
 /// Maximum number of problems in a report. Further ones are only counted.
 const PROBLEMS_MAX: usize = 10_000;

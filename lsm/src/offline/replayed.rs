@@ -1,5 +1,6 @@
 //! Contents of a directory that is not open: its tables, and the committed log after them.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -7,13 +8,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{ManifestState, TableMeta};
 use kv_vfs::Vfs;
-use kv_vlog::{Entry, Op, Payload, Recovered, SegmentFiles, VlogError};
+use kv_vlog::{Entry, Recovered, SegmentFiles, VlogError};
 
 use super::contents::{OPEN_SEGMENTS_MAX, UnflushedKey, read_record, undecided_reason};
 use super::ends::{change_set_after, missing_entries, torn_write};
 use super::files::missing_change_sets;
+use super::sole_voter::{LogOwner, SoleVoterOf};
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
+use crate::fork::Fork;
 use crate::keeping::{KeepRules, record_name};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::options::Options;
@@ -136,24 +139,52 @@ impl<'a> ReplayedDirectory<'a> {
         Some(format!("the writes from log entry {first} on are unknown: {damage}"))
     }
 
-    /// Applies the entries that are not known to be committed if the store is an embedded one, where each takes effect.
-    /// Returns the number of writes that remain, and the damage that keeps an entry from being applied.
-    pub(super) fn apply_rest(&mut self) -> Result<(usize, Option<String>), StoreError> {
-        let is_of_node = self.tree.progress().membership.is_some()
-            || self.pending.iter().any(|entry| matches!(entry.payload, Payload::Membership(_)));
-        for entry in self.pending.iter().filter(|_| !is_of_node) {
+    /// Applies the entries that the log does not record as committed, if no other node can replace them: in an embedded store,
+    /// and in the only voter of a cluster.
+    ///
+    /// # Errors
+    /// A failed read.
+    #[doc(hidden)]
+    pub fn apply_rest(&mut self, sole_voter_of: SoleVoterOf) -> Result<(), StoreError> {
+        let owner = LogOwner { node_id: self.state.identity.node_id, sole_voter_of };
+        let committed = self.tree.progress().membership.map(|(_, members)| members);
+        if !owner.votes_alone(committed.as_deref(), &self.unapplied()) {
+            return Ok(());
+        }
+        self.committed_next = u64::MAX;
+        for entry in &self.pending {
             match self.tree.apply(&mut self.applier, entry, 0, None, 0, None) {
                 Err(error) if is_loss(&error) => break,
                 applied => drop(applied?),
             }
         }
+        Ok(())
+    }
+
+    fn unapplied(&self) -> Vec<&Entry> {
         let applied = self.tree.applied().map(|at| at.index);
-        let rest = Vec::from_iter(self.pending.iter().filter(|entry| Some(entry.at.index) > applied));
-        if rest.first().is_some_and(|entry| !is_of_node || entry.at.index < self.committed_next) {
-            return Ok((0, Some(undecided_reason(applied))));
+        self.pending.iter().filter(|entry| Some(entry.at.index) > applied).collect()
+    }
+
+    /// Describes the damage that keeps a committed entry from being applied, or has destroyed it.
+    pub(super) fn replay_damage(&self) -> Option<String> {
+        if self.unapplied().first().is_some_and(|entry| entry.at.index < self.committed_next) {
+            return Some(undecided_reason(self.tree.applied().map(|at| at.index)));
         }
-        let writes = rest.iter().filter(|entry| entry.payload.ops().iter().any(Op::is_change)).count();
-        Ok((writes, self.lost_entries()))
+        self.lost_entries()
+    }
+
+    /// Returns the keys of the writes that are left out because only the cluster knows whether they are committed. They may have
+    /// been acknowledged. A checkpoint has none: it records all writes before it as committed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncommitted_keys(&self) -> BTreeSet<Bytes> {
+        if Fork::marked_entry(&*self.tree.vfs, &self.tree.dir).is_some() {
+            return BTreeSet::new();
+        }
+        let entries = self.unapplied().into_iter().filter(|entry| entry.at.index >= self.committed_next);
+        let changes = entries.flat_map(|entry| entry.payload.ops()).filter(|op| op.is_change());
+        changes.map(|op| op.key().clone()).collect()
     }
 
     /// Returns the bytes that a flush would now store in the edit `Sessions`.

@@ -8,6 +8,7 @@
 //!
 //! Memory: the indexes of the tables, the block cache, and the entries that are in no table.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use kv_vfs::{Clock, Objects, Vfs, is_bad_sector};
 use kv_vlog::{Expiry, SegmentFiles};
 
 use super::replayed::{ReplayedDirectory, is_loss};
+use super::sole_voter::SoleVoterOf;
 use crate::cold::vfs::readable;
 use crate::cursor::Cursor as _;
 use crate::error::{StoreError, without_check_advice};
@@ -47,7 +49,7 @@ pub struct StoppedStore {
     /// Oldest entry whose state the node has kept for its clients.
     history_floor: Option<u64>,
     clock: ClockOffsets,
-    uncommitted_writes: usize,
+    uncommitted_keys: BTreeSet<Bytes>,
     torn: Option<String>,
     awaits_transfer: bool,
 }
@@ -62,13 +64,16 @@ impl StoppedStore {
         clock: &Arc<dyn Clock>,
         dir: &Path,
         objects: Option<Arc<dyn Objects>>,
+        sole_voter_of: SoleVoterOf,
     ) -> Result<Self, StoreError> {
         let manifest = Manifest::open(vfs.clone(), clock.clone(), dir)?;
         let state = manifest.state();
         let offsets = ClockRecord::open(&**vfs, dir, &manifest)?.offsets();
         let mut replayed = ReplayedDirectory::open_up_to_damage(&readable(vfs, dir, objects)?, dir, state)?;
         replayed.check_ends(&**vfs, dir)?;
-        let (uncommitted_writes, log_damage) = replayed.apply_rest()?;
+        replayed.apply_rest(sole_voter_of)?;
+        let uncommitted_keys = replayed.uncommitted_keys();
+        let log_damage = replayed.replay_damage();
         let ReplayedDirectory { tree, files, torn, .. } = replayed;
         let applied = tree.applied().map(|at| at.index);
         let losses = Arc::<KeyLosses>::default();
@@ -89,16 +94,16 @@ impl StoppedStore {
             newest,
             history_floor: state.history_floor,
             clock: offsets.unwrap_or_default(),
-            uncommitted_writes,
+            uncommitted_keys,
             torn,
             awaits_transfer: state.transfer.is_some_and(|mark| applied < Some(mark.index)),
         })
     }
 
-    /// Returns the number of writes at the end of the log that are not known to be committed, and are left out.
+    /// Returns the keys of the writes at the end of the log that are not known to be committed, and are left out.
     #[must_use]
-    pub fn uncommitted_writes(&self) -> usize {
-        self.uncommitted_writes
+    pub fn uncommitted_keys(&self) -> &BTreeSet<Bytes> {
+        &self.uncommitted_keys
     }
 
     /// Returns file, offset and reason if the last write of the log is unfinished or damaged, and is left out.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv_manifest::ManifestState;
 use kv_vlog::{KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Position};
 
@@ -24,6 +25,8 @@ pub(super) struct ReplayBase {
     /// First segment that may have later entries.
     pub replay_from: u64,
     pub time: LogTime,
+    /// Membership after that entry; `None`: there is none, or it is lost.
+    pub membership: Option<Bytes>,
     pub sessions: Sessions,
     pub ownership: Option<Arc<Ownership>>,
     pub rules: KeepRules,
@@ -36,7 +39,15 @@ impl ReplayBase {
     pub(super) fn of_found(inventory: &Inventory, salvaged: &[Arc<TableReader>]) -> Self {
         let replay_from = inventory.state.as_ref().and_then(|state| state.replay_from).unwrap_or_default();
         let recorded = Self::recorded(&inventory.partial_state, [&inventory.tables, salvaged].concat());
-        Self { tables: inventory.tables.clone(), flushed: flushed(inventory), replay_from, ..recorded }
+        // The lost end of the manifest may have had another one.
+        let membership = recorded.membership.clone().filter(|_| inventory.state.is_some());
+        Self {
+            tables: inventory.tables.clone(),
+            flushed: flushed(inventory),
+            replay_from,
+            membership,
+            ..recorded
+        }
     }
 
     /// Returns earlier states of which nothing is lost, newest first. With an unbroken log, each gives the exact contents.
@@ -72,6 +83,7 @@ impl ReplayBase {
             flushed: state.flushed.as_ref().map(from_manifest),
             replay_from: state.replay_from.unwrap_or_default(),
             time: state.times.last().map_or(0, |step| step.time),
+            membership: crate::offline::membership(state).ok().flatten().map(|(_, members)| members),
             sessions,
             stamps: LostStamps::default(),
         }

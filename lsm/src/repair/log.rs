@@ -4,9 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kv_vlog::{
-    Entry, HardState, KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, Pointer, Position,
-    Salvaged, SalvagedValueInfo, with_seqs,
+    Entry, HardState, KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, Payload, Pointer,
+    Position, Salvaged, SalvagedValueInfo, with_seqs,
 };
 
 use super::base::{ReplayBase, flushed};
@@ -20,6 +21,7 @@ use crate::extras::VersionMetadata;
 use crate::keeping::plan::{AdmittedEntry, plan};
 use crate::keeping::{KeepOrder, KeepRules};
 use crate::key::{InternalValue, ValuePointer};
+use crate::offline::{LogOwner, TORN_WRITE};
 use crate::store::Ownership;
 use crate::store::entry::{Evaluation, Sum, WriteOutcome, evaluate, versions};
 use crate::store::join::joined_keys;
@@ -36,6 +38,8 @@ pub(super) struct LogSettings {
     pub separate_bytes_min: u64,
     /// True to restore entries that are not known to be committed.
     pub with_uncommitted: bool,
+    /// Node whose entries all count if it is the only voter.
+    pub owner: Option<LogOwner>,
     /// Index of the last entry of a backup. All entries up to it are committed, and later ones do not matter.
     pub last_entry: Option<u64>,
 }
@@ -64,7 +68,8 @@ pub(super) struct RestoredLog {
 /// Reads the log into the scratch tables.
 ///
 /// Entries after the base are in none of its tables, and are restored. Earlier ones are restored only if tables are
-/// lost. Uncommitted entries are left out unless the caller wants them: the record that truncated them may be lost.
+/// lost. Uncommitted entries are left out unless the caller wants them, or no other node votes: the record that truncated
+/// them may be lost.
 pub(super) struct LogReading<'a> {
     tables: Vec<Arc<TableReader>>,
     replay_from: u64,
@@ -90,6 +95,8 @@ pub(super) struct LogReading<'a> {
     /// Damaged lists of parts in entries after the base.
     lost_lists: BTreeSet<Pointer>,
     sessions: Sessions,
+    /// Membership after the restored entries, unless a hole has changed it.
+    membership: Option<Bytes>,
     // The fields of `RestoredLog`.
     ownership: Option<Arc<Ownership>>,
     rules: KeepRules,
@@ -109,7 +116,8 @@ impl<'a> LogReading<'a> {
         report: &'a mut RepairReport,
         settings: LogSettings,
     ) -> Self {
-        let ReplayBase { tables, flushed, replay_from, time, sessions, ownership, rules, stamps } = base;
+        let ReplayBase { tables, flushed, replay_from, time, membership, sessions, ownership, rules, stamps } =
+            base;
         Self {
             tables,
             replay_from,
@@ -126,6 +134,7 @@ impl<'a> LogReading<'a> {
             is_after_damage: false,
             lost_lists: BTreeSet::new(),
             sessions,
+            membership,
             ownership,
             rules,
             last: flushed,
@@ -240,8 +249,7 @@ impl<'a> LogReading<'a> {
             }
             Salvaged::Torn { from, why } => {
                 if is_newest {
-                    let what = "what follows was never acknowledged and does not count";
-                    self.report.notes.push(format!("{name}, offset {from}: {what}: {why}"));
+                    self.report.notes.push(format!("{name}, offset {from}: {TORN_WRITE}: {why}"));
                 }
                 Ok(())
             }
@@ -375,6 +383,9 @@ impl<'a> LogReading<'a> {
             return self.restore_flushed(entry);
         }
         self.last = Some(entry.at);
+        if let Payload::Membership(members) = &entry.payload {
+            self.membership = Some(members.clone());
+        }
         self.doubts.advance_to(entry.at.index);
         let Some(of_session) = self.enter_session(entry) else { return Ok(()) };
         let (certainty, evaluation) = self.decide(entry, of_session)?;
@@ -599,26 +610,37 @@ impl<'a> LogReading<'a> {
         if flushed.is_some_and(|at| at.index >= next && may_be_truncated(&self.pending, at.term)) {
             self.pending.clear();
         }
-        let is_embedded = inventory.is_embedded();
-        if ends_after_damage && !is_embedded {
+        // A hole may have added a voter.
+        let is_sole_voter = holes == 0 && self.is_sole_voter();
+        let is_alone = is_sole_voter || inventory.is_embedded();
+        let with_uncommitted = is_sole_voter || self.settings.with_uncommitted;
+        if ends_after_damage && !is_alone {
             self.doubt_replaced_entries(flushed_next..self.committed_next.max(backup_next), holes);
         }
         self.restore_committed(flushed_next)?;
         // A new leader may have replaced the pending entries in the lost end of the log. Its entries are then lost.
-        if self.settings.with_uncommitted
-            && !is_embedded
+        if with_uncommitted
+            && !is_alone
             && let Some(first) = self.pending.front()
             && let Some((from, _)) = self.report.lost_entries.get_mut(holes)
         {
             *from = first.at.index.min(*from);
             self.doubts.add_replaceable_tail(first.at.index);
         }
-        self.restore_committed(if self.settings.with_uncommitted { u64::MAX } else { backup_next })?;
+        self.restore_committed(if with_uncommitted { u64::MAX } else { backup_next })?;
         // When a whole cluster stops, a log often ends with the blank entry of the leader's successor.
         if !is_end_known && self.pending.iter().any(|entry| !entry.payload.ops().is_empty()) {
             self.report.uncommitted = self.pending.len() as u64;
         }
         Ok(())
+    }
+
+    /// Returns true if no other node can have replaced the pending entries.
+    fn is_sole_voter(&self) -> bool {
+        let (Some(owner), Some(committed)) = (self.settings.owner, &self.membership) else { return false };
+        let later =
+            Vec::from_iter(self.pending.iter().filter(|entry| entry.at.index >= self.first_unflushed));
+        owner.votes_alone(Some(&committed[..]), &later)
     }
 
     /// Reports the pending entries with these indexes, which only evidence after damage calls committed. No term is known
@@ -655,8 +677,6 @@ fn may_be_truncated(pending: &VecDeque<Entry>, term: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kv_vlog::Payload;
-
     use super::*;
 
     #[test]

@@ -9,7 +9,7 @@
 //!   acknowledged entries of that node. The revisions of the keys stay the same.
 //! - Values in cold files are read from the object store, and copied like all others.
 //! - If the newest known version of a key cannot be read, the key is lost. No older version takes its place.
-//! - Log entries count if they are known to be committed, or if [`RepairOptions::whole_log`] is set.
+//! - Log entries count if they are known to be committed, if no other node votes, or if [`RepairOptions::whole_log`] is set.
 //! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful.
 //! - A write whose outcome depends on lost data is left out, and its keys are reported as doubtful (`doubts.rs`).
 //! - A store that was closed stays closed, also if its users are lost (`closing.rs`).
@@ -53,7 +53,7 @@ use crate::db::new_identity;
 use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::log_clock::ClockOffsets;
-use crate::offline::CheckProgress;
+use crate::offline::{CheckProgress, LogOwner, SoleVoterOf};
 use crate::options::{Options, options_for_replacement};
 use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
@@ -67,7 +67,7 @@ pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
 use key_spaces::FoundKeySpaces;
 use log::LogSettings;
 #[doc(hidden)]
-pub use preview::{RepairPreview, preview};
+pub use preview::{PreviewInput, RepairPreview, preview};
 pub use restore::{RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy};
 use sources::VersionSources;
 
@@ -103,10 +103,11 @@ pub fn repair(
     options: RepairOptions,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
-    repair_from(environment, dir, options.store.cold.objects.clone(), into, options, progress)
+    repair_from(environment, dir, options.store.cold.objects.clone(), into, options, |_| None, progress)
 }
 
 /// Does the same as [`repair`], but reads the cold files of `dir` from `objects`. The new store may use another object store.
+/// Without [`RepairOptions::whole_log`], the whole log also counts if `sole_voter_of` shows that no other node votes.
 ///
 /// # Errors
 /// Those of [`repair`].
@@ -117,24 +118,32 @@ pub fn repair_from(
     objects: Option<Arc<dyn Objects>>,
     into: &Path,
     options: RepairOptions,
+    sole_voter_of: SoleVoterOf,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
     if kv_vfs::is_inside(&*environment.vfs, into, dir) {
         let why = format!("{} is in the damaged directory, in which nothing is written", into.display());
         return Err(StoreError::Invalid(why));
     }
-    let last_entry = None;
-    copy_intact(environment, dir, objects, into, options, last_entry, progress)
+    copy_intact(environment, dir, objects, into, options, CommitProof::Members(sole_voter_of), progress)
 }
 
-/// [`repair_from`], also into a subdirectory. `last_entry`: see [`LogSettings::last_entry`].
+/// Evidence that entries are committed, beside the records of the log.
+enum CommitProof {
+    /// The last entry of a backup: see [`LogSettings::last_entry`].
+    Backup(Option<u64>),
+    /// A membership with only this voter.
+    Members(SoleVoterOf),
+}
+
+/// [`repair_from`], also into a subdirectory.
 fn copy_intact(
     environment: &Environment,
     dir: &Path,
     objects: Option<Arc<dyn Objects>>,
     into: &Path,
     options: RepairOptions,
-    last_entry: Option<u64>,
+    proof: CommitProof,
     progress: &dyn Fn(CheckProgress),
 ) -> Result<RepairReport, StoreError> {
     let files = kv_vfs::ReopeningVfs::new(environment.vfs.clone());
@@ -160,9 +169,15 @@ fn copy_intact(
         ));
         node
     });
+    let (last_entry, owner) = match proof {
+        CommitProof::Backup(last_entry) => (last_entry, None),
+        CommitProof::Members(_) if options.whole_log == Some(false) => (None, None),
+        CommitProof::Members(sole_voter_of) => (None, inventory.owner(sole_voter_of)),
+    };
     let settings = LogSettings {
         separate_bytes_min: store_options.separate_bytes_min,
         with_uncommitted: options.whole_log.unwrap_or(inventory.is_embedded()),
+        owner,
         last_entry,
     };
     let has_admin_token = vfs.exists(&dir.join(names::ADMIN_TOKEN))?;
@@ -282,6 +297,12 @@ fn parent(path: &Path) -> &Path {
 }
 
 impl Inventory {
+    /// Returns the node of the directory. Without a manifest, the last vote names it: a single node votes for itself.
+    fn owner(&self, sole_voter_of: SoleVoterOf) -> Option<LogOwner> {
+        let recorded = (self.partial_state.number > 0).then_some(self.partial_state.identity.node_id);
+        recorded.or_else(|| self.last_voted_node()).map(|node_id| LogOwner { node_id, sole_voter_of })
+    }
+
     fn is_embedded(&self) -> bool {
         self.partial_state.number > 0 && self.partial_state.identity.node_id == 0
     }

@@ -14,7 +14,7 @@ use super::lost::{Lost, Scratch};
 use super::sources::VersionSources;
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
-use crate::offline::CheckProgress;
+use crate::offline::{CheckProgress, SoleVoterOf};
 use crate::options::Options;
 
 /// Result of [`preview`].
@@ -29,20 +29,29 @@ pub struct RepairPreview {
     pub skips_cold_files: bool,
 }
 
-/// Returns the report that a repair of `dir` with default options would give, and calls `each_key` with all lost and
-/// doubtful keys, however many there are. Changes nothing in `dir`.
-///
-/// `work` is a directory for temporary tables. It need not exist unless a table is damaged, or the repair takes over 64 MiB
-/// of versions from segments. `absent` are cold files that `objects` cannot read now.
+/// Input of [`preview`].
+pub struct PreviewInput<'a> {
+    /// The data directory.
+    pub dir: &'a Path,
+    /// Directory for temporary tables. It need not exist unless a table is damaged, or the repair takes over 64 MiB of versions
+    /// from segments.
+    pub work: &'a Path,
+    /// Source of the cold files.
+    pub objects: Option<Arc<dyn Objects>>,
+    /// Cold files that `objects` cannot read now.
+    pub absent: &'a BTreeSet<u64>,
+    /// Decoder of memberships.
+    pub sole_voter_of: SoleVoterOf,
+}
+
+/// Returns the report that a repair with default options would give, and calls `each_key` with all lost and
+/// doubtful keys, however many there are. Changes nothing in the directory.
 ///
 /// # Errors
 /// Any error of reading and writing, but no damage.
 pub fn preview(
     vfs: &Arc<dyn Vfs>,
-    dir: &Path,
-    work: &Path,
-    objects: Option<Arc<dyn Objects>>,
-    absent: &BTreeSet<u64>,
+    PreviewInput { dir, work, objects, absent, sole_voter_of }: PreviewInput<'_>,
     progress: &dyn Fn(CheckProgress),
     each_key: &mut dyn FnMut(ReportedKey<'_>),
 ) -> Result<RepairPreview, StoreError> {
@@ -57,6 +66,7 @@ pub fn preview(
     let settings = LogSettings {
         separate_bytes_min: Options::default().separate_bytes_min,
         with_uncommitted: inventory.is_embedded(),
+        owner: inventory.owner(sole_voter_of),
         last_entry: None,
     };
     let mut sources = VersionSources::find(vfs, work, &inventory, settings, &mut report)?;

@@ -13,7 +13,7 @@ use kv_manifest::{Manifest, names};
 use kv_vfs::{Objects, Vfs, planted_bug};
 use kv_vlog::{LogTime, Position, Vote};
 
-use super::{RepairOptions, RepairReport, copy_intact};
+use super::{CommitProof, RepairOptions, RepairReport, copy_intact};
 use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::gc::GcOptions;
@@ -128,7 +128,8 @@ fn repair_in_place(
         None => store.cold.objects.clone(),
     };
     let options = RepairOptions { node_id: Some(node_id), whole_log: Some(false), store };
-    let report = copy_intact(environment, dir, objects, &repaired, options, last_entry, &|_| {})?;
+    let report =
+        copy_intact(environment, dir, objects, &repaired, options, CommitProof::Backup(last_entry), &|_| {})?;
     replace_files(&*environment.vfs, dir, &repaired)?;
     let store = open_read_only(environment, dir)?;
     let restored = Restored { applied: store.applied(), time: store.log_time() };

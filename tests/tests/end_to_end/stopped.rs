@@ -127,13 +127,13 @@ fn long_value_in_several_keys_is_read_as_one() {
     assert!(got.is_success() && got.stdout.len() > 16 << 10, "{key}: {}", got.stderr);
 }
 
-/// Catches: a write of unknown fate that is left out without a word; a lock that needs a writable mount.
+/// Catches: the last write of a killed single node that is left out; a lock that needs a writable mount.
 #[test]
-fn write_of_unknown_fate_gets_a_note_also_on_a_read_only_mount() {
+fn killed_node_is_read_also_on_a_read_only_mount() {
     let home = tempfile::tempdir().unwrap();
     let data = unpack("of_2bea7820/uploads", home.path());
     let counted = offline(&data, "ls --count");
-    assert!(counted.stderr.contains("1 write at the end of the log"), "{counted:?}");
+    assert_eq!(counted.stderr, "");
     assert_eq!(counted.expect_code(0), "8\n");
 
     files::write(&data.join("LOCK"), b"");

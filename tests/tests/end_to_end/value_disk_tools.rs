@@ -156,7 +156,9 @@ async fn offline_commands_read_the_disks_without_a_flag() {
     assert!(rack.contents() == before);
 
     files::flip_bit(&object, found["offset"].as_u64().unwrap() + 1_000);
-    rack.offline("vlog verify @data").expect_code(6);
+    for line in ["vlog verify @data", "find shop/01 @data", "report @data --out @report.html"] {
+        rack.offline(line).expect_code(6);
+    }
     assert!(rack.offline("check @data").expect_code(6).contains("lost: key shop/01"));
     files::remove(&object);
     for line in ["check @data", "vlog verify @data", "find shop/01 @data", "get shop/01 --data-dir @data"] {
@@ -174,6 +176,7 @@ async fn an_absent_disk_is_no_damage() {
         "check @data",
         "vlog verify @data",
         "vlog inspect --key shop/01 @data",
+        "find shop/01 @data",
         "find shop/01 @data --dump-value",
         "get shop/01 --data-dir @data",
         "export @export --data-dir @data",
@@ -184,15 +187,24 @@ async fn an_absent_disk_is_no_damage() {
         ended.expect_code(1);
     }
     assert_eq!(files::names(&rack.path("export/shop")).len(), KEYS - absent.len());
-    assert!(rack.offline("find shop/01 @data").stderr.contains("is absent"));
+    assert!(!rack.offline("check @data").prints("no damage"));
+    rack.offline("report @data --out @report.html").expect_code(1);
     assert!(files::names(Path::new(&disk)).is_empty());
 
     let others = (0..KEYS).filter(|number| !absent.contains(number));
     let (number, found) =
         others.map(|it| (it, rack.find(it))).find(|(_, found)| found["disk"].is_string()).unwrap();
     let object = Path::new(found["disk"].as_str().unwrap()).join(found["object"].as_str().unwrap());
+    let node = rack.start("data", &DISKS);
+    rack.ask(&node, "verify").fails_with_code(1, &["were not verified"]);
     files::flip_bit(&object, found["offset"].as_u64().unwrap() + 1_000);
+    for line in ["verify", "vlog verify"] {
+        let verified = rack.ask(&node, line).expect_code(6);
+        assert!(verified.contains("checksum") && verified.contains("were not verified"), "{verified}");
+    }
+    node.terminate().expect_code(0);
     let checked = rack.offline("check @data").expect_code(6);
+    assert!(checked.contains("a repair would keep at most"), "{checked}");
     assert!(checked.contains(&format!("lost: key {}", key(number))), "{checked}");
     assert!(checked.contains("1 keys known to be lost"), "{checked}");
 }
@@ -251,6 +263,40 @@ async fn a_repair_needs_each_disk_unless_it_is_given_up() {
     }
     let line = format!("repair @data --into @moved --whole-log --without-disk {disk} --value-dir @unmounted");
     rack.offline(&line).expect_code(0);
+}
+
+/// Catches: values that count as lost because they are on a disk which a checkpoint, or a directory without its list, does not know.
+#[tokio::test(flavor = "multi_thread")]
+async fn values_on_an_unknown_disk_are_not_lost() {
+    let rack = Rack::new();
+    let node = rack.filled().await;
+    rack.ask(&node, "checkpoint @monday").expect_code(0);
+    node.terminate().expect_code(0);
+    let hash = rack.offline("-o json check @monday").json_with_code(0)["content_hash"].clone();
+    // As after the retirement of a disk in favour of a new one, its home stays.
+    let (disk, moved) = rack.unmount();
+    let home = files::names(&rack.path("unmounted")).remove(0);
+    files::make_dir(&Path::new(&disk).join(home), 0o700);
+    files::remove(&rack.path("data/DISKS"));
+
+    let others = "--value-dir @d1 --value-dir @d2 --value-dir @d3";
+    for (name, known) in [("monday", ""), ("data", others)] {
+        for line in ["check", "find shop/01", "repair --into @new", "recover apply --into @new"] {
+            let ended = rack.offline(&format!("{line} @{name} {known}"));
+            assert!(ended.stderr.contains("add --value-dir PATH"), "{line}: {ended:?}");
+            ended.expect_code(1);
+        }
+        assert!(!rack.path("new").exists());
+        for line in ["check".to_owned(), format!("repair --into @of-{name}")] {
+            let ended = rack.offline(&format!("-o json {line} @{name} {known} --value-dir @unmounted"));
+            assert_eq!(ended.json_with_code(0)["content_hash"], hash, "{line}");
+        }
+    }
+    rack.offline("repair @monday --into @new").fails_with_code(1, &["--accept-loss"]);
+    let report = rack.offline("repair @monday --into @new --accept-loss").expect_code(6);
+    for number in 1..KEYS {
+        assert_eq!(report.contains(&format!("lost: key {},", key(number))), moved.contains(&number));
+    }
 }
 
 /// Catches: a backup that has stubs, omits a missing object, or needs one that the target has; a checkpoint without its disks.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_lsm::offline::{CheckProgress, CheckReport};
-use kv_lsm::repair::{LostRange, RepairPreview, RepairReport, ReportedKey, preview};
+use kv_lsm::repair::{LostRange, PreviewInput, RepairPreview, RepairReport, ReportedKey, preview};
 use kv_vfs::Vfs;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use crate::cold_source::ColdSource;
 use crate::commands::repair::{bounded, loss_fields, loss_lines, loss_summary, range_json, range_text};
 use crate::exit::Failure;
 use crate::local::UnfinishedDirectory;
-use crate::offline::failure;
+use crate::offline::{failure, sole_voter_of};
 use crate::views::count;
 
 /// Maximum number of lines for each kind of loss.
@@ -26,6 +26,8 @@ pub struct DirectoryLosses {
     unreadable_ranges: Vec<LostRange>,
     /// Number of lost keys by the file that had their values.
     by_file: BTreeMap<String, u64>,
+    /// True if cold files were not read, so that more may be lost.
+    skips_cold_files: bool,
 }
 
 impl DirectoryLosses {
@@ -46,7 +48,14 @@ impl DirectoryLosses {
         let is_created = !kv_vfs::is_inside(&**vfs, &work, dir) && vfs.create_dir_all(&work).is_ok();
         let _removed_at_end = is_created.then(|| UnfinishedDirectory::new(work.clone()));
         let mut by_file = BTreeMap::<String, u64>::new();
-        let previewed = preview(vfs, dir, &work, cold.objects(), cold.absent_files(), progress, &mut |key| {
+        let input = PreviewInput {
+            dir,
+            work: &work,
+            objects: cold.objects(),
+            absent: cold.absent_files(),
+            sole_voter_of,
+        };
+        let previewed = preview(vfs, input, progress, &mut |key| {
             if let Some(file) = key.file {
                 *by_file.entry(file.into()).or_default() += 1;
             }
@@ -63,13 +72,9 @@ impl DirectoryLosses {
             })?;
         add_findings(checked, &report);
         if skips_cold_files {
-            let note = match cold.disks() {
-                Some(_) => "values on absent disks count as intact: without these disks, more is lost",
-                None => "values in cold files count as intact: with --cold, the losses may differ",
-            };
-            checked.notes.push(note.into());
+            checked.notes.push("the keys of the cold files that were not read may be lost, too".into());
         }
-        Ok(Self { repair: report, unreadable_ranges, by_file })
+        Ok(Self { repair: report, unreadable_ranges, by_file, skips_cold_files })
     }
 
     /// Returns the fields for JSON.
@@ -81,7 +86,7 @@ impl DirectoryLosses {
 
     /// Returns the losses as text.
     pub fn lines(&self) -> Vec<String> {
-        let Self { repair, unreadable_ranges, by_file } = self;
+        let Self { repair, unreadable_ranges, by_file, .. } = self;
         let in_log: Vec<_> = unreadable_ranges.iter().filter(|it| !repair.lost_ranges.contains(it)).collect();
         let in_log_lines = in_log.iter().map(|range| range_text("unreadable", range));
         let mut lines = bounded("unreadable", "range", in_log_lines, in_log.len() as u64, LINES_MAX);
@@ -98,7 +103,11 @@ impl DirectoryLosses {
     /// Returns the line that tells the outcome of a repair.
     pub fn summary(&self) -> String {
         let losses = loss_summary(&self.repair).unwrap_or_else(|| "nothing is lost".into());
-        format!("a repair would keep {}; {losses}", count(self.repair.keys, "key"))
+        let keys = count(self.repair.keys, "key");
+        if self.skips_cold_files {
+            return format!("a repair would keep at most {keys}; in the files that were read, {losses}");
+        }
+        format!("a repair would keep {keys}; {losses}")
     }
 }
 

@@ -27,7 +27,8 @@ use crate::views::count;
 pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
     let dir = given_or_default(&args.at)?;
-    let cold = ColdSource::of(dir, &args.cold)?;
+    let cold = ColdSource::on_demand(dir, &args.cold, &args.disks.value_dirs)?;
+    cold.ask_disks()?;
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
     let create_list = |path: &_| KeyListFile::create(path, dir, context.out.is_json());
     let mut key_list = args.lost_keys.as_deref().map(create_list).transpose()?;
@@ -56,11 +57,13 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
         found.inspect_err(|error| report.notes.push(format!("the lost keys are unknown: {error}"))).ok()
     };
     let losses = losses.as_ref();
-    context.out.result(&report_json(&report, losses), &report_lines(&report, losses).join("\n"))?;
+    let unread_files = cold.absent_files().len() as u64;
+    let lines = report_lines(&report, losses, unread_files);
+    context.out.result(&report_json(&report, losses), &lines.join("\n"))?;
     if let Some(list) = key_list.filter(|_| losses.is_some()) {
         list.finish()?;
     }
-    let exit_if_intact = cold.report_absent(cold.absent_files().len() as u64);
+    let exit_if_intact = cold.report_absent(unread_files);
     if report.problems.is_empty() {
         return Ok(exit_if_intact);
     }
@@ -101,7 +104,8 @@ fn report_json(report: &CheckReport, losses: Option<&DirectoryLosses>) -> Value 
     json
 }
 
-fn report_lines(report: &CheckReport, losses: Option<&DirectoryLosses>) -> Vec<String> {
+/// `unread_files`: number of the cold files that no present value disk has.
+fn report_lines(report: &CheckReport, losses: Option<&DirectoryLosses>, unread_files: u64) -> Vec<String> {
     let losses = losses.filter(|_| !report.problems.is_empty());
     let CheckReport { tables, segments, records, keys, value_bytes, .. } = report;
     let mut lines: Vec<String> =
@@ -121,8 +125,13 @@ fn report_lines(report: &CheckReport, losses: Option<&DirectoryLosses>) -> Vec<S
     ));
     lines.push(format!("{} with {value_bytes} bytes of values, content hash {hash}", count(*keys, "key")));
     lines.extend(losses.map(DirectoryLosses::summary));
-    let problems = report.problems.len();
-    lines.push(if problems == 0 { "no damage".into() } else { count(problems as u64, "problem") });
+    let unread = count(unread_files, "cold file");
+    lines.push(match (report.problems.len() as u64, unread_files) {
+        (0, 0) => "no damage".into(),
+        (0, _) => format!("incomplete: {unread} not read"),
+        (problems, 0) => count(problems, "problem"),
+        (problems, _) => format!("{}; {unread} not read", count(problems, "problem")),
+    });
     lines
 }
 
@@ -147,7 +156,7 @@ mod tests {
         assert_eq!((&json["content_hash"], &json["keys"]), (&json!("ab"), &json!(3)));
         assert_eq!(json["problems"][0], json!({ "file": "00000003.seg", "offset": 4096, "why": "checksum" }));
         assert!(json["problems"][1]["offset"].is_null());
-        let text = report_lines(&report, None).join("\n");
+        let text = report_lines(&report, None, 0).join("\n");
         assert!(text.starts_with("damaged: 00000003.seg, offset 4096: checksum\ndamaged: CURRENT: missing"));
         assert!(text.contains("entry 9 of term 2") && text.ends_with("2 problems"), "{text}");
         let empty = report_json(&CheckReport::default(), None);

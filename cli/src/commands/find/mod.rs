@@ -21,7 +21,7 @@ use crate::cold_source::ColdSource;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::file_set::SegmentSource;
-use crate::offline::{OfflineDirectory, failure, given_or_default};
+use crate::offline::{OfflineDirectory, UNFINISHED_TRANSFER, failure, given_or_default, uncommitted_write};
 use crate::progress::message;
 use crate::stored::group::GroupAndSessions;
 use crate::stored::values::dump;
@@ -39,10 +39,11 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             _ => failure,
         },
     )?;
-    let cold = ColdSource::on_demand(&directory.path, &args.cold)?;
+    let cold = ColdSource::on_demand(&directory.path, &args.cold, &args.disks.value_dirs)?;
     let directory = directory.with_cold_files(cold)?;
     let (replayed, exit_of_log) = directory.replay_up_to_damage()?;
-    let exit = if exit == Exit::Ok { exit_of_log } else { exit };
+    let exit_of_omissions = report_omitted_writes(&directory, &replayed, &args.key.0);
+    let exit = [exit, exit_of_log].into_iter().find(|exit| *exit != Exit::Ok).unwrap_or(exit_of_omissions);
     match find(&directory, &replayed, args, context).map_err(|failure| directory.unless_outdated(failure)) {
         // What is lost may have had the key.
         Err(failure) if failure.exit == Exit::NotFound && exit != Exit::Ok => {
@@ -51,6 +52,19 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
         Ok(Exit::Ok) => Ok(exit),
         found => found,
     }
+}
+
+/// Names the reasons, other than damage, why the key may have a later write. Returns the exit code for a search that otherwise
+/// succeeds.
+fn report_omitted_writes(directory: &OfflineDirectory, replayed: &ReplayedDirectory<'_>, key: &[u8]) -> Exit {
+    if directory.state().transfer.is_some() {
+        message(UNFINISHED_TRANSFER);
+    } else if replayed.uncommitted_keys().contains(key) {
+        message(&uncommitted_write(key));
+    } else {
+        return Exit::Ok;
+    }
+    Exit::Error
 }
 
 fn find(
@@ -74,14 +88,6 @@ fn find(
         }
     };
     let unflushed = replayed.unflushed(&stored_key).map_err(failure)?;
-    if directory.state().transfer.is_some() {
-        message(
-            "note: ignores the staged tables of an unfinished transfer, which may have a later write to this key",
-        );
-    }
-    if unflushed.has_uncommitted_change {
-        message("note: ignores a later write to this key, which is not known to be committed");
-    }
     let version = match unflushed.version {
         Some((seq, found)) => Some(Version {
             parts: unflushed.parts,
@@ -122,7 +128,9 @@ fn find(
             &mut context.out,
         );
     }
-    LocatedVersion::new(directory, key, &version)?.show(&mut context.out)
+    let mut located = LocatedVersion::new(directory, key, &version)?;
+    located.verify(directory, replayed, &stored_key)?;
+    located.show(&mut context.out)
 }
 
 /// A version of a key.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kv_lsm::PartPointers;
+use kv_lsm::offline::ReplayedDirectory;
+use kv_lsm::{PartPointers, StoreError};
 use kv_manifest::names;
 use kv_vlog::StoredValue;
 use serde::Serialize;
@@ -10,8 +11,9 @@ use serde_json::json;
 
 use super::places::{RecordLocation, RecordLocator};
 use super::{Value, Version, codec_name, locate};
+use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
-use crate::offline::OfflineDirectory;
+use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, Base64, Output, TextTable};
 use crate::progress::message;
 use crate::stored::attributes::StoredFacts;
@@ -40,8 +42,10 @@ pub(super) struct LocatedVersion<'a> {
     /// Contents of that record, unless it is cold.
     stored: Option<StoredValue>,
     parts: Vec<PartRow>,
-    /// Damage of that record, and missing files of parts.
+    /// Damage of that record, and of the parts.
     damage: BTreeSet<String>,
+    /// True if an absent or unknown value disk may have some of the bytes.
+    lacks_disk: bool,
 }
 
 impl<'a> LocatedVersion<'a> {
@@ -72,12 +76,14 @@ impl<'a> LocatedVersion<'a> {
                 checked => checked?,
             }
         }
+        let mut lacks_disk = false;
         if let Some(disks) = directory.cold.disks() {
             let records = at.iter().chain(parts.iter().map(|part| &part.at));
             let on_no_disk = records.filter(|at| at.disk.is_none()).filter_map(|at| at.object.as_ref());
             for object in BTreeSet::from_iter(on_no_disk) {
                 if let Some(absence) = disks.absence() {
-                    message(&format!("note: no present disk has the object {object}: {absence}"));
+                    message(&format!("no present disk has the object {object}: {absence}"));
+                    lacks_disk = true;
                     continue;
                 }
                 let missing =
@@ -88,7 +94,47 @@ impl<'a> LocatedVersion<'a> {
                 }
             }
         }
-        Ok(Self { key, version, at, stored: read.unwrap_or_default(), parts, damage })
+        Ok(Self { key, version, at, stored: read.unwrap_or_default(), parts, damage, lacks_disk })
+    }
+
+    /// Reads the parts of the value, and a value in a cold file. Skips those in object storage without `--cold`.
+    pub(super) fn verify(
+        &mut self,
+        directory: &OfflineDirectory,
+        replayed: &ReplayedDirectory<'_>,
+        stored_key: &[u8],
+    ) -> Result<(), Failure> {
+        let places = if self.parts.is_empty() {
+            Vec::from_iter(self.at.iter().filter(|at| at.object.is_some()))
+        } else {
+            self.parts.iter().map(|part| &part.at).collect()
+        };
+        if matches!(directory.cold, ColdSource::Unknown) && places.iter().any(|at| at.object.is_some()) {
+            message("note: the bytes in cold files are not verified; --cold URL reads them");
+        }
+        let has_storage = matches!(directory.cold, ColdSource::Storage(_));
+        let is_readable = |at: &RecordLocation| at.object.is_none() || at.disk.is_some() || has_storage;
+        if !places.iter().any(|at| is_readable(at)) {
+            return Ok(());
+        }
+        for (at, piece) in places.into_iter().zip(replayed.pieces(stored_key).map_err(failure)?) {
+            let failed = match piece {
+                Err(_) if !is_readable(at) => continue,
+                // A missing object reads like a bad sector.
+                Err(StoreError::Io(error)) if kv_vfs::is_bad_sector(&error) => {
+                    Failure::new(Exit::Corruption, error.to_string())
+                }
+                Err(error) => failure(error),
+                Ok(_) => continue,
+            };
+            // One look at the manifest tells whether a running node has dropped files.
+            let failed = if self.damage.is_empty() { directory.unless_outdated(failed) } else { failed };
+            if failed.exit != Exit::Corruption {
+                return Err(failed);
+            }
+            self.damage.insert(failed.to_string());
+        }
+        Ok(())
     }
 
     pub(super) fn show(&self, out: &mut Output) -> Result<Exit, Failure> {
@@ -96,7 +142,10 @@ impl<'a> LocatedVersion<'a> {
         for damage in &self.damage {
             message(&format!("damaged: {damage}"));
         }
-        Ok(if self.damage.is_empty() { Exit::Ok } else { Exit::Corruption })
+        if !self.damage.is_empty() {
+            return Ok(Exit::Corruption);
+        }
+        Ok(if self.lacks_disk { Exit::Error } else { Exit::Ok })
     }
 
     fn print(&self, out: &mut Output) -> Result<(), Failure> {

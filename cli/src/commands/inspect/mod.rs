@@ -211,9 +211,7 @@ fn list_matches(
         message(&format!("damaged: {}", source.damage_text(damage)));
     }
     if let Some(torn) = torn {
-        message(&format!(
-            "note: {torn}; the data from there on was never acknowledged, or is still being written"
-        ));
+        message(&format!("note: {torn}; the last write is unfinished or damaged, and is not listed"));
     }
     Ok((!damage.is_empty(), document))
 }

@@ -157,6 +157,8 @@ fn compare(dir: &Path) -> Result<(OfflineDirectory, CrossCheck), Failure> {
 fn rewrite(dir: &Path, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
     let _lock = lock(&*vfs, dir, "kvadmin manifest rewrite")?;
+    // A repair needs what is left of a damaged manifest.
+    OfflineDirectory::open_whole(dir)?;
     let mut manifest =
         kv_manifest::Manifest::open(vfs, Arc::new(SystemClock::default()), dir).map_err(failure)?;
     let before = manifest.file_name();

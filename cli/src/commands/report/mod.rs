@@ -10,16 +10,17 @@ use std::sync::Arc;
 use kv_api::admin::Problem;
 use kv_api::overview::page_with;
 use kv_lsm::DiskMap;
-use kv_lsm::offline::{check, disk_map};
+use kv_lsm::offline::{CheckProgress, check_except, disk_map};
 use kv_manifest::names;
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::json;
 
 use self::states::{ReportedStates, levels};
+use crate::cold_source::ColdSource;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::offline::{OfflineDirectory, failure, given_or_default, lock_to_read, require_outside_of};
-use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit};
+use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::stored::values::counted_tables;
 use crate::timeline::damage_text;
 use crate::views::count;
@@ -55,13 +56,13 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     };
     // Before the check, which may take hours.
     let file = local::AtomicFile::at(args.out.clone()).map_err(of_file)?;
+    let cold = if args.history { ColdSource::Unknown } else { ColdSource::of(dir, &Default::default())? };
     let checked = if args.history {
         Vec::new()
     } else {
         let progress = ProgressLine::start(context.progress(), "check", Unit::Bytes, TOTAL_FOLLOWS);
-        check(&vfs, dir, &|step| progress.set_of(step.done_bytes, step.total_bytes))
-            .map_err(failure)?
-            .problems
+        let advance = |step: CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
+        check_except(&vfs, dir, cold.objects(), cold.absent_files(), &advance).map_err(failure)?.problems
     };
     // The report has no keys: it may be sent to others.
     let mut messages = Vec::from_iter(checked.iter().map(|found| found.without_key().to_string()));
@@ -85,7 +86,13 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     let history = states.all();
     let problem =
         |message| Problem { node: Some(identity.node_id), kind: "damaged".into(), message, command: None };
-    let problems: Vec<Problem> = messages.into_iter().map(problem).collect();
+    let mut problems: Vec<Problem> = messages.into_iter().map(problem).collect();
+    let unread_files = cold.absent_files().len() as u64;
+    if unread_files > 0 {
+        let message =
+            format!("{} not checked: a value disk is absent or unknown", count(unread_files, "cold file"));
+        problems.push(Problem { kind: "disk-absent".into(), ..problem(message) });
+    }
     let foreign = if args.history { BTreeSet::new() } else { foreign_names(&*vfs, dir)? };
     let data = json!({
         "node_id": identity.node_id, "cluster_id": hex::encode(identity.cluster_id), "problems": problems,
@@ -102,7 +109,11 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
     }
     let result = json!({ "file": args.out, "states": states, "problems": problems, "foreign": foreign });
     context.out.result(&result, &text)?;
-    Ok(if checked.is_empty() { timeline.finish() } else { Exit::Corruption })
+    let exit = if checked.is_empty() { timeline.finish() } else { Exit::Corruption };
+    if unread_files > 0 {
+        message("a value disk is absent or unknown, so the check is incomplete: see `kvadmin check`");
+    }
+    Ok(if exit == Exit::Ok && unread_files > 0 { Exit::Error } else { exit })
 }
 
 /// Returns the names of the largest foreign files, at most [`FOREIGN_MAX`], in alphabetical order.

@@ -6,16 +6,16 @@ use kv_api::KvError;
 use kv_api::admin::{Problem, RecallReport, VerifyReport};
 use kv_api::cold::{ColdFileStatus, ColdStatus};
 use kv_api::disks::ColdDocument;
-use kv_lsm::cold::{self, ColdStats, ColdVerdict};
+use kv_lsm::cold::{self, ColdStats, ColdVerdict, DiskState};
 use kv_lsm::{Store, StoreError};
-use kv_vfs::ObjectErrorKind;
+use kv_vfs::{ObjectErrorKind, Patience};
 use parking_lot::Mutex;
 
 use super::maintenance::run_job;
 use super::shared::Shared;
 use crate::metrics::Metrics;
 use crate::raft::{RaftNode, problem_of};
-use crate::value_disks::{object_storage_url, set_of};
+use crate::value_disks::{object_storage_url, set_of, statuses};
 
 /// Duration from which on an outage of the object storage is a problem, in ms.
 const UNREACHABLE_AFTER_MS: u64 = 60_000;
@@ -71,23 +71,44 @@ pub(super) async fn recall(shared: &Arc<Shared>, files: Option<Vec<u64>>) -> Res
     .await
 }
 
-/// Verifies all segments. Skips cold files unless this thread may wait for them.
+/// Verifies all segments, also those on value disks. Skips files in object storage unless this thread may wait for them.
 ///
 /// # Errors
-/// The object storage fails. That is no damage.
+/// The object storage fails. A value disk cannot be read, and no other file is damaged.
 pub(super) fn verify_segments(store: &Store) -> Result<VerifyReport, StoreError> {
+    let has_disks = set_of(store).is_some();
+    let is_out_of_reach = |error: &StoreError| {
+        let is_any_absent = || statuses(store).iter().any(|disk| disk.state == DiskState::Absent);
+        error.object_error().is_some() || cold::names_missing_object(&error.to_string()) && is_any_absent()
+    };
     let mut report = VerifyReport::default();
+    let mut unread_files = 0;
     // The values of a remapped segment are verified with the segment that owns their file.
     for segment in store.state().segments.values().filter(|segment| !segment.remapped) {
         report.segments += 1;
-        match store.verify_segment(segment) {
+        let verify = || store.verify_segment(segment);
+        // Each file waits anew, so that an absent disk does not hide the damage on the others.
+        match if has_disks { cold::waiting(Patience::Background, verify) } else { verify() } {
             Ok(verified) => {
                 report.records += verified.records;
                 report.bytes += verified.bytes;
             }
+            Err(error) if has_disks && is_out_of_reach(&error) => unread_files += 1,
             Err(error) if error.object_error().is_some() => return Err(error),
             Err(error) => report.damages.push(error.to_string()),
         }
+    }
+    if unread_files > 0 {
+        let why = format!(
+            "{unread_files} of {} segments were not verified, because their value disk is absent or does not answer: \
+             see `kvadmin disk list`",
+            report.segments
+        );
+        if report.damages.is_empty() {
+            // Unlike after the error of the disk, the client does not repeat the verification.
+            return Err(StoreError::Invalid(why));
+        }
+        report.damages.push(why);
     }
     Ok(report)
 }

@@ -31,6 +31,6 @@ async fn stopped_group_shows_only_its_keys_and_says_so() {
     assert_eq!(listed.expect_code(0), moved);
     assert_eq!(offline(&first, "ls --plain --reverse").expect_code(0), "unit/c/1\nunit/a/1\n");
     assert_eq!(offline(&first, "ls --plain --folders").expect_code(0), "unit/\n");
-    offline(&first, "get unit/b/1").fails_with_code(4, &["group 1 of a store with several"]);
+    offline(&first, "get unit/b/1").fails_with_code(1, &["belongs to another group"]);
     offline(&first, "get unit/a/1 --revision 1").fails_with_code(1, &["needs a running node"]);
 }

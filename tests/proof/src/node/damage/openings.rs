@@ -107,7 +107,8 @@ impl ImageCopy {
         }
         let options =
             RepairOptions { node_id: None, whole_log: Some(whole_log.is_some()), store: store.clone() };
-        let report = repair_from(&self.process.environment(&files), dir(), objects, into, options, &|_| {})?;
+        let report =
+            repair_from(&self.process.environment(&files), dir(), objects, into, options, |_| None, &|_| {})?;
         let losses = [
             (report.lost_entries.is_empty(), "lost entries"),
             (report.lost_ranges.is_empty(), "lost ranges"),
