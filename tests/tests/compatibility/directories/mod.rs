@@ -17,17 +17,25 @@
 //! - 7dcde7b8, in the folder `of_7dcde7b8`. Instead of `closed`, it has the directories of [`record_objects`]: `objects`,
 //!   and `groups` with their backup;
 //! - fe6043cd, in the folder `of_fe6043cd`. Instead of `closed` and `killed`, it has `buckets` of [`record_buckets`], with
-//!   its backup.
+//!   its backup;
+//! - 77e30fb1, in the folder `of_77e30fb1`. Instead of `closed`, it has `groups` with their backup, and the directories of
+//!   [`record_buckets`], [`record_tiers`] and [`record_interrupted`]. The node of `inserted_without_mending` lacked that
+//!   feature, so its log has the orders that fe6043cd writes.
 
 mod buckets;
+mod interrupted;
 mod list;
 mod objects;
 mod record;
 mod record_buckets;
 mod record_features;
+mod record_interrupted;
 mod record_objects;
+mod record_tiers;
 mod stores;
+mod tiers;
 
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::Command;
@@ -67,6 +75,14 @@ fn check(data_dir: &Path) {
     let no_node = "127.0.0.1:1";
     let checked = kvadmin(no_node, ["check", "--data-dir", data_dir]);
     assert_eq!(checked.code, Some(0), "{}", checked.stderr);
+}
+
+/// Panics unless `found` has each fact of the recorded file `answers`.
+#[track_caller]
+fn assert_has_recorded_facts(found: &BTreeSet<String>, dir: &Path, when: &str) {
+    let recorded = record_objects::text_of(dir, "answers");
+    let missing: Vec<&str> = recorded.lines().filter(|line| !found.contains(*line)).collect();
+    assert!(!recorded.is_empty() && missing.is_empty(), "{when}: {missing:#?} is not in {found:#?}");
 }
 
 /// Keys that the tests delete. The last two are below the reserved prefix; only commit 2e300d3 accepted them.
@@ -137,6 +153,7 @@ async fn directory_of_a_killed_node_still_works() {
     one_node("of_9768bfed/killed", include_str!("of_9768bfed/killed.txt")).await;
     one_node("of_2bea7820/killed", include_str!("of_2bea7820/killed.txt")).await;
     one_node("of_7dcde7b8/killed", include_str!("of_7dcde7b8/killed.txt")).await;
+    one_node("of_77e30fb1/killed", include_str!("of_77e30fb1/killed.txt")).await;
 }
 
 /// Catches: empty files of the reserve that keep their former names, or that exist under both names.
@@ -175,6 +192,8 @@ async fn directories_of_a_cluster_still_work() {
     let (dir, list) = unpack("of_7dcde7b8/cluster", include_str!("of_7dcde7b8/cluster.txt"));
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
     let (dir, list) = unpack("of_fe6043cd/cluster", include_str!("of_fe6043cd/cluster.txt"));
+    three_nodes(cluster(dir.path()).flag("--moved"), list).await;
+    let (dir, list) = unpack("of_77e30fb1/cluster", include_str!("of_77e30fb1/cluster.txt"));
     three_nodes(cluster(dir.path()).flag("--moved"), list).await;
 }
 
@@ -224,6 +243,7 @@ fn directory_of_an_embedded_database_still_works() {
     embedded("of_2bea7820/embedded", include_str!("of_2bea7820/embedded.txt"));
     embedded("of_7dcde7b8/embedded", include_str!("of_7dcde7b8/embedded.txt"));
     embedded("of_fe6043cd/embedded", include_str!("of_fe6043cd/embedded.txt"));
+    embedded("of_77e30fb1/embedded", include_str!("of_77e30fb1/embedded.txt"));
 }
 
 fn embedded(name: &str, list: &str) {

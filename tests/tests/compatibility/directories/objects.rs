@@ -9,15 +9,12 @@ use tempfile::TempDir;
 use super::list::{Entry, List};
 use super::record_objects::{answers, as_ann, complete, first_part, launch_group, run, text_of};
 use super::stores::{read_node, with_small_files};
-use super::{check, lock_addresses, maintain_and_verify, now, unpack};
+use super::{assert_has_recorded_facts, check, lock_addresses, maintain_and_verify, now, unpack};
 
 /// Reads the objects with the recorded key of their user. Panics unless each recorded fact holds.
 async fn assert_answers_stay(node: &Node, dir: &Path, when: &str) {
     let s3 = as_ann(node, dir);
-    let found = answers(&s3).await;
-    let recorded = text_of(dir, "answers");
-    let missing: Vec<&str> = recorded.lines().filter(|line| !found.contains(*line)).collect();
-    assert!(!recorded.is_empty() && missing.is_empty(), "{when}: {missing:#?} is not in {found:#?}");
+    assert_has_recorded_facts(&answers(&s3).await, dir, when);
     s3.ask("PUT /other").await.fails(403, "AccessDenied");
 }
 
@@ -53,8 +50,11 @@ async fn objects_multipart_uploads_and_s3_users_still_work() {
     node.terminate().expect_code(0);
 }
 
-fn unpack_groups() -> (TempDir, List) {
-    unpack("of_7dcde7b8/groups", include_str!("of_7dcde7b8/groups.txt"))
+fn unpack_groups() -> [(TempDir, List); 2] {
+    [
+        unpack("of_7dcde7b8/groups", include_str!("of_7dcde7b8/groups.txt")),
+        unpack("of_77e30fb1/groups", include_str!("of_77e30fb1/groups.txt")),
+    ]
 }
 
 /// Reads the recorded store through group 2, and then moves the keys of this group back.
@@ -79,22 +79,25 @@ async fn use_groups([first, second]: [Node; 2], dir: &Path, list: &List) {
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_after_a_move_still_work() {
     let _lock = lock_addresses();
-    let (dir, list) = unpack_groups();
-    let nodes = [1, 2].map(|group| launch_group(dir.path(), group).arg("--moved").start());
-    use_groups(nodes, dir.path(), &list).await;
+    for (dir, list) in unpack_groups() {
+        let nodes = [1, 2].map(|group| launch_group(dir.path(), group).arg("--moved").start());
+        use_groups(nodes, dir.path(), &list).await;
+    }
 }
 
 /// Catches: a catalogue of several groups that `restore` no longer reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_of_several_groups_can_be_restored() {
-    let (dir, list) = unpack_groups();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    kvadmin(NO_NODE, ["backup", "verify", &path("backups")]).expect_code(0);
-    let nodes = ["1", "2"].map(|group| {
-        let data = path(&format!("restored{group}"));
-        kvadmin(NO_NODE, ["restore", &path("backups"), "--group", group, "--data-dir", &data]).expect_code(0);
-        Node::start(Path::new(&data))
-    });
-    run(&nodes[0], &format!("group attach 2={}", nodes[1].listen));
-    use_groups(nodes, dir.path(), &list).await;
+    for (dir, list) in unpack_groups() {
+        let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+        kvadmin(NO_NODE, ["backup", "verify", &path("backups")]).expect_code(0);
+        let nodes = ["1", "2"].map(|group| {
+            let data = path(&format!("restored{group}"));
+            kvadmin(NO_NODE, ["restore", &path("backups"), "--group", group, "--data-dir", &data])
+                .expect_code(0);
+            Node::start(Path::new(&data))
+        });
+        run(&nodes[0], &format!("group attach 2={}", nodes[1].listen));
+        use_groups(nodes, dir.path(), &list).await;
+    }
 }

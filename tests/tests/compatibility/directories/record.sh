@@ -41,6 +41,10 @@ if git -C "$here" merge-base --is-ancestor fe6043cd "$commit"; then
     cp "$here"/{record_buckets,../bucket_settings}.rs "$tree/tests/tests/directories/"
     printf 'mod %s;\n' bucket_settings record_buckets >>"$tree/tests/tests/directories/main.rs"
 fi
+if git -C "$here" merge-base --is-ancestor 77e30fb1 "$commit"; then
+    cp "$here"/record_{interrupted,tiers}.rs "$tree/tests/tests/directories/"
+    printf 'mod %s;\n' record_interrupted record_tiers >>"$tree/tests/tests/directories/main.rs"
+fi
 cd "$tree"
 # One at a time, because the recordings use the same addresses.
 KV_RECORD=$out cargo test -p kv-tests --test directories --locked -- --ignored --test-threads=1 ::record

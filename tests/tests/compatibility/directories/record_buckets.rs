@@ -56,16 +56,27 @@ pub async fn answers(s3: &S3Client) -> BTreeSet<String> {
     let mut requests = vec!["GET /vault?object-lock".to_owned(), "HEAD /deleted".to_owned()];
     requests.extend(["policy", "cors", "lifecycle", "tagging"].map(|setting| format!("GET /shop?{setting}")));
     for bucket in ["shop", "vault", "suspended"] {
-        requests
-            .extend(["versioning", "versions", "list-type=2"].map(|query| format!("GET /{bucket}?{query}")));
-        let listed = s3.ask(&format!("GET /{bucket}?versions")).await.ok();
-        for (key, id) in listed.fields("Key").into_iter().zip(listed.fields("VersionId")) {
-            requests.push(format!("GET /{bucket}/{key}?versionId={id}"));
-            if key.ends_with("/notes") {
-                requests.push(format!("GET /{bucket}/{key}?versionId={id}&tagging"));
-            }
+        requests.extend(version_requests(s3, bucket).await);
+    }
+    answers_to(s3, requests).await
+}
+
+/// Returns the requests that list a bucket, and read each of its versions.
+pub async fn version_requests(s3: &S3Client, bucket: &str) -> Vec<String> {
+    let lists = ["versioning", "versions", "list-type=2"];
+    let mut requests = Vec::from(lists.map(|query| format!("GET /{bucket}?{query}")));
+    let listed = s3.ask(&format!("GET /{bucket}?versions")).await.ok();
+    for (key, id) in listed.fields("Key").into_iter().zip(listed.fields("VersionId")) {
+        requests.push(format!("GET /{bucket}/{key}?versionId={id}"));
+        if key.ends_with("/notes") {
+            requests.push(format!("GET /{bucket}/{key}?versionId={id}&tagging"));
         }
     }
+    requests
+}
+
+/// Returns the facts of the answers to these requests, one in each line.
+pub async fn answers_to(s3: &S3Client, requests: Vec<String>) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for request in requests {
         for (name, value) in facts_of(&s3.ask(&request).await) {
@@ -77,7 +88,14 @@ pub async fn answers(s3: &S3Client) -> BTreeSet<String> {
     found
 }
 
-async fn put(s3: &S3Client, path: &str, body: &str) {
+/// Writes facts into the file `answers`.
+pub fn write_answers(dir: &Path, facts: &BTreeSet<String>) {
+    let lines: String = facts.iter().flat_map(|line| [line, "\n"]).collect();
+    files::write(&dir.join("answers"), lines.as_bytes());
+}
+
+/// Puts an object or a setting, which must succeed.
+pub async fn put(s3: &S3Client, path: &str, body: &str) {
     s3.send(&format!("PUT {path}"), &[], body.to_owned()).await.ok();
 }
 
@@ -140,11 +158,31 @@ async fn buckets(out: &Path) {
         write_versions(&node, &s3, folder).await;
         write_locks(&s3, folder).await;
     }
-    let lines: String = answers(&s3).await.iter().flat_map(|line| [line, "\n"]).collect();
-    files::write(&dir.path().join("answers"), lines.as_bytes());
+    write_answers(dir.path(), &answers(&s3).await);
     run_as_admin(&node, &format!("backup create --init {}", dir.path().join("backups").display()));
     node.kill();
     pack(out, "buckets", dir.path(), &List::default());
+}
+
+/// Records `inserted`: a killed node whose log has a removal of a version, and a restore that puts this version back.
+async fn inserted(out: &Path) {
+    let dir = tempfile::tempdir().unwrap();
+    let node = launch_with_key(&dir.path().join("data")).start();
+    let s3 = as_app(&node);
+    put(&s3, "/shop?versioning", VERSIONING_ENABLED).await;
+    for bytes in [10, 3_000, 20] {
+        s3.send("PUT /shop/first/notes", &[], text("notes", bytes)).await.ok();
+    }
+    let backups = tempfile::tempdir().unwrap();
+    run_as_admin(&node, &format!("backup create --init {}", backups.path().display()));
+    let listed = s3.ask("GET /shop?versions").await.ok();
+    let ids = listed.fields("VersionId");
+    s3.ask(&format!("DELETE /shop/first/notes?versionId={}", ids[1])).await.ok();
+    run_as_admin(&node, &format!("restore {} --prefix shop/", backups.path().display()));
+    assert_eq!(s3.ask("GET /shop?versions").await.ok().fields("VersionId"), ids);
+    write_answers(dir.path(), &answers_to(&s3, version_requests(&s3, "shop").await).await);
+    node.kill();
+    pack(out, "inserted", dir.path(), &List::default());
 }
 
 /// Not a test: writes the directory anew.
@@ -155,4 +193,5 @@ async fn record() {
         PathBuf::from(std::env::var_os("KV_RECORD").expect("KV_RECORD names the directory to write into"));
     files::make_dir(&out, 0o700);
     buckets(&out).await;
+    inserted(&out).await;
 }
