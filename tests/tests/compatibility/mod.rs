@@ -16,6 +16,7 @@ mod public_items;
 mod readme;
 mod reserved_keys;
 mod s3_facts;
+mod stored_records;
 
 // Under these names, `directories/record.sh` copies both into older versions.
 use kv_tests::{http, s3 as s3_client};

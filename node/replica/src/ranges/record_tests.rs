@@ -139,3 +139,71 @@ fn kvadmin_reads_the_record_in_each_step_of_a_move() {
         assert_eq!(read.moving, Some((ticket.planned.clone(), step.phase())));
     }
 }
+
+/// Catches: another layout of the stored record, or of the map that also travels in messages. A group then loses its ranges.
+#[test]
+fn record_keeps_its_stored_bytes() {
+    use kv_api::ranges::{MappedGroup, StoreSettings, UnitRule, UnitRules};
+
+    let cluster = BootstrapId { cluster_id: [7; 16], number: 8 };
+    let claim = GroupClaim { number: 9, keys: KeySpan::prefix(b"a").into() };
+    let settings = StoreSettings {
+        version: 11,
+        groups: [(2, MappedGroup { cluster, addresses: vec!["n".into()], is_draining: true })].into(),
+        rules: UnitRules(vec![UnitRule { prefix: "r".into(), depth: 3, is_enforced: true }]),
+        pins: vec![("p".into(), 2)],
+        is_paused: true,
+        bytes_per_second_max: 12,
+    };
+    let ticket = MoveTicket { nonce: 15, ..ticket(14, 1) };
+    let mut record = GroupRecord {
+        group: 1,
+        cluster,
+        claim: claim.clone(),
+        map: StoreMap { store: 10, settings, claims: [(1, claim)].into() },
+        last_move: 13,
+        revision_floor: 19,
+        users_at: 20,
+        last_abort: Some("why".into()),
+        uncancelled: vec![ticket.clone()],
+        ..GroupRecord::default()
+    };
+    record.handovers.add(RangeHandover {
+        span: KeySpan::prefix(b"h"),
+        revision: 16,
+        other: 2,
+        arrived_at: Some((17, 18)),
+    });
+
+    let cluster = [&[7; 16][..], &[8]].concat();
+    let claim = b"\x09\x01\x01a\x01\x01b";
+    let map = [
+        b"\x0a\x0b\x01\x02",
+        &cluster[..],
+        b"\x01\x01n\x01\x01\x01r\x03\x01\x01\x01p\x02\x01\x0c\x01\x01",
+        claim,
+    ]
+    .concat();
+    let ticket_bytes = b"\x0e\x01k\x01\x01l\x01\x02\x0f";
+    let before = [&[1], &cluster[..], claim, &map, b"\x0d\x01", ticket_bytes].concat();
+    let after = [&b"\x01\x01h\x01\x01i\x10\x02\x01\x11\x12\x00\x00\x13\x14\x01\x03why\x01"[..], ticket_bytes]
+        .concat();
+    let steps: [(_, &[u8]); 6] = [
+        (MoveStep::Sending, &[0]),
+        (MoveStep::Frozen, &[1]),
+        (MoveStep::Released(RangeRelease { revision: 21, time: Some(22) }), &[2, 21, 1, 22]),
+        (MoveStep::Aborted, &[3]),
+        (
+            MoveStep::Incoming(Reception { session: *b"fourteen bytes", time_difference: -2 }),
+            b"\x04fourteen bytes\x03",
+        ),
+        (MoveStep::Cleaning, &[5]),
+    ];
+    let encode = |record: &GroupRecord| crate::ranges::state::encode(record).unwrap();
+    for (step, bytes) in steps {
+        record.moving = Some((ticket.clone(), step));
+        assert_eq!(encode(&record), [&[0], &before[..], bytes, &after].concat(), "{step:?}");
+    }
+    record.lost = KeySpan::prefix(b"x").into();
+    assert_eq!(encode(&record), [&[1], &before[..], &[5], &after, b"\x01\x01x\x01\x01y"].concat());
+}

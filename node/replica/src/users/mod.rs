@@ -219,6 +219,16 @@ mod tests {
         assert_eq!(bytes[..3], [4, 0x66, 0x68]);
         // No secret, role, number of prefixes, two flags, no password.
         assert_eq!(bytes[33..], [0, 1, 0, 0, 1, 0]);
+
+        let secret = || SecretKey::new(&token);
+        for (number, role) in (0..).zip([UserRole::Read, UserRole::Write, UserRole::Admin]) {
+            let bytes = UserRecord::V2 { secret: secret(), role, prefixes: vec![] }.encode();
+            assert_eq!(bytes, [&[1][..], &[0; 32], &[number, 0]].concat());
+        }
+        let bytes =
+            UserRecord::V3 { token: token.hash(), secret: Some(secret()), role, prefixes: vec![] }.encode();
+        assert_eq!(bytes[..3], [2, 0x66, 0x68]);
+        assert_eq!(bytes[33..], [&[1][..], &[0; 32], &[1, 0]].concat());
     }
 
     /// Catches: the token of an administrator in backups; a rotation that takes a right away.

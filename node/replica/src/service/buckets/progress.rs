@@ -110,3 +110,19 @@ fn read_records(store: &Arc<Store>) -> Result<BTreeMap<String, PassRecord>, Stor
     }
     Ok(records)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: another layout, after which a pass continues at a wrong key.
+    #[test]
+    fn records_keep_their_stored_bytes() {
+        let encode = |record: PassRecord| postcard::to_stdvec(&record).unwrap();
+        for (number, stage) in (0..).zip([PassStage::Objects, PassStage::Versions, PassStage::Uploads]) {
+            let record = PassRecord::UnderWay { rules: Some(7), stage, from: b"k".into() };
+            assert_eq!(encode(record), [0, 1, 7, number, 1, b'k']);
+        }
+        assert_eq!(encode(PassRecord::Ended { rules: None, log_time: 9 }), [1, 0, 9]);
+    }
+}
