@@ -335,4 +335,6 @@ fn endpoint(text: &str) -> Result<String, String> {
 }
 
 #[cfg(test)]
+mod advice_tests;
+#[cfg(test)]
 mod tests;
