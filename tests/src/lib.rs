@@ -41,3 +41,8 @@ pub use values::{LongValue, noise};
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/client.md")]
 struct ClientManual;
+
+/// Compiles the examples that the manual had at the commit which the promise of compatibility names.
+#[cfg(doctest)]
+#[doc = include_str!("../tests/compatibility/programs_of_77e30fb1.md")]
+struct PromisedPrograms;
