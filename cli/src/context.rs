@@ -280,11 +280,11 @@ fn builder(global: &Global, timeout: Option<Duration>) -> Result<Builder, Failur
     if global.tls_ca.is_some() && !advice.is_empty() {
         return Err(Failure::new(Exit::Usage, format!("cannot read a file for TLS{advice}")));
     }
-    let mut builder = nodes(global);
+    let mut builder = nodes(global)?;
     if let Some(timeout) = timeout {
         builder = builder.deadline(timeout);
     }
-    Ok(token_text(global)?.into_iter().fold(builder, Builder::token))
+    Ok(builder)
 }
 
 fn token_text(global: &Global) -> Result<Option<String>, Failure> {
@@ -332,14 +332,11 @@ fn read_token(file: &Path) -> Result<String, String> {
         }
         cannot(error.to_string())
     })?;
-    if bytes.as_ref().is_some_and(|bytes| bytes.trim_ascii().is_empty()) {
+    let text = bytes.map(|bytes| encoding_rs::UTF_8.decode(&bytes).0.into_owned());
+    if text.as_ref().is_some_and(|text| text.trim().is_empty()) {
         return Err(cannot("the file is empty".into()));
     }
-    if let Some([0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'k', 0, ..] | [0, b'k', ..]) = bytes.as_deref() {
-        return Err(cannot("it is in UTF-16, as PowerShell writes it: save it as UTF-8".into()));
-    }
-    let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
-    let text = text.trim_start_matches('\u{feff}').to_owned();
+    let text = text.unwrap_or_default();
     text.parse::<Token>().map_err(|error| cannot(error.to_string()))?;
     if local::others_can_read(file) && local::can_change_mode(file) {
         message(&format!("other users can read the token in {name}: run chmod 600 {name}"));
@@ -354,15 +351,16 @@ fn has_token(text: &str) -> bool {
     text.split("kvnode_").skip(1).any(|rest| digits(rest) >= DIGITS_MIN)
 }
 
-/// Sets the endpoints and the certificates.
-fn nodes(global: &Global) -> Builder {
+/// Sets the endpoints, the certificates and the token. A node logs each request without a token as a refusal.
+fn nodes(global: &Global) -> Result<Builder, Failure> {
     // All clients share the certificates: a file may be a pipe, which can be read only once.
     static TLS: OnceLock<Option<Tls>> = OnceLock::new();
     let builder = Client::builder().endpoints(global.endpoints.clone());
-    match TLS.get_or_init(|| certificates(global)) {
+    let builder = match TLS.get_or_init(|| certificates(global)) {
         Some(tls) => builder.tls(tls.clone()),
         None => builder,
-    }
+    };
+    Ok(token_text(global)?.into_iter().fold(builder, Builder::token))
 }
 
 fn certificates(global: &Global) -> Option<Tls> {
@@ -408,7 +406,7 @@ fn announce_wait(global: Global, timeout: Duration) -> BoxFuture<'static, ()> {
 /// Returns false if no new connection to a node can be opened in this time.
 async fn any_answers(global: &Global, deadline: Duration) -> bool {
     // If the options are invalid, the command itself reports that.
-    let Ok(probe) = nodes(global).deadline(deadline).build() else { return true };
+    let Ok(Ok(probe)) = nodes(global).map(|builder| builder.deadline(deadline).build()) else { return true };
     !probe.limits().await.is_err_and(|error| error.is_unreachable())
 }
 

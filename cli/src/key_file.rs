@@ -7,7 +7,7 @@ use kv_objects::KeyRing;
 use crate::exit::{Exit, Failure};
 use crate::local;
 
-/// Returns the contents of a key file, and its keys.
+/// Returns the contents of a key file in UTF-8, and its keys.
 ///
 /// # Errors
 /// The file cannot be read, or is no key file.
@@ -16,6 +16,7 @@ pub fn read(path: &Path) -> Result<(Vec<u8>, KeyRing), Failure> {
     let contents = local::read_up_to(path, KeyRing::FILE_BYTES_MAX)
         .map_err(|error| invalid(error.to_string()))?
         .ok_or_else(|| invalid(format!("is longer than {} bytes", KeyRing::FILE_BYTES_MAX)))?;
+    let contents = encoding_rs::UTF_8.decode(&contents).0.into_owned().into_bytes();
     let keys = KeyRing::parse(&contents).map_err(invalid)?;
     Ok((contents, keys))
 }

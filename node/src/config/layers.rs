@@ -114,7 +114,10 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err("it is longer than 1 MiB".into());
     }
-    user_text::decode(&bytes)
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) if !text.contains('\0') => Ok(text.into_owned()),
+        _ => Err("it is neither UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8".into()),
+    }
 }
 
 fn sections() -> impl Iterator<Item = &'static str> {
@@ -185,6 +188,11 @@ fn from_variable(
     };
     let origin = Origin::Environment(name);
     match value.into_string() {
+        // `${UNSET}` in a script or a Compose file must not turn encryption off.
+        Ok(text) if spec.key == "cold.key_file" && unquoted(&text).is_empty() => {
+            let why = "is empty: name a key file, or unset the variable for plain cold files".into();
+            Err(ConfigError::Value { at: origin, key: spec.key, why })
+        }
         // `user_text::directory` removes quotes around a directory later: they may be part of its name. In a
         // password, they always are.
         Ok(text) if matches!(spec.kind, SettingKind::Directory | SettingKind::Secret) => {

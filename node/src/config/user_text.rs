@@ -1,4 +1,4 @@
-//! Reads text as users and their tools write it: with quotes, blanks, `~`, and in encodings other than UTF-8.
+//! Reads text as users and their tools write it: with quotes, blanks and `~`.
 
 use std::path::{Path, PathBuf};
 
@@ -82,35 +82,6 @@ pub(super) fn several_disks(dir: &Path) -> Option<String> {
 /// Returns true if a store was created in this directory.
 pub(super) fn holds_store(dir: &Path) -> bool {
     RealVfs.exists(&dir.join(names::CURRENT)).unwrap_or(false)
-}
-
-/// Decodes a text file: UTF-8, or UTF-16 with a byte order mark.
-///
-/// # Errors
-/// The text has another encoding. The message says what to do.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf_16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks::<2>().0.iter().copied().map(to_unit).collect();
-        String::from_utf16(&units).map_err(|_| "it is not valid UTF-16: save it as UTF-8".to_owned())
-    };
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes)?,
-        _ if bytes.contains(&0) => {
-            return Err("it is binary, or UTF-16 without a byte order mark: save it as UTF-8".into());
-        }
-        _ => match std::str::from_utf8(bytes) {
-            Ok(text) => text.to_owned(),
-            Err(error) => {
-                let before = bytes.get(..error.valid_up_to()).unwrap_or_default();
-                let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-                return Err(format!("line {line} has a character that is not UTF-8: save the file as UTF-8"));
-            }
-        },
-    };
-    // Some old editors end a text with Ctrl-Z.
-    Ok(text.trim_end_matches('\u{1a}').to_owned())
 }
 
 /// Returns the probable mistake in a line that is not valid TOML.
@@ -199,25 +170,6 @@ mod tests {
             assert_eq!(path, Path::new(typed));
             assert!(warning.unwrap().contains("holds a store"));
         }
-    }
-
-    #[test]
-    fn files_are_read_in_the_encodings_of_common_editors() {
-        let text = "# für\r\nnode_id = 2\r\n";
-        let units = || text.encode_utf16();
-        let little: Vec<u8> = [0xff, 0xfe].into_iter().chain(units().flat_map(u16::to_le_bytes)).collect();
-        let big: Vec<u8> = [0xfe, 0xff].into_iter().chain(units().flat_map(u16::to_be_bytes)).collect();
-        let with_byte_order_mark = [b"\xef\xbb\xbf", text.as_bytes()].concat();
-        let with_ctrl_z = [text.as_bytes(), b"\x1a"].concat();
-        for bytes in [little, big, with_byte_order_mark, with_ctrl_z, text.into()] {
-            assert_eq!(decode(&bytes).as_deref(), Ok(text));
-        }
-        assert!(
-            decode(b"a = 1\n# f\xfcr").unwrap_err().starts_with("line 2 has a character that is not UTF-8")
-        );
-        // A recursion for each mark would overflow the stack.
-        assert!(decode(&b"\xef\xbb\xbf".repeat(500_000)).is_ok());
-        assert!(decode(b"a\0=\0").unwrap_err().contains("UTF-16 without"));
     }
 
     #[test]

@@ -51,5 +51,6 @@ fn configured_keys(settings: &Settings) -> Result<Option<KeyRing>, ExitError> {
 
 fn read_keys(file: &Path) -> Result<KeyRing, String> {
     let contents = RealVfs.read_all(file, KeyRing::FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-    KeyRing::parse(&contents).map_err(|why| format!("{}: {why}", file.display()))
+    let (text, ..) = encoding_rs::UTF_8.decode(&contents);
+    KeyRing::parse(text.as_bytes()).map_err(|why| format!("{}: {why}", file.display()))
 }

@@ -52,10 +52,12 @@ impl Vault {
 
     /// Like [`Self::launch`], with cold files. An empty `key_file` is none.
     fn launch_cold(&self, data: &str, key_file: &str) -> Launch {
-        let key_file = if key_file.is_empty() { PathBuf::new() } else { self.path(key_file) };
-        self.launch(data)
-            .setting("cold.url", self.path("store").display())
-            .setting("cold.key_file", key_file.display())
+        let launch = self.launch(data).setting("cold.url", self.path("store").display());
+        if key_file.is_empty() {
+            launch
+        } else {
+            launch.setting("cold.key_file", self.path(key_file).display())
+        }
     }
 
     /// Returns the names and the contents of the objects in a folder.
@@ -132,6 +134,31 @@ fn empty_name_of_a_key_file_is_refused() {
     for line in ["backup create @store --init --key-file=", "backup verify @store --key-file="] {
         assert!(vault.offline(line).fails_with_code(2, &["--key-file"]).contains("is empty"));
     }
+    let refused = vault.launch_cold("data", "").setting("cold.key_file", "").arg("--check-config").run();
+    refused.fails_with_code(2, &["KVNODE_COLD_KEY_FILE", "is empty"]);
+}
+
+/// Catches: "no key" for a right key file that PowerShell has written; a new key that makes such a file unreadable.
+#[test]
+fn key_and_settings_files_may_be_in_utf_16() {
+    let vault = Vault::new();
+    let id = vault.key_id();
+    let write_utf_16 = |name: &str, text: &str| {
+        let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        files::write(&vault.path(name), &Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)));
+    };
+    write_utf_16("key", str::from_utf8(&files::read(&vault.path("key"))).unwrap());
+    assert_eq!(vault.key_id(), id);
+    write_utf_16("settings", "# für\nnode_id = 2\n");
+    let check = || {
+        let settings = format!("--config={}", vault.path("settings").display());
+        vault.launch_cold("data", "key").arg(&settings).arg("--check-config").run()
+    };
+    check().expect_code(0);
+    vault.offline("key new @key").expect_code(0);
+    assert_eq!(vault.offline("key list @key").json_with_code(0)["key_ids"][1], id);
+    files::write(&vault.path("settings"), b"# f\xfcr");
+    check().fails_with_code(2, &["save it as UTF-8"]);
 }
 
 /// Catches: a plain byte or name in the target; a second backup that copies everything; an old key that stops working.
@@ -240,7 +267,10 @@ async fn each_changed_object_of_a_backup_is_refused() {
 /// Catches: a format that only kvnode can read.
 #[tokio::test(flavor = "multi_thread")]
 async fn tink_decrypts_a_part_of_a_backup() {
-    if !Command::new("python3").args(["-c", "import tink"]).output().is_ok_and(|ended| ended.status.success())
+    if !Command::new("python3")
+        .args(["-c", "import tink.streaming_aead"])
+        .output()
+        .is_ok_and(|ended| ended.status.success())
     {
         return report_skipped("there is no Tink for Python");
     }

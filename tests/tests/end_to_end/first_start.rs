@@ -77,7 +77,7 @@ fn rotation_replaces_a_token_only_if_the_new_one_is_stored() {
     files::write(&dir.path().join("new"), printed.as_bytes());
     inside(&node, "get shop/ --token-file new").expect_code(0);
     files::write(&dir.path().join("new"), &Vec::from_iter(printed.encode_utf16().flat_map(u16::to_le_bytes)));
-    inside(&node, "get shop/ --token-file new").fails_with_code(2, &["UTF-16"]);
+    inside(&node, "get shop/ --token-file new").expect_code(0);
 }
 
 #[test]
