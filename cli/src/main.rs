@@ -32,6 +32,7 @@ mod terminal;
 mod timeline;
 mod tree;
 mod value_disks;
+mod variables;
 mod version_list;
 mod versions;
 mod views;

@@ -8,17 +8,20 @@ use clap::{Arg, CommandFactory as _, FromArgMatches as _};
 
 use super::{Cli, Command, Global, Put, endpoint, help};
 use crate::output::Format;
+use crate::variables;
 
 impl Cli {
     /// Parses a command line. `put` does not store a misspelt option, or a request for help, as the value.
     ///
     /// # Errors
-    /// The command line is invalid, or it asks for help.
+    /// The command line or a variable is invalid, or the line asks for help.
     pub fn parse_strictly(line: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let line: Vec<OsString> = line.into_iter().collect();
         // After `--`, a value may look like an option.
         let has_double_hyphen = line.iter().any(|argument| argument == "--");
-        let mut cli = match help::with_groups(Self::command())
+        let command = Self::command();
+        let checked_variables = variables::check(&command);
+        let mut cli = match help::with_groups(command)
             .try_get_matches_from(&line)
             .and_then(|matches| Self::from_arg_matches(&matches))
         {
@@ -56,6 +59,7 @@ impl Cli {
             }
             parsed => parsed.map_err(|error| with_slip_named(&line, error))?,
         };
+        checked_variables.map_err(|why| Self::command().error(ErrorKind::InvalidValue, why))?;
         if cli.global.json {
             cli.global.output = Format::Json;
         }

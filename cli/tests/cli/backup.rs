@@ -311,6 +311,31 @@ fn a_url_without_a_slash_is_refused() {
     assert!(names(backups.dir.path()).is_empty());
 }
 
+/// Catches: a typo that turns encryption or pruning off; a backup beside its target, whose name has a line end; a pod that
+/// cannot run the program, because Kubernetes has a service `kvadmin`.
+#[test]
+fn slips_in_the_variables_of_the_job_are_refused() {
+    let backups = Backups::new(1);
+    let run = |variables: &[(&str, &str)]| {
+        let mut command = command(&backups.node);
+        command.args(["backup", "run"]).env("KVADMIN_BACKUP_TARGET", backups.target());
+        finish(command.envs(variables.iter().copied()), b"")
+    };
+    for (name, value, why) in [
+        ("KVADMIN_KEYFILE", "key", "KVADMIN_KEYFILE is unknown"),
+        ("KVADMIN_BACKUP_KEEP_DAYLY", "7", "KVADMIN_BACKUP_KEEP_DAILY"),
+        ("KVADMIN_KEY_FILE", "", "is empty"),
+        ("KVADMIN_BACKUP_TARGET", &format!("{}\n", backups.target()), "line end"),
+    ] {
+        let refused = run(&[(name, value)]).failure(2);
+        assert!(refused.contains(why), "{refused}");
+    }
+    assert_eq!((names(backups.dir.path()).len(), backups.names().len()), (1, 1));
+    let links =
+        ["KVADMIN_SERVICE_HOST", "KVADMIN_SERVICE_PORT", "KVADMIN_PORT", "KVADMIN_WEB_PORT_80_TCP_ADDR"];
+    run(&links.map(|name| (name, "10.0.0.1"))).stdout(0);
+}
+
 /// Catches: a restore or a repair that copies everything, and then cannot replace a link.
 #[test]
 fn a_link_is_no_new_directory() {

@@ -22,6 +22,11 @@ const ENDPOINTS: [&str; 6] = [
     "AZURE_STORAGE_ENDPOINT",
     "GOOGLE_BASE_URL",
 ];
+/// Variables whose values become part of the name of a host.
+const IN_HOSTS: [&str; 3] = ["AWS_REGION", "AWS_DEFAULT_REGION", "AZURE_STORAGE_ACCOUNT_NAME"];
+/// Variables whose values become part of a header.
+const IN_HEADERS: [&str; 5] =
+    ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_TOKEN", "AZURE_STORAGE_TOKEN", "GOOGLE_BEARER_TOKEN"];
 /// Schemes of URLs that are accepted, as listed in `docs/backup.md`. A location that begins with one of them is no
 /// path, even if a slash is missing.
 const SCHEMES: [&str; 11] =
@@ -56,6 +61,12 @@ impl FromStr for StorageUrl {
     type Err = InvalidStorage;
 
     fn from_str(location: &str) -> Result<Self, InvalidStorage> {
+        // A line end from a script or a Secret would name another directory, which looks like the right one.
+        if location.is_empty() || location.contains(char::is_control) {
+            let why =
+                "is empty, or has a control character such as a line end: write a path or a URL without one";
+            return Err(InvalidStorage::new(&format!("{location:?}"), why));
+        }
         let text = Some(location.trim_end_matches('/')).filter(|text| !text.is_empty()).unwrap_or(location);
         Ok(Self { directory: local_path(location)?, text: text.to_owned() })
     }
@@ -91,7 +102,7 @@ impl StorageUrl {
         &self,
         variables: &[(String, String)],
     ) -> Result<Arc<dyn ObjectStore>, InvalidStorage> {
-        check_endpoints(&self.text, variables)?;
+        check_variables(&self.text, variables)?;
         // Sets the cryptography for TLS. Fails only if it is already set.
         #[expect(deprecated, reason = "the same provider as for nodes")]
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -110,11 +121,13 @@ impl StorageUrl {
     }
 }
 
-/// Returns the variables of the environment that have settings of object storage.
+/// Returns the variables of the environment that have settings of object storage, without the line end that
+/// `echo x | base64` or a file with CRLF leaves after a value.
 pub(crate) fn variables() -> Vec<(String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, _)| VARIABLES.iter().any(|prefix| name.starts_with(prefix)))
+        .map(|(name, value)| (name, value.trim_end_matches(['\r', '\n']).to_owned()))
         .collect()
 }
 
@@ -127,31 +140,41 @@ fn with_variables(error: String, variables: &[(String, String)]) -> String {
     }
 }
 
-/// Checks the address of the server in the variables that apply to this location. Without a scheme, the library would
-/// stop with a panic.
-fn check_endpoints(location: &str, variables: &[(String, String)]) -> Result<(), InvalidStorage> {
+/// Checks the variables that apply to this location. The library panics if they give no valid address or header.
+fn check_variables(location: &str, variables: &[(String, String)]) -> Result<(), InvalidStorage> {
     let provider = match location.split(':').next().unwrap_or_default() {
         "s3" | "s3a" => "AWS_",
         "gs" => "GOOGLE_",
         "http" | "https" => "",
         _ => "AZURE_",
     };
-    for (name, address) in variables.iter().filter(|(name, _)| name.starts_with(provider)) {
+    for (name, value) in variables.iter().filter(|(name, _)| name.starts_with(provider)) {
+        if IN_HEADERS.contains(&&**name) && value.contains(char::is_control) {
+            return Err(InvalidStorage::new(name, "has a control character, such as a line end: remove it"));
+        }
+        let is_of_name = |c: char| c.is_ascii_alphanumeric() || ['-', '_', '.'].contains(&c);
+        if IN_HOSTS.contains(&&**name) && !value.chars().all(is_of_name) {
+            let why = format!("{value:?} is no name: write it without quotes, blanks and line ends");
+            return Err(InvalidStorage::new(name, why));
+        }
         let Some((prefix, _)) = name.split_once('_').filter(|_| ENDPOINTS.contains(&&**name)) else {
             continue;
         };
         let invalid = |why: String| Err(InvalidStorage::new(name, why));
         let allow_http = format!("{prefix}_ALLOW_HTTP");
-        match Url::parse(address) {
+        match Url::parse(value) {
+            Ok(url) if url.has_host() && value.parse::<http::Uri>().is_err() => {
+                return invalid(format!(
+                    "{value:?} is no URL: write it without quotes, blanks and line ends"
+                ));
+            }
             Ok(url) if url.scheme() == "https" && url.has_host() => {}
             Ok(url) if url.scheme() == "http" && url.has_host() => {
                 if !variables.iter().any(|(name, _)| *name == allow_http) {
-                    return invalid(format!(
-                        "{address} has no TLS: write https://, or set {allow_http}=true"
-                    ));
+                    return invalid(format!("{value} has no TLS: write https://, or set {allow_http}=true"));
                 }
             }
-            _ => return invalid(format!("{address:?} is no URL: write http:// or https:// before the host")),
+            _ => return invalid(format!("{value:?} is no URL: write http:// or https:// before the host")),
         }
     }
     Ok(())
@@ -232,7 +255,7 @@ mod tests {
         let check = |location, variables: &[(&str, &str)]| {
             let variables: Vec<_> =
                 variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-            check_endpoints(location, &variables)
+            check_variables(location, &variables)
         };
         for address in ["storage:9000", "10.0.0.1:9000", "storage", "", "ftp://storage"] {
             let refused = check("s3://bucket", &[("AWS_ENDPOINT", address)]).unwrap_err();
