@@ -34,6 +34,14 @@ pub struct BackupJob {
     /// The same for months.
     #[arg(long, env = "KVADMIN_BACKUP_KEEP_MONTHLY", value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub keep_monthly: Option<u32>,
+    /// Number of runs in which the job reads all old files once more, to find and replace those that have decayed in the
+    /// target. A higher number downloads less.
+    #[arg(long, env = "KVADMIN_BACKUP_REREAD_RUNS", value_name = "N", default_value_t = 14, value_parser = value_parser!(u64).range(1..))]
+    pub reread_runs: u64,
+    /// Create the first backup there, as `backup create --init` does. Without this option, a target without backups is an
+    /// error if the cluster has made one to any target.
+    #[arg(long, conflicts_with = "wait")]
+    pub init: bool,
     /// Exit only when the next run is due, so that a container that is always restarted needs no timer. After an error other
     /// than damage, that is in an hour at most.
     #[arg(long)]

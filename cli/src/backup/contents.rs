@@ -22,7 +22,7 @@ use super::target::Target;
 use super::{Catalogue, CataloguePart, PART_BYTES, StoredFile};
 use crate::exit::Failure;
 use crate::local::blocking;
-use crate::progress::{ProgressLine, message};
+use crate::progress::ProgressLine;
 
 /// Number of parts that an open file keeps in memory: the index of a table, and the data that it describes.
 const CACHED_PARTS: usize = 2;
@@ -109,14 +109,16 @@ pub struct BackupFileCheck {
 }
 
 impl ContentChecks {
-    /// Adds the files that the manifest of one cluster in the backup `backup` names. Returns the damage of this manifest.
+    /// Adds the files that the manifest of one cluster in the backup `backup` names, except those in `skipped`. Returns the
+    /// damage of this manifest.
     ///
     /// # Errors
-    /// The target cannot be read.
+    /// The target cannot be read, or the manifest has a format that this program does not know.
     pub async fn add(
         &mut self,
         backup: &str,
         cluster: &Catalogue,
+        skipped: &BTreeSet<&StoredFile>,
         downloads: &Arc<PartDownloads>,
     ) -> Result<Option<String>, Failure> {
         let open = |vfs| {
@@ -125,7 +127,7 @@ impl ContentChecks {
         };
         let state = match downloads.read_files(cluster.files.clone(), open).await? {
             None => return Ok(None),
-            Some(Err(error)) => return Ok(describe("the manifest", backup, &error)),
+            Some(Err(error)) => return describe("the manifest", backup, &error).map(Some),
             Some(Ok(state)) => state,
         };
         let tables = state.tables.keys().map(|id| (names::table_name(*id), None));
@@ -135,7 +137,7 @@ impl ContentChecks {
         });
         let mut named: BTreeMap<_, _> = tables.chain(segments).collect();
         for file in &cluster.files {
-            if let Some(segment) = named.remove(&file.name) {
+            if let Some(segment) = named.remove(&file.name).filter(|_| !skipped.contains(file)) {
                 let check = BackupFileCheck { file: file.clone(), segment, backup: backup.into() };
                 self.files.insert(file.folder.clone(), check);
             }
@@ -144,11 +146,6 @@ impl ContentChecks {
             .into_keys()
             .next()
             .map(|name| format!("{name}: the manifest names it, but backup {backup} lacks it")))
-    }
-
-    /// Leaves out the files with these folders.
-    pub fn skip(&mut self, folders: &BTreeSet<String>) {
-        self.files.retain(|folder, _| !folders.contains(folder));
     }
 
     /// Returns the files to verify.
@@ -161,7 +158,7 @@ impl BackupFileCheck {
     /// Reads the file. Returns the first damage that it has copied from its node.
     ///
     /// # Errors
-    /// The target cannot be read.
+    /// The target cannot be read, or the file has a format that this program does not know.
     #[inline(never)]
     pub fn run(self, downloads: &Arc<PartDownloads>) -> LocalBoxFuture<'_, Result<Option<String>, Failure>> {
         Box::pin(async move {
@@ -179,13 +176,13 @@ impl BackupFileCheck {
                     .into())
             };
             let error = downloads.read_files(vec![file], verify).await?.and_then(Result::err);
-            Ok(error.and_then(|error| describe(&name, &backup, &error)))
+            error.map(|error| describe(&name, &backup, &error)).transpose()
         })
     }
 }
 
-/// Returns the damage that an error means. Warns of any other error, such as a newer format.
-fn describe(name: &str, backup: &str, error: &StoreError) -> Option<String> {
+/// Returns the damage that an error means. Fails for any other error, such as a newer format.
+fn describe(name: &str, backup: &str, error: &StoreError) -> Result<String, Failure> {
     let what = match error {
         StoreError::Vlog(VlogError::Corruption { offset, why, .. })
         | StoreError::Table(TableError::Corruption { offset, why, .. })
@@ -193,12 +190,9 @@ fn describe(name: &str, backup: &str, error: &StoreError) -> Option<String> {
             format!("{name}, offset {offset}: {why}")
         }
         _ if error.is_damage() => format!("{name}: {error}"),
-        _ => {
-            message(&format!("the contents of {name} in backup {backup} were not verified: {error}"));
-            return None;
-        }
+        _ => return Err(Failure::error(format!("cannot verify {name} in backup {backup}: {error}"))),
     };
-    Some(format!("{what} (copied from the node; last in backup {backup})"))
+    Ok(format!("{what} (copied from the node; last in backup {backup})"))
 }
 
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

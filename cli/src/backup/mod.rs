@@ -10,9 +10,10 @@
 //! A prune deletes old backups, and the parts that no backup needs any more.
 //!
 //! Invariants
-//! 1. Objects in `files` never change. Backups share them.
+//! 1. The name of an object in `files` fixes its contents. Backups share these objects.
 //! 2. A catalogue is written only after all of its parts.
 //! 3. A prune deletes no part that a catalogue names, or that a running backup may use: see [`lease`].
+//! 4. A prune deletes no backup in favour of a more damaged one: see [`successors`].
 
 pub mod contents;
 mod encryption;
@@ -22,7 +23,9 @@ pub mod on_demand;
 pub mod records;
 pub mod retention;
 pub mod sources;
+pub mod successors;
 pub mod target;
+pub mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +76,12 @@ pub struct Catalogue {
     /// Id of the key, if the backup is encrypted. All other fields but [`GroupBackup::keys`] stay readable without it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
+    /// True if a node knew of damage when it was copied, or if the job has found some in this backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_damage: bool,
+    /// Number of the job's run, which selects the old parts that it reads again. `None`: the job has not made this backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<u64>,
 }
 
 /// One group in the backup of a store.
@@ -99,7 +108,7 @@ fn without_one_owner<'a>(owned: impl Iterator<Item = &'a SpanSet>) -> Option<Key
 }
 
 /// A file of a backup.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoredFile {
     /// Name in the data directory.
     pub name: String,
@@ -127,6 +136,8 @@ impl Catalogue {
             files,
             groups: Vec::new(),
             key_id: None,
+            has_damage: false,
+            run: None,
         }
     }
 

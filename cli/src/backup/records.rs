@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join_all};
-use kv_api::backups::{BackupEvent, BackupOutcome, BackupRecord, CreatedBackup};
+use kv_api::backups::{BackupEvent, BackupOutcome, BackupRecord, CreatedBackup, target_id};
+use kv_api::overview::OverviewDocument;
 use kv_api::ranges::GroupId;
 use kv_objects::StorageUrl;
 use kv_vfs::RealVfs;
@@ -46,6 +47,29 @@ impl RecordedTarget {
         let warn =
             |failure: &Failure| message(&format!("the cluster has not recorded the period: {failure}"));
         told.inspect_err(warn).ok()?.into_iter().find_map(|record| record.verified)
+    }
+
+    /// Checks that the cluster expects no backups in this target, which has none. It expects some if one has succeeded there.
+    /// With `is_scheduled`, it also expects some if one has succeeded in any other target.
+    ///
+    /// # Errors
+    /// The cluster expects backups, or does not answer.
+    pub async fn require_unexpected(&self, is_scheduled: bool, context: &Context) -> Result<(), Failure> {
+        let recount = false;
+        let json = context.client()?.admin().overview(recount).await?;
+        let OverviewDocument { mut backups, .. } = serde_json::from_str(&json)
+            .map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))?;
+        backups.retain(|record| record.has_succeeded);
+        let id = target_id(&self.0);
+        let why = if backups.iter().any(|record| record.target == id) {
+            "the cluster has made some there: is the disk mounted?"
+        } else if is_scheduled && !backups.is_empty() {
+            "the cluster has some in other targets, which `kvadmin cluster health` lists: is the name right?"
+        } else {
+            return Ok(());
+        };
+        let advice = "To begin there, run the command once with --init, or `kvadmin backup forget` for each former target";
+        Err(Failure::error(format!("has no backup, but {why} {advice}")).of(&self.0))
     }
 
     /// Records a backup in each group that it has copied. A failure is only a warning.

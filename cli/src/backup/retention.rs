@@ -26,29 +26,46 @@ pub struct BackupRetention {
     pub monthly: usize,
 }
 
-/// Returns each backup with the rules that keep it. A backup without a rule is obsolete. The newest backup of each
-/// cluster is always kept.
+/// Each backup with the rules that keep it. A backup without a rule is obsolete.
+pub type RulesByBackup = BTreeMap<String, Vec<&'static str>>;
+
+/// The backups of one cluster.
+pub struct ClusterBackups<'a> {
+    /// Oldest first.
+    pub backups: Vec<&'a Catalogue>,
+    /// True if an earlier cluster had the same id.
+    was_built_again: bool,
+}
+
+/// Sorts backups by their clusters.
 ///
 /// If a lost cluster was built again from nothing, the old and the new one count as two clusters, even if they have the
 /// same id. Backups with and without the number of a bootstrap count as those of two clusters, too.
-pub fn rules(catalogues: &[Catalogue], retention: BackupRetention) -> BTreeMap<String, Vec<&'static str>> {
+pub fn clusters(catalogues: &[Catalogue]) -> Vec<ClusterBackups<'_>> {
     let mut by_id: BTreeMap<&str, BTreeMap<&str, &Catalogue>> = BTreeMap::new();
     for catalogue in catalogues {
         by_id.entry(&catalogue.cluster_id).or_default().insert(&catalogue.backup, catalogue);
     }
-    let mut rules = BTreeMap::new();
+    let mut clusters = Vec::new();
     for backups in by_id.values() {
         let backups: Vec<&Catalogue> = backups.values().copied().collect();
-        let clusters = backups.chunk_by(|before, next| !is_built_again(before, next));
-        for (number, cluster) in clusters.enumerate() {
-            let was_built_again = number > 0;
-            // The first backup of a cluster that was built again has fewer log entries than the last backup of the
-            // lost cluster. Later backups may have more. So the next prune needs the first backup to tell the two
-            // clusters apart, and it is kept in addition to the other ones.
-            let (first, others) = cluster.split_at(usize::from(was_built_again));
-            rules.extend(first.iter().map(|first| (first.backup.clone(), vec!["first of its cluster"])));
-            rules.extend(of_cluster(others, retention));
+        for (number, backups) in backups.chunk_by(|before, next| !is_built_again(before, next)).enumerate() {
+            clusters.push(ClusterBackups { backups: backups.to_vec(), was_built_again: number > 0 });
         }
+    }
+    clusters
+}
+
+/// Applies the retention to each cluster. Its newest backup is always kept.
+pub fn rules(catalogues: &[Catalogue], retention: BackupRetention) -> RulesByBackup {
+    let mut rules = BTreeMap::new();
+    for ClusterBackups { backups, was_built_again } in clusters(catalogues) {
+        // The first backup of a cluster that was built again has fewer log entries than the last backup of the
+        // lost cluster. Later backups may have more. So the next prune needs the first backup to tell the two
+        // clusters apart, and it is kept in addition to the other ones.
+        let (first, others) = backups.split_at(usize::from(was_built_again));
+        rules.extend(first.iter().map(|first| (first.backup.clone(), vec!["first of its cluster"])));
+        rules.extend(of_cluster(others, retention));
     }
     rules
 }
@@ -57,7 +74,7 @@ pub fn rules(catalogues: &[Catalogue], retention: BackupRetention) -> BTreeMap<S
 ///
 /// If a backup has a later date than a newer one, either date may be the wrong one. Such backups count their days, weeks
 /// and months separately. So after a clock has gone back, a prune keeps more backups, not fewer.
-fn of_cluster(backups: &[&Catalogue], keep: BackupRetention) -> BTreeMap<String, Vec<&'static str>> {
+fn of_cluster(backups: &[&Catalogue], keep: BackupRetention) -> RulesByBackup {
     let mut rest: Vec<&Catalogue> = backups.iter().rev().copied().collect();
     let last = |(newer, found): (usize, &&Catalogue)| {
         (found.backup.clone(), Vec::from_iter((newer < keep.last.max(1)).then_some("last")))

@@ -49,6 +49,26 @@ impl Target {
         Self { cipher: keys.map(|keys| Arc::new(BackupCipher::new(keys))), ..self }
     }
 
+    /// Returns the target from which the parts of this backup can be read; `None` without their key.
+    pub fn for_parts_of(&self, backup: &Catalogue) -> Option<Self> {
+        match &backup.key_id {
+            Some(id) => self.cipher.as_ref().is_some_and(|cipher| cipher.has_key(id)).then(|| self.clone()),
+            None => Some(self.clone().with_keys(None)),
+        }
+    }
+
+    /// Returns true if there is a backup at this location, which may be a missing directory.
+    ///
+    /// # Errors
+    /// The location is invalid, or cannot be listed.
+    pub async fn has_backups(location: &str) -> Result<bool, Failure> {
+        let url: StorageUrl = location.parse()?;
+        if url.directory().is_some_and(|directory| matches!(RealVfs.exists(directory), Ok(false))) {
+            return Ok(false);
+        }
+        Ok(!Self::open(location)?.backups().await?.is_empty())
+    }
+
     /// Opens storage for a new backup. Creates a missing directory, unless its disk seems not to be mounted.
     /// With `init`, always creates it.
     ///

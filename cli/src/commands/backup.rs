@@ -1,6 +1,6 @@
 //! `backup`: creates, lists, verifies and prunes backups in object storage.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,13 +18,16 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::{backup_damage, backup_job};
 use crate::args::{Backup, Keep};
-use crate::backup::contents::{ContentChecks, PartDownloads};
 use crate::backup::lease::Lease;
 use crate::backup::records::RecordedTarget;
-use crate::backup::retention::{self, BackupRetention, clock_warnings, is_ahead, new_name, start_time};
+use crate::backup::retention::{
+    self, BackupRetention, RulesByBackup, clock_warnings, is_ahead, new_name, start_time,
+};
 use crate::backup::sources::BackupSource;
+use crate::backup::successors::SuccessorSearch;
 use crate::backup::target::Target;
-use crate::backup::{self, BACKUPS, Catalogue, CataloguePart, GroupBackup, MissingPart, StoredFile};
+use crate::backup::verification::{BackupFindings, BackupVerification};
+use crate::backup::{self, BACKUPS, Catalogue, GroupBackup, MissingPart, StoredFile, StoredParts};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, TextTable};
@@ -48,18 +51,21 @@ pub async fn run(command: Backup, context: &mut Context) -> Result<Exit, Failure
             if let Some(period) = every {
                 recorded.expect_every(period, context).await;
             }
-            let (catalogue, outcome) = create(&target.url, keys, rate, init, context).await?;
+            let request = BackupRequest { url: &target.url, keys, rate, init, run: None };
+            let catalogue = create(&request, context).await?;
+            let outcome = if catalogue.has_damage { BackupOutcome::Damaged } else { BackupOutcome::Copied };
             recorded.record(&catalogue, outcome, context).await;
-            Ok(Exit::Ok)
+            Ok(if catalogue.has_damage { Exit::Corruption } else { Exit::Ok })
         }
         Backup::Run(job) => Box::pin(backup_job::run(&job, context)).await,
         Backup::Forget { target } => backup_job::forget(&target, context).await,
         Backup::List(target) => list(&Target::open(&target.url)?, context).await,
         Backup::Verify { target, at } => {
-            verify(&Target::open(&target.url)?.with_keys(target.keys()?), at, &BTreeSet::new(), context).await
+            verify(&Target::open(&target.url)?.with_keys(target.keys()?), at, context).await
         }
         Backup::Prune { target, keep, dry_run } => {
-            prune(&Target::open(&target.url)?, retention(&keep), dry_run, context).await
+            let target = Target::open(&target.url)?.with_keys(target.keys()?);
+            prune(&target, retention(&keep), None, dry_run, context).await
         }
     }
 }
@@ -101,6 +107,7 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
                 "files": found.all_files().count(),
                 "bytes": found.bytes(),
                 "damage": null,
+                "has_damage": found.has_damage,
                 "key_id": found.key_id,
             });
             documents.push(with_groups(json, &found));
@@ -109,6 +116,9 @@ async fn list(target: &Target, context: &mut Context) -> Result<Exit, Failure> {
             for GroupBackup { group, catalogue, .. } in &found.groups {
                 table.row(&mut context.out, row(format!("  group {group}"), catalogue))?;
             }
+        }
+        if found.has_damage {
+            message(&format!("backup {backup} had damage when it was made"));
         }
         listed.push(Catalogue { files: Vec::new(), groups: Vec::new(), ..found });
     }
@@ -172,6 +182,7 @@ fn unread_json(backup: &str, failure: &Failure) -> Value {
         "files": null,
         "bytes": null,
         "damage": (failure.exit == Exit::Corruption).then(|| failure.to_string()),
+        "has_damage": null,
         "key_id": null,
     })
 }
@@ -182,58 +193,67 @@ pub(super) fn retention(keep: &Keep) -> BackupRetention {
     BackupRetention { last, daily, weekly, monthly }
 }
 
-/// Backups and parts that a prune deletes, and what it keeps.
-struct Pruned {
-    /// Each backup with the rules that keep it; an obsolete one has none.
-    rules: BTreeMap<String, Vec<&'static str>>,
-    /// Objects with parts that no kept backup needs.
-    unused: Vec<String>,
-}
-
+/// Deletes the backups that `retention` does not keep. `verified`: a backup that is known to be intact.
 pub(super) async fn prune(
     target: &Target,
     retention: BackupRetention,
+    verified: Option<&Catalogue>,
     dry_run: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let pruned = if dry_run {
-        plan(target, retention, &BTreeSet::new()).await?
+    let catalogues = all_catalogues(target).await?;
+    let mut rules = retention::rules(&catalogues, retention);
+    // This may take long, so it precedes the lease, for which new backups wait.
+    let search = SuccessorSearch::new(target, verified, context.progress());
+    let damages = Box::pin(search.keep_irreplaceable(&catalogues, &mut rules))
+        .await
+        .map_err(|failure| failure.and("; nothing was deleted"))?;
+    let staying = catalogues.iter().filter(|found| stays(&rules, found));
+    clock_warnings(staying, now()?).iter().for_each(|warning| message(warning));
+    drop(catalogues);
+    let unused = if dry_run {
+        unused_objects(target, &rules, &BTreeSet::new()).await?
     } else {
         let lease = Lease::of_prune(target).await?;
-        let pruned = lease.during(delete_old(target, retention, &lease)).await;
+        let unused = lease.during(delete_old(target, &rules, &lease)).await;
         lease.release().await;
-        pruned?
+        unused?
     };
     // If there is no backup, but an interrupted one has left parts, the deletion of these parts is a success.
-    if pruned.rules.is_empty() && pruned.unused.is_empty() {
+    if rules.is_empty() && unused.is_empty() {
         return Err(target.no_backup());
     }
-    let (kept, deleted): (Vec<_>, Vec<_>) = pruned.rules.iter().partition(|(_, rules)| !rules.is_empty());
+    let (kept, deleted): (Vec<_>, Vec<_>) = rules.iter().partition(|(_, rules)| !rules.is_empty());
     let deleted: Vec<&String> = deleted.into_iter().map(|(backup, _)| backup).collect();
     let json = json!({
         "deleted_backups": deleted,
-        "deleted_objects": pruned.unused.len(),
+        "deleted_objects": unused.len(),
         "kept_backups": kept.iter().map(|(backup, rules)| json!({ "backup": backup, "rules": rules })).collect::<Vec<_>>(),
+        "damages": damages,
         "dry_run": dry_run,
     });
     let (to_delete, end) =
         if dry_run { ("would delete", "would be deleted") } else { ("deleted", "deleted") };
-    let mut lines: Vec<String> =
-        kept.iter().map(|(backup, rules)| format!("kept {backup} ({})", rules.join(", "))).collect();
+    let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
+    lines.extend(kept.iter().map(|(backup, rules)| format!("kept {backup} ({})", rules.join(", "))));
     lines.extend(deleted.iter().map(|backup| format!("{to_delete} {backup}")));
-    let (number, unused) =
-        (count(deleted.len() as u64, "backup"), count(pruned.unused.len() as u64, "object"));
+    let (number, unused) = (count(deleted.len() as u64, "backup"), count(unused.len() as u64, "object"));
     lines.push(format!("{number} and {unused} {end}"));
     context.out.result(&json, &lines.join("\n"))?;
-    Ok(Exit::Ok)
+    if damages.is_empty() {
+        return Ok(Exit::Ok);
+    }
+    message("backups that stay have damage: `kvadmin backup verify` lists all, and says what to do");
+    Ok(Exit::Corruption)
 }
 
-/// Chooses the backups and parts to delete. `in_use`: folders that running backups may use.
-async fn plan(
-    target: &Target,
-    retention: BackupRetention,
-    in_use: &BTreeSet<String>,
-) -> Result<Pruned, Failure> {
+/// Returns true unless the backup is obsolete. One that is newer than the rules stays, too.
+fn stays(rules: &RulesByBackup, backup: &Catalogue) -> bool {
+    rules.get(&backup.backup).is_none_or(|rules| !rules.is_empty())
+}
+
+/// Reads all catalogues for a prune.
+async fn all_catalogues(target: &Target) -> Result<Vec<Catalogue>, Failure> {
     let mut catalogues = Vec::new();
     for backup in target.backups().await? {
         let found = target.try_listed(&backup).await.flatten();
@@ -245,28 +265,34 @@ async fn plan(
             _ => failure.and("; nothing was deleted"),
         })?);
     }
-    let rules = retention::rules(&catalogues, retention);
-    let is_kept =
-        |catalogue: &&Catalogue| rules.get(&catalogue.backup).is_some_and(|rules| !rules.is_empty());
-    let kept: Vec<_> = catalogues.iter().filter(is_kept).collect();
-    clock_warnings(kept.iter().copied(), now()?).iter().for_each(|warning| message(warning));
-    let objects = target.list(backup::FILES).await?.into_iter().map(|object| object.name).collect();
-    Ok(Pruned { unused: backup::unused_objects(objects, &kept, in_use), rules })
+    Ok(catalogues)
 }
 
-/// Deletes old backups, and parts that no other backup needs.
+/// Returns the objects with parts that no remaining backup needs. `in_use`: folders that running backups may use.
+async fn unused_objects(
+    target: &Target,
+    rules: &RulesByBackup,
+    in_use: &BTreeSet<String>,
+) -> Result<Vec<String>, Failure> {
+    let catalogues = all_catalogues(target).await?;
+    let kept: Vec<_> = catalogues.iter().filter(|found| stays(rules, found)).collect();
+    let objects = target.list(backup::FILES).await?.into_iter().map(|object| object.name).collect();
+    Ok(backup::unused_objects(objects, &kept, in_use))
+}
+
+/// Deletes the obsolete backups, and the parts that no other backup needs. Returns the objects of these parts.
 #[inline(never)]
 fn delete_old<'a>(
     target: &'a Target,
-    retention: BackupRetention,
+    rules: &'a RulesByBackup,
     lease: &'a Lease,
-) -> LocalBoxFuture<'a, Result<Pruned, Failure>> {
+) -> LocalBoxFuture<'a, Result<Vec<String>, Failure>> {
     Box::pin(async move {
         // Read the leases before the catalogues: a running backup writes its catalogue before it ends its lease. So
         // its files are in `in_use`, or in its catalogue.
         let in_use = lease.folders_in_use().await?;
-        let pruned = plan(target, retention, &in_use).await?;
-        let old: Vec<_> = pruned.rules.iter().filter(|(_, rules)| rules.is_empty()).collect();
+        let unused = unused_objects(target, rules, &in_use).await?;
+        let old: Vec<_> = rules.iter().filter(|(_, rules)| rules.is_empty()).collect();
         lease.check()?;
         // Delete the catalogues first, and make the deletion durable. So no catalogue names a deleted part, even after
         // a power failure.
@@ -274,7 +300,7 @@ fn delete_old<'a>(
         if !old.is_empty() {
             target.sync_deletions(BACKUPS).await?;
         }
-        for names in pruned.unused.chunks(DELETED_AT_ONCE) {
+        for names in unused.chunks(DELETED_AT_ONCE) {
             lease.check()?;
             target.delete(names.to_vec()).await?;
         }
@@ -284,43 +310,51 @@ fn delete_old<'a>(
         if !in_use.is_empty() {
             message("a backup is being written, or was interrupted lately: its files were kept");
         }
-        Ok(pruned)
+        Ok(unused)
     })
 }
 
-/// Number of parts that are copied, or files that are verified, at the same time. Each needs memory for one or two parts.
+/// Number of parts that are copied at the same time. Each needs memory for one or two parts.
 const PARALLEL: usize = 4;
 /// Number of parts after which the node may free the files that are copied or skipped.
 const RELEASE_PARTS: usize = 16;
 /// Maximum number of times that the target is listed, and the missing parts are copied.
 const ROUNDS: usize = 3;
 
+/// Target and options of a new backup.
+pub(super) struct BackupRequest<'a> {
+    pub url: &'a str,
+    pub keys: Option<KeyRing>,
+    /// Maximum number of bytes per second that are read from the nodes.
+    pub rate: Option<u64>,
+    /// True if the user expects no backup in the target.
+    pub init: bool,
+    /// See [`Catalogue::run`].
+    pub run: Option<u64>,
+}
+
 /// A backup in progress.
 struct Job<'a> {
+    request: &'a BackupRequest<'a>,
     sources: &'a [BackupSource],
     target: Target,
     rate_limit: RateLimit,
-    /// True if the user expects no backup in the target.
-    init: bool,
 }
 
-/// Copies the files of a running node of each group. `init`: this is the first backup there.
-pub(super) async fn create(
-    url: &str,
-    keys: Option<KeyRing>,
-    rate: Option<u64>,
-    init: bool,
-    context: &mut Context,
-) -> Result<(Catalogue, BackupOutcome), Failure> {
+/// Copies the files of a running node of each group.
+pub(super) async fn create(request: &BackupRequest<'_>, context: &mut Context) -> Result<Catalogue, Failure> {
+    let BackupRequest { url, init, run, .. } = *request;
     let sources = BackupSource::begin_all(context).await?;
     let damaged_nodes = backup_damage::warn(&sources).await;
-    // `Target::create` may create a missing directory. So call it only after the node has allowed the backup.
-    let created = match Target::create(url, init).map(|target| target.with_keys(keys)) {
-        Ok(target) => {
-            Job { sources: &sources, target, rate_limit: RateLimit::new(rate), init }.run(context).await
+    let created = async {
+        if !init && !Target::has_backups(url).await? {
+            RecordedTarget::at(url)?.require_unexpected(run.is_some(), context).await?;
         }
-        Err(failure) => Err(failure),
+        // This may create a missing directory. So it comes only after the node has allowed the backup.
+        let target = Target::create(url, init)?;
+        Job::new(request, &sources, target).run(!damaged_nodes.is_empty(), context).await
     };
+    let created = Box::pin(created).await;
     BackupSource::end_all(&sources, created.as_ref().is_err_and(|failure| failure.exit == Exit::Unreachable))
         .await;
     let (catalogue, copied) = created?;
@@ -345,7 +379,27 @@ pub(super) async fn create(
     );
     context.out.result(&with_groups(json, &catalogue), &text)?;
     warn_if_readable(url);
-    Ok((catalogue, if damaged_nodes.is_empty() { BackupOutcome::Copied } else { BackupOutcome::Damaged }))
+    Ok(catalogue)
+}
+
+/// Copies parts of a backup again, as far as the nodes still have their files. `is_damaged` selects them by their objects.
+pub(super) async fn copy_again(
+    request: &BackupRequest<'_>,
+    backup: &Catalogue,
+    is_damaged: &dyn Fn(&str) -> bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    let mut damaged = BTreeSet::new();
+    for file in backup.all_files() {
+        let parts = file.parts().filter(|part| is_damaged(&part.object));
+        damaged.extend(parts.map(|part| (file.folder.as_str(), part.offset)));
+    }
+    let target = Target::open(request.url)?;
+    let sources = BackupSource::begin_all(context).await?;
+    let job = Job::new(request, &sources, target);
+    let copied = job.while_pinned(Box::pin(job.copy_again(&damaged, context))).await;
+    BackupSource::end_all(&sources, copied.is_err()).await;
+    copied
 }
 
 /// Warns if every local user can enter the folder with the data. New files are private, but older ones may not be.
@@ -360,14 +414,20 @@ fn warn_if_readable(url: &str) {
     }
 }
 
+impl<'a> Job<'a> {
+    fn new(request: &'a BackupRequest<'a>, sources: &'a [BackupSource], target: Target) -> Self {
+        let target = target.with_keys(request.keys.clone());
+        Self { request, sources, target, rate_limit: RateLimit::new(request.rate) }
+    }
+}
+
 impl Job<'_> {
     /// Creates the backup. Returns its catalogue, and the number of bytes that were copied.
-    async fn run(&self, context: &Context) -> Result<(Catalogue, u64), Failure> {
-        let mut files = futures::future::try_join_all(self.sources.iter().map(BackupSource::files)).await?;
-        self.target.adapt_identities(files.iter_mut().flatten());
+    async fn run(&self, has_damage: bool, context: &Context) -> Result<(Catalogue, u64), Failure> {
+        let files = self.files().await?;
         let folders: Vec<String> = files.iter().flatten().map(backup::folder).collect();
         let backups = self.target.backups().await?;
-        match (self.init, backups.is_empty()) {
+        match (self.request.init, backups.is_empty()) {
             (true, false) => {
                 let why =
                     "has backups already: leave out --init, so that a disk that is not mounted is noticed";
@@ -395,18 +455,46 @@ impl Job<'_> {
                 lease.wait_for_prunes().await?;
                 self.copy(&files, context).await
             };
-            let mut pins: FuturesUnordered<_> = self.sources.iter().map(BackupSource::keep_pinned).collect();
-            let (stored, copied) = tokio::select! {
-                copied = copying => copied,
-                Some(failure) = pins.next() => Err(failure),
-            }?;
+            let (stored, copied) = self.while_pinned(Box::pin(copying)).await?;
             // If this process was suspended, a prune may have deleted some of the parts.
             lease.check()?;
-            Ok((self.write_catalogue(&backup, stored).await?, copied))
+            let catalogue = BackupSource::catalogue(self.sources, stored, &backup, self::now()?);
+            let catalogue = Catalogue { has_damage, run: self.request.run, ..catalogue };
+            self.target.put_catalogue(&catalogue).await?;
+            Ok((catalogue, copied))
         }));
         let written = written.await;
         lease.release().await;
         written
+    }
+
+    /// Returns the files of each source, with the identities that they have in the target.
+    async fn files(&self) -> Result<Vec<Vec<BackupFile>>, Failure> {
+        let mut files = futures::future::try_join_all(self.sources.iter().map(BackupSource::files)).await?;
+        self.target.adapt_identities(files.iter_mut().flatten());
+        Ok(files)
+    }
+
+    /// Does `work`, and keeps the nodes from releasing their files meanwhile.
+    async fn while_pinned<T>(&self, work: LocalBoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
+        let mut pins: FuturesUnordered<_> = self.sources.iter().map(BackupSource::keep_pinned).collect();
+        tokio::select! {
+            done = work => done,
+            Some(failure) = pins.next() => Err(failure),
+        }
+    }
+
+    /// Replaces the objects of the parts with these folders and offsets. Needs no lease: a catalogue names them.
+    async fn copy_again(&self, damaged: &BTreeSet<(&str, u64)>, context: &Context) -> Result<(), Failure> {
+        let progress = ProgressLine::start(context.progress(), "backup", Unit::Bytes, TOTAL_FOLLOWS);
+        for (source, files) in self.sources.iter().zip(self.files().await?) {
+            let mut parts = backup::missing(&files, &StoredParts::default());
+            parts.retain(|part| damaged.contains(&(part.folder.as_str(), part.offset)));
+            progress.add_total(parts.iter().map(|part| part.bytes).sum());
+            let copies = parts.iter().map(|part| self.copy_part(source, part, &progress));
+            futures::stream::iter(copies).buffer_unordered(PARALLEL).try_collect::<()>().await?;
+        }
+        Ok(())
     }
 
     /// Copies all parts that the target does not have. Returns the files of each source with the checksums of their parts,
@@ -490,12 +578,6 @@ impl Job<'_> {
             self.target.put_part(part, format!("{:032x}", hash.digest128()), pieces).await
         })
     }
-
-    async fn write_catalogue(&self, backup: &str, files: Vec<Vec<StoredFile>>) -> Result<Catalogue, Failure> {
-        let catalogue = BackupSource::catalogue(self.sources, files, backup, now()?);
-        self.target.put_catalogue(&catalogue).await?;
-        Ok(catalogue)
-    }
 }
 
 /// Returns the time in seconds since 1970.
@@ -530,14 +612,8 @@ impl RateLimit {
     }
 }
 
-/// Reads backups, and compares all checksums: those of the objects, and those inside the files. `at`: verify only this backup.
-/// `intact`: folders of files that need no verification.
-pub(super) async fn verify(
-    target: &Target,
-    at: Option<String>,
-    intact: &BTreeSet<String>,
-    context: &mut Context,
-) -> Result<Exit, Failure> {
+/// Reads backups, and compares all checksums. `at`: verify only this backup.
+async fn verify(target: &Target, at: Option<String>, context: &mut Context) -> Result<Exit, Failure> {
     let backups = match at {
         Some(backup) => vec![backup],
         None => target.backups().await?,
@@ -545,91 +621,59 @@ pub(super) async fn verify(
     if backups.is_empty() {
         return Err(target.no_backup());
     }
-    let (mut damages, mut damaged_catalogues) = (Vec::new(), 0);
-    // Backups share parts, but each part is read only once. Maps the name of its object to the name of its file
-    // and the part.
-    let mut parts: BTreeMap<String, (String, CataloguePart)> = BTreeMap::new();
-    let progress = ProgressLine::start(context.progress(), "verify", Unit::Bytes, TOTAL_FOLLOWS);
-    let downloads = PartDownloads::new(target.clone(), progress);
-    let mut contents = ContentChecks::default();
-    let mut copied_damages = Vec::new();
+    let mut verification = BackupVerification::new(target, context.progress());
+    let mut damaged_catalogues = Vec::new();
     let mut unverified = 0;
     for backup in &backups {
         match target.try_catalogue(backup).await? {
-            Ok(found) => {
-                for file in found.all_files().filter(|file| !intact.contains(&file.folder)) {
-                    parts.extend(file.parts().map(|part| (part.object.clone(), (file.name.clone(), part))));
-                }
-                let groups = found.groups.iter().map(|group| &group.catalogue);
-                for cluster in groups.chain(found.groups.is_empty().then_some(&found)) {
-                    copied_damages.extend(contents.add(backup, cluster, &downloads).await?);
-                }
-            }
-            Err(failure) if failure.exit == Exit::Corruption => {
-                damages.push(failure.to_string());
-                damaged_catalogues += 1;
-            }
+            Ok(found) => verification.add(&found, &BTreeSet::new()).await?,
+            Err(failure) if failure.exit == Exit::Corruption => damaged_catalogues.push(failure.to_string()),
             Err(newer) => {
                 message(&format!("not verified: {newer}"));
                 unverified += 1;
             }
         }
     }
-    let bytes: u64 = parts.values().map(|(_, part)| part.bytes).sum();
-    downloads.expect_bytes(bytes);
-    contents.skip(intact);
-    copied_damages.extend(all_damages(contents.into_files().map(|file| file.run(&downloads))).await?);
-    damages.extend(all_damages(parts.values().map(|(file, part)| damage(&downloads, file, part))).await?);
-    // This ends the progress line.
-    drop(downloads);
-    let has_damaged_objects = damages.len() > damaged_catalogues;
-    let has_copied_damage = !copied_damages.is_empty();
-    damages.append(&mut copied_damages);
+    let findings = verification.run().await?;
+    let exit = report(backups.len() as u64 - unverified, &findings, &damaged_catalogues, context)?;
+    Ok(if exit == Exit::Ok && unverified > 0 { Exit::Error } else { exit })
+}
+
+/// Prints the result of the verification of `number` backups, with advice.
+pub(super) fn report(
+    number: u64,
+    findings: &BackupFindings,
+    damaged_catalogues: &[String],
+    context: &mut Context,
+) -> Result<Exit, Failure> {
+    let BackupFindings { objects, bytes, .. } = *findings;
+    let mut damages: Vec<_> = findings.damages().chain(damaged_catalogues).collect();
     damages.sort_unstable();
-    let (number, objects) = (backups.len() as u64 - unverified, parts.len() as u64);
     let json = json!({ "backups": number, "objects": objects, "bytes": bytes, "damages": damages });
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
     let (backups, objects) = (count(number, "backup"), count(objects, "object"));
     lines.push(format!("{backups}, {objects}, {}: {} damaged", short_size(bytes), damages.len()));
     context.out.result(&json, &lines.join("\n"))?;
     if damages.is_empty() {
-        return Ok(if unverified == 0 { Exit::Ok } else { Exit::Error });
+        return Ok(Exit::Ok);
     }
-    if damaged_catalogues > 0 {
+    if !damaged_catalogues.is_empty() {
         message(
             "a backup cannot be restored without its catalogue, and deleting the catalogue deletes the backup: run \
              `backup create` for a new one",
         );
     }
-    if has_copied_damage {
+    if !findings.copied_damages.is_empty() {
         message(
             "backups have copied damage from their node: run `kvadmin scrub run`, and then `backup create`; `restore` \
              still gives all intact data of such a backup",
         );
     }
-    if has_damaged_objects {
+    if !findings.damaged_objects.is_empty() {
         message(
             "files of backups are damaged: delete the listed objects in `files`, and run `backup create`, which copies \
              them again if the node still has these files",
         );
     }
     Ok(Exit::Corruption)
-}
-
-/// Runs checks, several at a time. Returns what they have found.
-async fn all_damages(
-    checks: impl Iterator<Item = impl Future<Output = Result<Option<String>, Failure>>>,
-) -> Result<Vec<String>, Failure> {
-    let found = futures::stream::iter(checks).buffer_unordered(PARALLEL);
-    found.try_filter_map(async |damage| Ok(damage)).try_collect().await
-}
-
-/// Returns what is wrong with the object of a part of a file; `None` if it is intact.
-async fn damage(
-    downloads: &PartDownloads,
-    file: &str,
-    part: &CataloguePart,
-) -> Result<Option<String>, Failure> {
-    let why = downloads.damage(part).await?;
-    Ok(why.map(|why| format!("{file}, offset {}: {why} ({})", part.offset, part.object)))
 }

@@ -31,8 +31,7 @@ pub(super) async fn warn(sources: &[BackupSource]) -> Vec<Value> {
         let keys = admin.damaged_keys().await.ok();
         let group = source.group().map(|group| format!(" of group {group}")).unwrap_or_default();
         message(&format!(
-            "node {}{group} has damage, which this backup may copy: keep the older backups, run `kvadmin scrub run`, and \
-             create a new one",
+            "node {}{group} has damage, which this backup may copy: run `kvadmin scrub run`, and create a new one",
             report.node_id
         ));
         let files = report.damages.iter().map(|damage| format!("damaged: {damage}"));

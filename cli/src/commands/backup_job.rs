@@ -1,20 +1,24 @@
 //! `backup run`, the scheduled job, and `backup forget`, which ends its alert.
 //!
-//! Invariant: the job prunes only after each file of the new backup has passed a verification, in this run or an earlier
-//! one. So damage never displaces an intact backup.
+//! Invariants
+//! 1. The job prunes only after each file of the new backup has passed a verification, in this run or an earlier one.
+//! 2. In `--reread-runs` successful runs, it reads each part once more. Only a success advances the number of the run, so
+//!    damage that remains fails each further run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kv_api::backups::{BackupOutcome, TARGET_ID_DIGITS};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::backup::{create, prune, retention, verify};
+use super::backup::{BackupRequest, copy_again, create, prune, report, retention};
 use crate::args::{BackupJob, Keep};
-use crate::backup::Catalogue;
 use crate::backup::records::RecordedTarget;
 use crate::backup::target::Target;
+use crate::backup::verification::{BackupFindings, BackupVerification};
+use crate::backup::{Catalogue, StoredFile};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::progress::message;
@@ -52,25 +56,42 @@ pub(super) async fn run(job: &BackupJob, context: &mut Context) -> Result<Exit, 
 async fn run_steps(job: &BackupJob, context: &mut Context) -> Result<Exit, Failure> {
     let recorded = RecordedTarget::at(&job.url)?;
     let last_verified = recorded.expect_every(job.every, context).await;
-    let is_first = false;
     let keys = job.keys()?;
-    let (catalogue, outcome) = create(&job.url, keys.clone(), job.rate, is_first, context).await?;
-    context.out.finish()?;
-    let target = Target::open(&job.url)?.with_keys(keys);
-    let verified = match last_verified {
-        // Without its catalogue, all files are verified.
-        Some(backup) => target.catalogue(&backup).await.unwrap_or_default(),
-        None => Catalogue::default(),
+    let open = || Target::open(&job.url).map(|target| target.with_keys(keys.clone()));
+    let verified = match (last_verified, open()) {
+        (Some(backup), Ok(target)) => target.catalogue(&backup).await.unwrap_or_default(),
+        // Without this catalogue, all files are verified.
+        _ => Catalogue::default(),
     };
-    let intact = same_folders(&verified, &catalogue);
-    let found = verify(&target, Some(catalogue.backup.clone()), &intact, context).await?;
-    // The verification skips old files, and so may miss what the node knows.
-    let exit = if outcome == BackupOutcome::Damaged { Exit::Corruption } else { found };
-    match exit {
-        Exit::Ok => recorded.record(&catalogue, BackupOutcome::Verified, context).await,
-        Exit::Corruption => recorded.record(&catalogue, BackupOutcome::Damaged, context).await,
-        _ => {}
+    let run = Some(verified.run.map_or(0, |run| run.wrapping_add(1)));
+    let request = BackupRequest { url: &job.url, keys: keys.clone(), rate: job.rate, init: job.init, run };
+    let mut catalogue = create(&request, context).await?;
+    context.out.finish()?;
+    let target = open()?;
+    let mut intact: BTreeSet<&StoredFile> = verified.all_files().collect();
+    let mut findings = verify(&target, &catalogue, &intact, job, context).await?;
+    if !findings.damaged_objects.is_empty() {
+        let damaged = &findings.damaged_objects;
+        damaged.values().for_each(|damage| message(&format!("copying again: {damage}")));
+        let is_damaged = |object: &str| damaged.contains_key(object);
+        if let Err(failure) = copy_again(&request, &catalogue, &is_damaged, context).await {
+            message(&format!("the new copy has failed: {failure}"));
+        }
+        intact.retain(|file| !file.parts().any(|part| is_damaged(&part.object)));
+        findings = verify(&target, &catalogue, &intact, job, context).await?;
     }
+    let found = report(1, &findings, &[], context)?;
+    if found == Exit::Corruption && !catalogue.has_damage {
+        catalogue.has_damage = true;
+        // For a prune without the key, which cannot find the damage itself.
+        if let Err(failure) = target.put_catalogue(&catalogue).await {
+            message(&format!("the backup is not marked as damaged: {failure}"));
+        }
+    }
+    // The verification skips old files, and so may miss what the node knows.
+    let exit = if catalogue.has_damage { Exit::Corruption } else { Exit::Ok };
+    let outcome = if catalogue.has_damage { BackupOutcome::Damaged } else { BackupOutcome::Verified };
+    recorded.record(&catalogue, outcome, context).await;
     let BackupJob { keep, keep_daily, keep_weekly, keep_monthly, .. } = *job;
     if keep.or(keep_daily).or(keep_weekly).or(keep_monthly).is_none() {
         return Ok(exit);
@@ -81,14 +102,27 @@ async fn run_steps(job: &BackupJob, context: &mut Context) -> Result<Exit, Failu
     }
     require_all_keys(&target).await?;
     let dry_run = false;
-    prune(&target, retention(&Keep { keep, keep_daily, keep_weekly, keep_monthly }), dry_run, context).await
+    let retention = retention(&Keep { keep, keep_daily, keep_weekly, keep_monthly });
+    prune(&target, retention, Some(&catalogue), dry_run, context).await
 }
 
-/// Returns the folders of the files that both backups have. A part that was copied again may have other bytes.
-fn same_folders(verified: &Catalogue, new: &Catalogue) -> BTreeSet<String> {
-    let parts: BTreeMap<_, _> = verified.all_files().map(|file| (&file.folder, &file.parts)).collect();
-    let same = new.all_files().filter(|file| parts.get(&file.folder) == Some(&&file.parts));
-    same.map(|file| file.folder.clone()).collect()
+/// Verifies the files of a new backup that are not in `intact`, and of the others the parts whose turn it is.
+async fn verify(
+    target: &Target,
+    backup: &Catalogue,
+    intact: &BTreeSet<&StoredFile>,
+    job: &BackupJob,
+    context: &Context,
+) -> Result<BackupFindings, Failure> {
+    let mut verification = BackupVerification::new(target, context.progress());
+    verification.add(backup, intact).await?;
+    let turn = backup.run.unwrap_or_default() % job.reread_runs;
+    for file in backup.all_files() {
+        // By its name, so that a part keeps its turn while other files come and go.
+        let due = file.parts().filter(|part| xxh3_64(part.object.as_bytes()) % job.reread_runs == turn);
+        due.for_each(|part| verification.add_part(file, part));
+    }
+    verification.run().await
 }
 
 /// Fails if the job cannot read a backup. With a wrong key file, it would delete all that the right one can restore.
@@ -115,24 +149,4 @@ pub(super) async fn forget(target: &str, context: &mut Context) -> Result<Exit, 
     let text = "the cluster has forgotten this target; the backups in it stay";
     context.out.result(&json!({ "forgotten": true }), text)?;
     Ok(Exit::Ok)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::backup::StoredFile;
-
-    /// Catches: a part that counts as verified, although it was deleted, and copied again from a file that has decayed since.
-    #[test]
-    fn part_with_other_bytes_is_verified_again() {
-        let backup = |checksum: &str| {
-            let files = [("kept", "1"), ("copied", checksum)].map(|(folder, part)| StoredFile {
-                folder: folder.into(),
-                parts: vec![part.into()],
-                ..StoredFile::default()
-            });
-            Catalogue { files: files.into(), ..Catalogue::default() }
-        };
-        assert_eq!(same_folders(&backup("2"), &backup("3")), BTreeSet::from(["kept".to_owned()]));
-    }
 }

@@ -65,6 +65,11 @@ impl ObjectStorage {
         command.envs(variables).env("AWS_ENDPOINT", format!("http://{}", self.address))
     }
 
+    /// Damages an object.
+    pub fn flip_bit(&self, name: &str) {
+        self.state.lock().unwrap().objects.get_mut(name).unwrap().0[5] ^= 1;
+    }
+
     /// Returns the names of all objects, without the bucket.
     pub fn names(&self) -> Vec<String> {
         self.state.lock().unwrap().objects.keys().cloned().collect()

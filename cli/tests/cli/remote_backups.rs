@@ -67,4 +67,41 @@ fn a_wrong_address_of_the_storage_is_a_usage_error() {
     };
     let refused = create("AWS_ENDPOINT", "127.0.0.1:9000");
     assert!(refused.contains("AWS_ENDPOINT") && refused.contains("write http:// or https://"), "{refused}");
+    for (name, value) in [
+        ("AWS_ENDPOINT", "http://127.0.0.1:9000/a b"),
+        ("AWS_ACCESS_KEY_ID", "a\nb"),
+        ("AWS_REGION", "\"test\""),
+    ] {
+        let refused = create(name, value);
+        assert!(refused.contains(name), "{refused}");
+    }
+}
+
+/// Catches: a panic, because a Secret was made with `echo x | base64`, or a file has CRLF.
+#[test]
+fn line_ends_after_the_settings_of_the_storage_are_ignored() {
+    let (node, storage) = (Node::start(Limits::default()), ObjectStorage::start(Rules::default()));
+    let mut command = command(&node);
+    storage.configure(command.args(["backup", "create", URL, "--init"]));
+    let variables = command.get_envs().filter_map(|(name, value)| Some((name.to_str()?, value?.to_str()?)));
+    let variables = variables.filter(|(name, _)| name.starts_with("AWS_"));
+    let with_line_ends =
+        Vec::from_iter(variables.map(|(name, value)| (name.to_owned(), format!("{value}\r\n"))));
+    finish(command.envs(with_line_ends), b"").stdout(0);
+}
+
+/// Catches: a job that reports success, or prunes, while a damaged object cannot be replaced.
+#[test]
+fn job_fails_while_a_damaged_object_cannot_be_replaced() {
+    let (node, storage) = (Node::start(Limits::default()), ObjectStorage::start(Rules::default()));
+    let job = || backup(&node, &storage, &["run", URL, "--keep", "1"]);
+    job().stdout(0);
+    storage.flip_bit(storage.names().iter().find(|name| name.contains(".seg")).unwrap());
+    storage.set_rules(Rules { refuse_replace: true, ..Rules::default() });
+    for _ in 0..2 {
+        assert!(!job().stdout(6).contains("deleted"));
+    }
+    storage.set_rules(Rules::default());
+    assert!(job().stdout(0).contains("3 backups and 0 objects deleted"));
+    backup(&node, &storage, &["verify", URL]).stdout(0);
 }

@@ -1,11 +1,10 @@
 //! The scheduled backup: the shipped jobs, the order of their steps, and the modes of their files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kv_tests::{Launch, NO_NODE, Node, Process, ProcessResult, files, kvadmin, noise, programs, wait};
 use kv_vfs::{RealVfs, Vfs as _};
-use serde_json::Value;
 
 use crate::bit_rot::damage_value;
 use crate::cold;
@@ -33,6 +32,21 @@ pub(crate) fn unit(node: &Node, target: &Path) -> Command {
     shipped(UNIT, "ExecStart=", node, target)
 }
 
+/// Lets the job read no old part again.
+const NO_REREAD: (&str, &str) = ("KVADMIN_BACKUP_REREAD_RUNS", "1000000000");
+
+/// Returns the objects with the parts of tables.
+fn tables(target: &Path) -> Vec<PathBuf> {
+    let objects = files::tree(&target.join("files")).into_iter().filter(|(_, bytes)| bytes.is_some());
+    let objects = objects.map(|(name, _)| name).filter(|name| name.to_str().unwrap().contains(".sst"));
+    objects.map(|name| target.join("files").join(name)).collect()
+}
+
+fn add_table(node: &Node, key: &str) {
+    node.kvadmin(["put", key, "value"]).expect_code(0);
+    node.kvadmin(["flush"]).expect_code(0);
+}
+
 fn run(command: &mut Command) -> ProcessResult {
     command.output().unwrap().into()
 }
@@ -50,7 +64,7 @@ fn notes(node: &Node) -> String {
 }
 
 /// Catches: a flag or a variable in `deploy` that `kvadmin` does not know; a job that does not find the node's token; the
-/// name of a target on a page that needs no token.
+/// name of a target on a page that needs no token; a request without the token, which the audit log shows as a refusal.
 #[test]
 fn shipped_jobs_back_up_a_closed_node() {
     let dir = tempfile::tempdir().unwrap();
@@ -75,43 +89,68 @@ fn shipped_jobs_back_up_a_closed_node() {
     };
     assert!(shown("cluster health").contains(&format!("note: the last backup to {}", target.display())));
     assert!(shown("top").contains("the last backup to target "));
+    // After a second, a command checks whether the node answers.
+    shown(&format!("backup create {} --init --rate 8KiB", dir.path().join("slow").display()));
+    let log = node.terminate().stderr;
+    assert!(log.contains("BeginBackup") && !log.contains("access denied"), "{log}");
 }
 
 /// Catches: a job that reads all files each night; one that takes a damaged file for verified, because the previous backup
-/// has it, too, and then prunes the last intact backup.
+/// has it, too; one that never reads an old file again, and so reports success while no backup can be restored.
 #[test]
-fn job_verifies_what_is_new_and_prunes_only_after_that() {
+fn job_copies_new_and_old_files_again_that_decay_in_the_target() {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("backups");
+    let url = target.to_str().unwrap();
     let node = Node::start(&dir.path().join("data"));
-    let job = |keep: &[&str]| {
-        node.kvadmin([&["-o", "json", "backup", "run", target.to_str().unwrap()], keep].concat())
-    };
-    let add_table = |key: &str| {
-        node.kvadmin(["put", key, "value"]).expect_code(0);
-        node.kvadmin(["flush"]).expect_code(0);
-    };
-    let tables = || files::names(&target.join("files")).into_iter().filter(|name| name.contains(".sst"));
-    add_table("first");
-    let first = job(&[]).json_with_code(0);
-    assert_eq!((&first["verify"]["bytes"], &first["prune"]), (&first["create"]["bytes"], &Value::Null));
-    let second = job(&[]).json_with_code(0);
+    let job =
+        |runs: &str| node.kvadmin(["-o", "json", "backup", "run", url, "--keep=2", "--reread-runs", runs]);
+    add_table(&node, "first");
+    let first = job(NO_REREAD.1).json_with_code(0);
+    assert_eq!(first["verify"]["bytes"], first["create"]["bytes"]);
+    let second = job(NO_REREAD.1).json_with_code(0);
     assert!(second["verify"]["bytes"].as_u64() < second["create"]["bytes"].as_u64(), "{second}");
 
-    let verified = Vec::from_iter(tables());
-    add_table("second");
-    node.kvadmin(["backup", "create", target.to_str().unwrap()]).expect_code(0);
-    let folder = target.join("files").join(tables().rfind(|name| !verified.contains(name)).unwrap());
-    let object = folder.join(&files::names(&folder)[0]);
-    files::flip_bit(&object, 5);
-    for count in [4, 5] {
-        assert_eq!(job(&["--keep", "1"]).json_with_code(6)["prune"], Value::Null);
-        assert_eq!(backups(&target).len(), count);
+    let old = tables(&target);
+    add_table(&node, "second");
+    node.kvadmin(["backup", "create", url]).expect_code(0);
+    let new = tables(&target).into_iter().rfind(|object| !old.contains(object)).unwrap();
+    for (object, runs) in [(&new, 1), (&old[0], 3)] {
+        let intact = files::read(object);
+        files::flip_bit(object, 5);
+        let setting = if runs == 1 { NO_REREAD.1.to_owned() } else { runs.to_string() };
+        let mut copies = 0;
+        for _ in 0..runs {
+            let ended = job(&setting);
+            copies += ended.stderr.matches("copying again").count();
+            ended.expect_code(0);
+        }
+        assert!(copies == 1 && files::read(object) == intact, "{copies} copies of {}", object.display());
     }
-    assert!(notes(&node).contains("does not count, because of damage"));
-    files::remove(&object);
-    job(&["--keep", "1"]).expect_code(0);
-    assert_eq!(backups(&target).len(), 1);
+    assert_eq!(backups(&target).len(), 2);
+    kvadmin(NO_NODE, ["backup", "verify", url]).expect_code(0);
+}
+
+/// Catches: a job that begins anew below the mount point of a missing disk, or in a misspelt target, and reports success;
+/// advice that does not help.
+#[test]
+fn job_begins_in_an_empty_target_only_if_the_cluster_has_no_backups() {
+    let dir = tempfile::tempdir().unwrap();
+    let [target, other] = ["backups", "other"].map(|name| dir.path().join(name));
+    let url = target.to_str().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    // A failed run leaves a record, but no backup.
+    run(&mut unit(&node, &dir.path().join("not/mounted"))).fails_with_code(1, &["--init"]);
+    run(&mut unit(&node, &target)).expect_code(0);
+    run(&mut unit(&node, &other)).fails_with_code(1, &["is the name right?", "--init", "backup forget"]);
+    files::remove_dir(&target);
+    run(&mut unit(&node, &target)).fails_with_code(1, &["is the disk mounted?"]);
+    node.kvadmin(["backup", "create", url]).fails_with_code(1, &["is the disk mounted?", "--init"]);
+    assert_eq!(files::names(dir.path()), ["data"]);
+    run(unit(&node, &target).arg("--init")).expect_code(0);
+    run(unit(&node, &target).arg("--init")).fails_with_code(1, &["has backups already"]);
+    node.kvadmin(["backup", "forget", url]).expect_code(0);
+    run(&mut unit(&node, &other)).expect_code(0);
 }
 
 /// Catches: a job that ignores its key, or reads all encrypted files each night; a missing key that counts as damage; a wrong
@@ -128,7 +167,7 @@ fn shipped_job_encrypts_and_prunes_nothing_without_its_key() {
     node.kvadmin(["put", "planted", "planted"]).expect_code(0);
     node.kvadmin(["flush"]).expect_code(0);
     let job = |key_file: &str| {
-        let variables = [("KVADMIN_KEY_FILE", key_file), ("KVADMIN_BACKUP_KEEP", "1")];
+        let variables = [("KVADMIN_KEY_FILE", key_file), ("KVADMIN_BACKUP_KEEP", "1"), NO_REREAD];
         run(unit(&node, &target).args(["-o", "json"]).envs(variables))
     };
     let first = job(&path("right")).json_with_code(0);
@@ -138,7 +177,8 @@ fn shipped_job_encrypts_and_prunes_nothing_without_its_key() {
     assert!(second["verify"]["bytes"].as_u64() < second["create"]["bytes"].as_u64(), "{second}");
 
     let before = backups(&target);
-    job("").expect_code(1);
+    run(&mut unit(&node, &target)).expect_code(1);
+    job("").fails_with_code(2, &["KVADMIN_KEY_FILE is empty"]);
     job(&path("missing")).expect_code(2);
     assert_eq!(backups(&target), before);
     let wrong = job(&path("wrong"));
@@ -179,34 +219,57 @@ fn job_that_never_succeeds_is_missed_until_its_target_is_forgotten() {
     node.kvadmin(["backup", "forget", target]).fails_with_code(4, &["no record"]);
 }
 
-/// Catches: a backup with lost values that looks like any other.
+/// Catches: a backup with lost values that looks like any other; a prune that deletes the last intact backup in its favour,
+/// whether the node knows of the damage or not, and with or without the key.
 #[test]
-fn backup_of_a_node_with_known_damage_names_the_keys() {
+fn damaged_backup_fails_and_displaces_no_intact_one() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let node = Node::start(&dir.path().join("data"));
+    let [plain, encrypted, key] = ["plain", "encrypted", "key"].map(path);
+    let launch = Launch::new(&dir.path().join("data")).setting("engine.segment_bytes_min", "32MiB");
+    let node = launch.start();
+    let create = || node.kvadmin(["-o", "json", "backup", "create", &plain]);
+    let job = || node.kvadmin(["backup", "run", &encrypted, "--keep=1", "--key-file", &key]);
+    let prune = |target: &str| kvadmin(NO_NODE, ["backup", "prune", target, "--keep=1"]);
     // It is too long for the memory of the log.
     let value = noise(1, 8 << 20);
     files::write(&dir.path().join("value"), &value);
     node.kvadmin(["put", "photo", "--file", &path("value")]).expect_code(0);
+    node.kvadmin(["key", "new", &key]).expect_code(0);
+    job().expect_code(0);
+    create().expect_code(0);
+    let intact = [&plain, &encrypted].map(|target| backups(target.as_ref()).remove(0));
+    let keeps_intact = |pruned: String, name: &str| {
+        assert!(pruned.contains(&format!("kept {name} (newer ones have damage)")), "{pruned}");
+    };
+
+    // The log grows, so it is copied again.
+    node.kvadmin(["put", "later", "value"]).expect_code(0);
     damage_value(&node.dir, &value);
+    create().expect_code(0);
+    keeps_intact(prune(&plain).expect_code(6), &intact[0]);
+    for count in [2, 3] {
+        assert!(job().expect_code(6).contains("copied from the node"));
+        assert_eq!(backups(encrypted.as_ref()).len(), count);
+    }
+    keeps_intact(prune(&encrypted).expect_code(0), &intact[1]);
+    assert!(notes(&node).contains("does not count, because of damage"));
+
     node.kvadmin(["get", "photo"]).expect_code(6);
     node.kvadmin(["scrub", "run"]).expect_code(6);
-    let created = node.kvadmin(["-o", "json", "backup", "create", &path("backups")]);
+    let created = create();
     assert!(created.stderr.contains("node 1 has damage"), "{created:?}");
     assert!(created.stderr.contains("damaged key: photo"), "{created:?}");
-    assert_eq!(created.json_with_code(0)["damaged_nodes"][0]["keys"]["values"].as_array().unwrap().len(), 1);
-    let notices = node.kvadmin(["-o", "json", "cluster", "health"]);
-    assert!(notices.prints("no backup to ") && notices.prints("does not count"), "{notices:?}");
-
-    node.kvadmin(["key", "new", &path("key")]).expect_code(0);
-    let encrypted = dir.path().join("encrypted");
-    for count in [1, 2] {
-        let job = ["backup", "run", &path("encrypted"), "--keep", "1", "--key-file", &path("key")];
-        assert!(node.kvadmin(job).stderr.contains("damaged key: photo"));
-        assert_eq!(backups(&encrypted).len(), count);
-    }
-    assert!(!has_text(&encrypted, "photo"));
+    assert_eq!(created.json_with_code(6)["damaged_nodes"][0]["keys"]["values"].as_array().unwrap().len(), 1);
+    assert!(job().stderr.contains("damaged key: photo"));
+    assert!(!has_text(encrypted.as_ref(), "photo"));
+    keeps_intact(prune(&plain).expect_code(6), &intact[0]);
+    let listed = kvadmin(NO_NODE, ["-o", "json", "backup", "list", &plain]).json_with_code(0);
+    assert_eq!(listed.as_array().unwrap().last().unwrap()["has_damage"], true);
+    kvadmin(NO_NODE, ["restore", &plain, "--at", &intact[0], "--data-dir", &path("restored")]).expect_code(0);
+    kvadmin(NO_NODE, ["get", "photo", "--data-dir", &path("restored"), "--out", &path("read")])
+        .expect_code(0);
+    assert!(files::read(&dir.path().join("read")) == value);
 }
 
 /// Catches: the secret keys of S3 users in a file that each local user can read.
