@@ -11,6 +11,7 @@ use kv_api::units::{missing_unit, parse_size};
 use kv_client::{Attributes, ContentHeader};
 
 use super::cold::ColdUrl;
+use super::disks::NamedDisks;
 use crate::keys::{self, BadEscape};
 use crate::workload::CoreWorkload;
 use crate::workload::values::ValueSize;
@@ -71,7 +72,7 @@ pub(super) fn positive_duration(text: &str) -> Result<Duration, String> {
 /// Data directory that a command reads in place of a running node. No variable sets it, so that a command never
 /// reads outdated files by accident.
 #[derive(Clone, Debug, Args)]
-#[command(group = clap::ArgGroup::new("offline").arg("url").requires("data_dir"))]
+#[command(group = clap::ArgGroup::new("offline").args(["url", "value_dirs"]).requires("data_dir"))]
 pub struct StoppedDir {
     /// Read this stopped data directory or checkpoint instead of a node, and change nothing in it. Goes on past damage, names
     /// what it leaves out, and then exits with 6.
@@ -80,6 +81,9 @@ pub struct StoppedDir {
     /// Object storage.
     #[command(flatten)]
     pub cold: ColdUrl,
+    /// Value disks.
+    #[command(flatten)]
+    pub disks: NamedDisks,
 }
 
 /// Write a value.

@@ -281,12 +281,22 @@ async fn values_on_an_unknown_disk_are_not_lost() {
 
     let others = "--value-dir @d1 --value-dir @d2 --value-dir @d3";
     for (name, known) in [("monday", ""), ("data", others)] {
-        for line in ["check", "find shop/01", "repair --into @new", "recover apply --into @new"] {
+        for line in [
+            "check",
+            "find shop/01",
+            "get shop/01 --data-dir",
+            "repair --into @new",
+            "recover apply --into @new",
+        ] {
             let ended = rack.offline(&format!("{line} @{name} {known}"));
             assert!(ended.stderr.contains("add --value-dir PATH"), "{line}: {ended:?}");
             ended.expect_code(1);
         }
         assert!(!rack.path("new").exists());
+        for line in ["get shop/01 --data-dir", "find shop/01 --dump-value"] {
+            let ended = rack.offline(&format!("{line} @{name} {known} --value-dir @unmounted"));
+            assert!(ended.is_success() && ended.stdout == value(1), "{line}: {}", ended.stderr);
+        }
         for line in ["check".to_owned(), format!("repair --into @of-{name}")] {
             let ended = rack.offline(&format!("-o json {line} @{name} {known} --value-dir @unmounted"));
             assert_eq!(ended.json_with_code(0)["content_hash"], hash, "{line}");

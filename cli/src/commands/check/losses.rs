@@ -72,7 +72,10 @@ impl DirectoryLosses {
             })?;
         add_findings(checked, &report);
         if skips_cold_files {
-            checked.notes.push("the keys of the cold files that were not read may be lost, too".into());
+            let how = if cold.disks().is_some() { "with their disks" } else { "with --cold" };
+            checked
+                .notes
+                .push(format!("keys in the cold files that were not read may be lost, too: check {how}"));
         }
         Ok(Self { repair: report, unreadable_ranges, by_file, skips_cold_files })
     }
