@@ -184,10 +184,9 @@ pub fn start_or_replace_directory(scene: &mut Scene) {
 /// Empties the directories of a member that does not start, and lets it join again.
 pub fn replace_directory(scene: &mut Scene) {
     refused_start(scene, DAMAGE);
-    Advice::in_runbook("Damaged data").line("the node exits").requires("#replace-a-data-directory");
+    Advice::in_runbook("Damaged data").line("| the node exits").requires("#replace-a-data-directory");
     let node = &scene.members()[0];
     node.disks.iter().chain([&node.dir]).for_each(|dir| empty(dir));
-    scene.world.site.check_versions("");
     let line = refused_start(scene, 1).command("cluster replace-node", &[]);
     ensure_success(&scene.follow(&line, &["--yes"]));
     start(scene);
