@@ -254,8 +254,7 @@ pub fn repair_checkpoint(scene: &mut Scene) {
         let dir = scene.new_path("repaired");
         let placeholders = [("CHECKPOINT", &*checkpoint), ("NEW", &dir)];
         let line = Advice::in_manual("backup.md", "Checkpoint").command("repair", &placeholders);
-        let without = Vec::from_iter(retired.iter().map(|disk| format!("--without-disk {}", disk.display())));
-        let repaired = scene.follow(&line, &[&present, &without.join(" ")]);
+        let repaired = scene.follow(&line, &[&present]);
         ensure_success(&repaired);
         (dir, Advice::of(&repaired))
     };
