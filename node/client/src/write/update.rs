@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::{
+    buckets::AclMark,
     kv::{Revision, WriteReply},
     once::{AtomicWrite, Condition, KeyChange},
 };
@@ -53,7 +54,7 @@ impl Client {
 
     /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
     /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
-    /// The attributes stay. The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
+    /// The attributes and the ACL stay. The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the value is an [object](crate#objects). Otherwise see [`Client::compare_and_set`].
@@ -160,7 +161,7 @@ impl<'a> KeyUpdate<'a> {
                     let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
                     return Err(Error::Invalid(why.into()));
                 }
-                // A put would cause an event. An older node refuses this touch, and so does a bucket with versions.
+                // A put would cause an event. An older node refuses this touch.
                 if found.value_bytes <= short_bytes
                     && !self.conflicts.has_turn()
                     && let Some(revision) = self.touch_parts(found.revision, ttl, None).await?
@@ -170,8 +171,14 @@ impl<'a> KeyUpdate<'a> {
                 // If these belong to a newer version, the write is refused.
                 let attributes =
                     raw.stored_info(self.key.clone()).await?.map(|info| info.attributes).unwrap_or_default();
-                let Batch(write) = Batch(replacement(&self.key, Some(&found), found.bytes.clone(), ttl))
-                    .described(attributes);
+                // Only a node may copy an ACL.
+                let write = if AclMark::of(&attributes).is_some() {
+                    touching(&self.key, found.revision, ttl)
+                } else {
+                    Batch(replacement(&self.key, Some(&found), found.bytes.clone(), ttl))
+                        .described(attributes)
+                        .0
+                };
                 if let Some(revision) = self.conflicts.submit(&write).await? {
                     return Ok(Some(revision));
                 }
@@ -191,17 +198,22 @@ impl<'a> KeyUpdate<'a> {
             if !self.client.can_join_parts(self.key.clone()).await? {
                 return Ok(None);
             }
-            let conditions = vec![Condition::unchanged(self.key.clone(), Some(revision))];
-            let mut write = AtomicWrite {
-                conditions,
-                changes: vec![KeyChange::Touch { key: self.key.clone(), ttl: ttl.into() }],
-            };
+            let mut write = touching(&self.key, revision, ttl);
             write.changes.extend(
                 attributes.map(|attributes| KeyChange::Describe { key: self.key.clone(), attributes }),
             );
             let written = self.client.router.write(&write, None, self.client.until()).await?;
             Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
         })
+    }
+}
+
+/// Returns the write that gives a key another time to live if it still has this revision.
+fn touching(key: &Bytes, revision: Revision, ttl: Ttl) -> AtomicWrite {
+    let unchanged = Condition::unchanged(key.clone(), Some(revision));
+    AtomicWrite {
+        conditions: vec![unchanged],
+        changes: vec![KeyChange::Touch { key: key.clone(), ttl: ttl.into() }],
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) const ACL: &str = "x-amz-acl";
 const PUBLIC_READ: &str = "public-read";
 /// Canned ACLs that a block of public access refuses.
 const PUBLIC_ACLS: [&str; 3] = [PUBLIC_READ, "public-read-write", "authenticated-read"];
+/// Maximum number of current versions that one request makes private.
+const UNMARK_ATTEMPTS_MAX: u32 = 8;
 const INSTANCE: &str = r#"xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance""#;
 
 /// Returns a client of the public, if a policy allows the request, or the ACL of its object may.
@@ -197,8 +199,25 @@ pub(super) async fn put_object_acl(call: &mut S3Call, body: &mut RequestBody) ->
     }
     // Also while ACLs are off, so that the object stays private when they return.
     let may_have_mark = extras_of(&*buckets, &call.request.bucket).is_some_and(|it| it.seal.is_some());
-    let id = if may_have_mark { relabel(call, &LabelEdit::Private).await? } else { None };
+    let id = if may_have_mark { remove_mark(call).await? } else { None };
     Ok(with_id(Response::default(), id))
+}
+
+/// Makes the request's object private, and returns the id of its version.
+async fn remove_mark(call: &S3Call) -> Result<Option<String>, S3Error> {
+    for _ in 0..UNMARK_ATTEMPTS_MAX {
+        let id = relabel(call, &LabelEdit::Private).await?;
+        if id.is_none() || call.request.version.is_some() {
+            return Ok(id);
+        }
+        // A touch may have copied the version, with its mark, just before the edit.
+        match describe_object(call).await {
+            Ok(current) if AclMark::of(&current.download.stored_info().attributes).is_some() => {}
+            Err(error) if !error.is(S3Code::NoSuchKey) => return Err(error),
+            _ => return Ok(id),
+        }
+    }
+    Err(S3Code::SlowDown.because("other clients keep writing public versions of the object: try again"))
 }
 
 pub(super) fn check_is_canned(document: &[u8]) -> Result<(), S3Error> {

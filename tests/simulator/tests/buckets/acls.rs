@@ -126,6 +126,38 @@ fn each_kind_of_write_publishes_only_its_object() {
     });
 }
 
+/// Catches: a touch that makes a public object private, or that brings back an ACL which has just ended.
+#[test]
+fn touch_keeps_the_acl() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1).setting("limits.value_bytes_max", "32KiB")).await;
+        let client = node.client();
+        change(&client, ALLOW_ACLS).await;
+        for has_versions in [false, true] {
+            if has_versions {
+                change(&client, BucketChange::Versioning(true)).await;
+            }
+            for bytes in [1, 20_000, 100_000] {
+                s3.send("PUT /shop/a", &PUBLIC, noise(1, bytes)).await.ok();
+                client.touch("shop/a", Ttl::Never).await.unwrap().unwrap();
+                assert!(is_public(&node, "a").await, "{bytes} bytes, versions: {has_versions}");
+
+                let touches = (0..4).map(|_| client.touch("shop/a", Ttl::Never));
+                futures::future::try_join_all(touches).await.unwrap();
+                assert!(is_public(&node, "a").await, "{bytes} bytes, versions: {has_versions}");
+
+                let (touched, edited) = tokio::join!(
+                    client.touch("shop/a", Ttl::Never),
+                    s3.send("PUT /shop/a?acl", &PRIVATE, "")
+                );
+                touched.unwrap();
+                edited.ok();
+                assert!(!is_public(&node, "a").await, "{bytes} bytes, versions: {has_versions}");
+            }
+        }
+    });
+}
+
 /// Catches: a mark that travels with copied attributes, or outlasts its bucket.
 #[test]
 fn no_other_write_inherits_the_acl() {
@@ -133,8 +165,7 @@ fn no_other_write_inherits_the_acl() {
         let (node, s3) = node_with_bucket(world.nodes(1).setting("limits.value_bytes_max", "32KiB")).await;
         let client = node.client();
         change(&client, ALLOW_ACLS).await;
-        for (name, bytes) in [("a", 1), ("short", 1), ("long", 100_000), ("itself", 100_000), ("counter", 0)]
-        {
+        for (name, bytes) in [("a", 1), ("itself", 100_000), ("counter", 0)] {
             let value = if bytes == 0 { "1".into() } else { noise(1, bytes) };
             s3.send(&format!("PUT /shop/{name}"), &PUBLIC, value).await.ok();
         }
@@ -150,11 +181,8 @@ fn no_other_write_inherits_the_acl() {
         s3.send("PUT /shop/copy", &[("x-amz-copy-source", "shop/a")], "").await.ok();
         let replace = [("x-amz-copy-source", "shop/itself"), ("x-amz-metadata-directive", "REPLACE")];
         s3.send("PUT /shop/itself", &replace, "").await.ok();
-        for key in ["shop/short", "shop/long"] {
-            client.touch(key, Ttl::Never).await.unwrap();
-        }
         client.add("shop/counter", 1).await.unwrap();
-        for name in ["native", "foreign", "copy", "itself", "short", "long", "counter"] {
+        for name in ["native", "foreign", "copy", "itself", "counter"] {
             assert!(!is_public(&node, name).await, "{name}");
         }
         assert!(is_public(&node, "a").await && is_public(&node, "restored").await);

@@ -46,7 +46,8 @@ pub fn meanwhile<T>(site: &mut Site, step: &Step, key: &str, job: impl FnOnce(&m
             }
         };
         ensure!(Rule::Agreement, matches!(written, Ok(Some(_))), "a write of {key} has failed: {written:?}");
-        Version { id: written.unwrap().unwrap(), ..Version::new(content) }
+        let has_acl = long.as_ref().is_some_and(|long| long.has_acl);
+        Version { id: written.unwrap().unwrap(), has_acl, ..Version::new(content) }
     };
     let (count, pause) = if long.is_some() { (TOUCHES_MAX, 4 * PAUSE) } else { (WRITES_MAX, PAUSE) };
 

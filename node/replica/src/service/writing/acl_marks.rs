@@ -68,14 +68,18 @@ async fn seal_for(call: &ClientCall, key: &[u8]) -> Result<Result<u64, KvError>,
 /// Returns the turn for a write that edits the labels of versions, if they may have marks. Such an edit replaces all attributes,
 /// without a condition. So new tags could bring back a mark that another request has just removed.
 pub(super) async fn turn_for(call: &ClientCall, write: &AtomicWrite) -> Option<OwnedMutexGuard<()>> {
-    let table = call.buckets.for_write(call).await;
-    let may_have_mark = |change: &KeyChange| {
-        matches!(change, KeyChange::EditVersion { edit: VersionEdit::Retag(_), .. })
-            && table.of_key(change.key()).is_some_and(|(_, settings)| settings.extras.seal.is_some())
-    };
-    if write.changes.iter().any(may_have_mark) {
-        Some(call.buckets.relabeling.clone().lock_owned().await)
-    } else {
-        None
+    for change in &write.changes {
+        if matches!(change, KeyChange::EditVersion { edit: VersionEdit::Retag(_), .. })
+            && let Some(turn) = turn_for_key(call, change.key()).await
+        {
+            return Some(turn);
+        }
     }
+    None
+}
+
+/// Returns the turn for a write that replaces or copies the labels of a version of `key`, if these may have a mark.
+pub(super) async fn turn_for_key(call: &ClientCall, key: &[u8]) -> Option<OwnedMutexGuard<()>> {
+    call.buckets.for_write(call).await.of_key(key)?.1.extras.seal?;
+    Some(call.buckets.relabeling.clone().lock_owned().await)
 }

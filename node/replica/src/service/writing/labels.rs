@@ -68,17 +68,26 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, encoded: &[u
     write_tags(&call, unchanged, vec![change, KeyChange::Describe { key, attributes }], written_at).await
 }
 
-/// Proposes a write whose only change is a touch. This node copies a value without parts, so that feeds can tell it from a put.
+/// Proposes a write whose only change is a touch. This node copies a value without parts, so that feeds can tell it from a put,
+/// and so that it keeps its ACL.
 pub(super) async fn touch(
     call: &ClientCall,
     mut write: AtomicWrite,
     session: Op,
     admitted: u64,
 ) -> Result<EntryEffect, KvError> {
+    let makes_version =
+        write.changes.iter().any(|change| KeepRules::of(&call.store).rule_of(change.key()).is_some());
+    let mut _relabeling = None;
     let mut _turn = None;
     if let [KeyChange::Touch { key, ttl }] = &*write.changes
         && call.raft.is_leader()
     {
+        if makes_version {
+            // A version loses its ACL without a new revision, so no condition keeps the copy from bringing it back.
+            _relabeling = acl_marks::turn_for_key(call, key).await;
+            call.raft.log_time().await?;
+        }
         let sought = key.clone();
         let found = call.read_store(move |store| store.find(&sought)).await?;
         // Only this condition proves that the copy replaces no other value. Without it, the log refuses the touch.
@@ -92,7 +101,8 @@ pub(super) async fn touch(
             write.changes = vec![change, described];
         }
     }
-    propose(call.clone(), write, Some(session), admitted, WriteTime::Touched).await
+    let write_time = if makes_version { WriteTime::Copied } else { WriteTime::Touched };
+    propose(call.clone(), write, Some(session), admitted, write_time).await
 }
 
 /// Returns the change that writes a value again. Only one long copy is in memory at a time, while the guard lives.

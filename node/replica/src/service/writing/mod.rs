@@ -37,7 +37,6 @@ use kv_api::ranges::{KeySpan, NOT_OWNED};
 use kv_api::transport::run_to_end;
 use kv_api::{Cause, KvError, Limit, Limits};
 use kv_lsm::changes::AMENDMENT;
-use kv_lsm::keeping::KeepRules;
 use kv_lsm::key::{InternalValue, check_not_reserved};
 use kv_lsm::{COUNTER_BYTES_END, EntryEffect, Evaluation, Store, StoreError, WriteOutcome, parse_counter};
 use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
@@ -78,6 +77,8 @@ enum WriteTime {
     Now,
     /// Now, although the value stays.
     Touched,
+    /// Now, for a touch that makes a new version.
+    Copied,
     /// The time of the previous version, whose value stays.
     Kept(Option<u32>),
 }
@@ -185,7 +186,8 @@ pub(super) async fn write_once(
     let keys: Vec<Bytes> = write.conditions.iter().map(|condition| condition.key().clone()).collect();
     let reservation = call.reservations.wait(turn, &keys).await;
     let wants_bypass = asks_for_bypass(&write);
-    let effect = if is_plain_touch(&call, &write) {
+    // With other attributes, a touch is a copy of S3, which counts as a put.
+    let effect = if matches!(&*write.changes, [KeyChange::Touch { .. }]) {
         Box::pin(labels::touch(&call, write, session, admitted)).await?
     } else {
         propose(call.clone(), write, Some(session), admitted, WriteTime::Now).await?
@@ -295,7 +297,7 @@ async fn propose(
         }
     }
     let described = take_attributes(&mut write);
-    if write_time != WriteTime::Now {
+    if matches!(write_time, WriteTime::Touched | WriteTime::Kept(_)) {
         orders.extend(amendment_mark(&call));
     }
     let buckets = call.buckets.for_write(&call).await;
@@ -308,10 +310,8 @@ async fn propose(
     }
     // They replace those that a touch would keep.
     context.attributes.extend(described);
-    // With a kept write time, this node has made the attributes from the stored ones.
-    if !matches!(write_time, WriteTime::Kept(_))
-        && context.attributes.values().any(|it| AclMark::of(it).is_some())
-    {
+    // Otherwise this node has made the attributes from the stored ones.
+    if write_time == WriteTime::Now && context.attributes.values().any(|it| AclMark::of(it).is_some()) {
         Box::pin(acl_marks::grant_or_remove(&call, &write, &mut context.attributes)).await?;
     }
     context.orders = orders;
@@ -374,11 +374,6 @@ async fn propose(
         result.inspect(|_| call.requests.count_writes(changes))
     })
     .await
-}
-
-/// Returns true for a touch that makes no new version. With other attributes, a touch is a copy of S3, which counts as a put.
-fn is_plain_touch(call: &ClientCall, write: &AtomicWrite) -> bool {
-    matches!(&*write.changes, [KeyChange::Touch { key, .. }] if KeepRules::of(&call.store).rule_of(key).is_none())
 }
 
 /// Returns the operation by which feeds tell a put of the same value from a new one. All members can decode it once
