@@ -56,6 +56,17 @@ fn each_checksum_is_verified_except_that_of_a_body_to_come() {
         for header in [("x-amz-sdk-checksum-algorithm", "CRC32"), ("content-encoding", "aws-chunked")] {
             s3.send("PUT /shop/b", &[header], "1\r\na\r\n0\r\n\r\n").await.fails(400, "InvalidRequest");
         }
+        let sha256 = "sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:";
+        let md5 = "md5=XUFAKrxLKna5cZ2REBfFkg==";
+        for header in
+            [("content-digest", sha256), ("repr-digest", sha256), ("digest", md5), ("x-goog-hash", md5)]
+        {
+            s3.send("PUT /shop/a", &[header], "hello").await.ok();
+            s3.send("PUT /shop/b", &[header], "other").await.fails(400, "BadDigest");
+            s3.send("PUT /shop/b", &[header, ("x-amz-copy-source", "shop/a")], "")
+                .await
+                .fails(501, "NotImplemented");
+        }
         let trailer = ("trailer", "x-amz-checksum-crc32");
         let chunked = ("transfer-encoding", "chunked");
         for (headers, checksum, status) in [
@@ -109,5 +120,65 @@ fn encryption_is_confirmed_only_on_the_word_of_the_operator() {
         assert_eq!(s3.ask("GET /shop/a").await.ok().header("x-amz-server-side-encryption"), Some("AES256"));
         let setting = s3.ask("GET /shop?encryption").await.ok();
         s3.send("PUT /shop?encryption", &[], setting.body).await.ok();
+    });
+}
+
+/// Catches: `--no-sign-request` on an open node, whose requests the native API would take for others, and answer with 200.
+#[test]
+fn unsigned_requests_of_an_sdk_mean_what_they_mean_in_s3() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let http = node.http(1);
+        let sdk = ("amz-sdk-invocation-id", "1");
+        http.send("PUT /shop/a", &[sdk, ("x-amz-tagging", "k=v")], "hello").await.ok();
+        assert_eq!(s3.ask("GET /shop/a?tagging").await.fields("Value"), ["v"]);
+        assert_eq!(http.send("GET /", &[sdk], "").await.fields("Name"), ["shop"]);
+        http.send("DELETE /shop", &[sdk], "").await.fails(409, "BucketNotEmpty");
+        assert_eq!(
+            http.send("GET /shop/a", &[sdk, ("origin", "https://other.example")], "").await.status,
+            403
+        );
+        http.send("PUT /shop/b", &[sdk, ("x-amz-storage-class", "COLD")], "")
+            .await
+            .fails(400, "InvalidStorageClass");
+        for promise in [
+            ("x-amz-server-side-encryption", "AES256"),
+            ("x-amz-object-lock-legal-hold", "ON"),
+            ("x-amz-checksum-sha512", "AAAA"),
+            ("x-amz-acl", "public-read"),
+        ] {
+            assert!(http.send("PUT /shop/b", &[sdk, promise], "").await.status >= 400, "{promise:?}");
+            assert_eq!(http.send("PUT /shop/b", &[promise], "").await.status, 501, "{promise:?}");
+        }
+        assert_eq!(http.send("DELETE /shop/a", &[("x-amz-if-match-size", "1")], "").await.status, 501);
+        assert_eq!(s3.ask("GET /shop?list-type=2").await.fields("Key"), ["a"]);
+    });
+}
+
+/// Catches: a content type or metadata that a put with curl loses; curl's own type that is stored; a stored page that runs.
+#[test]
+fn native_put_stores_the_headers_of_its_content() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let http = node.http(1);
+        for (query, sent, stored) in [
+            ("", "text/html", Some("text/html")),
+            ("?type=image/png", "text/html", Some("image/png")),
+            ("", "application/x-www-form-urlencoded", None),
+        ] {
+            let headers = [("content-type", sent), ("x-amz-meta-by", "ann"), ("cache-control", "no-store")];
+            http.send(&format!("PUT /shop/a{query}"), &headers, "<script>").await.ok();
+            let attributes = node.client().info("shop/a").await.unwrap().unwrap().attributes;
+            assert_eq!(attributes.content_type(), stored);
+            let found = s3.ask("GET /shop/a").await.ok();
+            assert_eq!(found.header("x-amz-meta-by"), Some("ann"));
+            assert_ne!(found.header("cache-control"), Some("no-store"));
+            assert!(found.header("content-security-policy").unwrap().contains("sandbox"));
+            assert_eq!(
+                http.ask("GET /shop/a").await.header("content-type"),
+                Some("application/octet-stream")
+            );
+        }
+        assert_eq!(http.send("PUT /shop/a", &[("x-amz-meta-by", &"a".repeat(3_000))], "").await.status, 400);
     });
 }

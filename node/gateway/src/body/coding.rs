@@ -22,15 +22,9 @@ use super::trailers::TrailerCheck;
 use crate::s3::form_data::{FileDecoder, FormError};
 use crate::s3::signature::{ChunkSigner, SIGNED_CHUNKS, SIGNED_HASH, UNSIGNED_BODY, parse_number};
 
-/// Headers with which the clients of object stores ask for something else than storing the body as it is. The native
+/// Headers with which the clients of other stores than S3 ask for something else than storing the body as it is. The native
 /// API refuses them.
-const UNSUPPORTED: [&str; 13] = [
-    "x-amz-copy-source",
-    "x-amz-decoded-content-length",
-    "x-amz-rename-source",
-    "x-amz-server-side-encryption-customer-key",
-    "x-amz-trailer",
-    "x-amz-write-offset-bytes",
+const UNSUPPORTED: [&str; 7] = [
     "x-copy-from",
     "x-goog-copy-source",
     "x-goog-encryption-key",
@@ -368,6 +362,8 @@ pub(crate) struct ContentCheck {
     pub hashers: Vec<BodyHasher>,
     /// Header, algorithm and digest.
     expected: Vec<(&'static str, HashKind, Vec<u8>)>,
+    /// Checksums in the headers of [`CHECKSUM_LISTS`].
+    listed: Vec<BodyChecksum>,
     /// Algorithm of the checksum that the request names.
     named: Option<ChecksumAlgorithm>,
     /// Algorithm of [`BodyDigests::checksum`].
@@ -382,7 +378,8 @@ impl ContentCheck {
         in_trailer: Option<ChecksumAlgorithm>,
     ) -> Result<Self, CodingError> {
         let hashers = vec![BodyHasher::new(HashKind::Md5)];
-        let mut check = Self { hashers, expected: Vec::new(), named: in_trailer, reported: None };
+        let mut check =
+            Self { hashers, expected: Vec::new(), listed: Vec::new(), named: in_trailer, reported: None };
         if let Some(digest) = sha256 {
             check.require(SIGNED_HASH, SHA256, digest.into());
         }
@@ -397,10 +394,24 @@ impl ContentCheck {
         if role != BodyRole::Completion {
             check.take_checksum_headers(headers)?;
         }
+        for header in CHECKSUM_LISTS {
+            let lists = headers.get_all(header).iter().map(|list| list.to_str().unwrap_or("?"));
+            if let Some(list) = lists.map(str::to_owned).reduce(|all, next| format!("{all},{next}")) {
+                check.take_checksum_list(header, &list)?;
+            }
+        }
         if let Some(algorithm) = check.named {
             check.compute(algorithm);
         }
         Ok(check)
+    }
+
+    fn take_checksum_list(&mut self, header: &'static str, list: &str) -> Result<(), CodingError> {
+        for checksum in BodyChecksum::parse_list(header, list)? {
+            self.add_hasher(checksum.kind());
+            self.listed.push(checksum);
+        }
+        BodyChecksum::check_count(&self.listed)
     }
 
     fn take_checksum_headers(&mut self, headers: &HeaderMap) -> Result<(), CodingError> {
@@ -480,6 +491,10 @@ impl ContentCheck {
                 return Err(BodyFault::Mismatch { header, actual }.into());
             }
         }
+        for checksum in self.listed.drain(..) {
+            let actual = digest(checksum.kind());
+            checksum.compare(actual)?;
+        }
         let md5 = digest(HashKind::Md5)
             .try_into()
             .map_err(|_| CodingError::malformed("the body was not hashed"))?;
@@ -534,11 +549,16 @@ impl BodyChecksum {
             } else if name == SIGNED_HASH && text != UNSIGNED_BODY {
                 checksums.extend(Self::parse(SIGNED_HASH, Some(SHA256), text)?);
             }
-            if checksums.len() > CHECKSUMS_MAX {
-                return Err(CodingError::malformed(format!("a body may have {CHECKSUMS_MAX} checksums")));
-            }
+            Self::check_count(&checksums)?;
         }
         Ok(checksums)
+    }
+
+    fn check_count(checksums: &[Self]) -> Result<(), CodingError> {
+        if checksums.len() > CHECKSUMS_MAX {
+            return Err(CodingError::malformed(format!("a body may have {CHECKSUMS_MAX} checksums")));
+        }
+        Ok(())
     }
 
     /// Returns `None` for an unknown algorithm.

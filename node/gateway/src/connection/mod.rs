@@ -133,6 +133,9 @@ impl Caller {
         {
             return response;
         }
+        if let Some(credential) = Credential::of_sdk(s3, &head) {
+            return Box::pin(self.s3.respond(head, credential, body)).await;
+        }
         if let Some(file) =
             self.gateway.data_browser.answer(&head).filter(|_| s3.host_bucket(&head).is_none())
         {

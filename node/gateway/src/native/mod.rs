@@ -31,7 +31,7 @@ use crate::connection::answer_memory::AnswerMemory;
 use crate::reply::HttpError;
 use crate::request::{self, Action, Resource};
 use crate::resources::GatewayResources;
-use crate::{Gateway, get};
+use crate::{Gateway, get, s3};
 
 /// The native API on one connection.
 pub(crate) struct NativeApi<'c> {
@@ -70,7 +70,7 @@ impl<'c> NativeApi<'c> {
     pub(crate) async fn route(
         &self,
         head: &Parts,
-        resource: Resource,
+        mut resource: Resource,
         sender: Sender<'_>,
         body: &mut RequestBody,
     ) -> Result<Response, HttpError> {
@@ -81,6 +81,10 @@ impl<'c> NativeApi<'c> {
             prepare_forwarding(&**host, &client)?;
         }
         let headers = &head.headers;
+        s3::check_native_headers(headers, matches!(resource.action, Action::Put { .. }))?;
+        if let Action::Put { attributes, .. } = &mut resource.action {
+            *attributes = s3::attributes_of_native(std::mem::take(attributes), headers)?;
+        }
         if sender.is_signed() {
             Box::pin(sender.admit(&client, &resource, headers, body.length)).await?;
         }

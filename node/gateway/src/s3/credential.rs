@@ -23,6 +23,8 @@ pub(crate) enum Credential {
     Signature(Result<Signature, S3Error>),
     /// The signature is among the fields in the body.
     Form,
+    /// The request has none, and the node needs none.
+    Anonymous,
     /// The request has none. These settings decide whether everyone may send it.
     Public(Arc<dyn BucketLookup>),
 }
@@ -40,6 +42,14 @@ impl Credential {
         let has_form =
             head.method == Method::POST && header(&head.headers, CONTENT_TYPE).is_some_and(is_form);
         (has_form && unsigned_path(api, head)?.object.is_empty()).then_some(Self::Form)
+    }
+
+    /// Returns `None` unless an SDK of S3 has sent the request to an open node. The native API would give it another meaning.
+    pub(crate) fn of_sdk(api: &S3Api, head: &Parts) -> Option<Self> {
+        let is_unsigned = head.headers.contains_key(SDK_HEADER) && !head.headers.contains_key(AUTHORIZATION);
+        // A page of another site gets only what is public.
+        (is_unsigned && !api.host().requires_tokens() && api.identity(head, None, false).is_ok())
+            .then_some(Self::Anonymous)
     }
 
     /// Returns `None` unless the request reads a bucket that has a policy or allows ACLs, even if a block suspends them. Or an

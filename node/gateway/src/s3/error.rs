@@ -39,7 +39,7 @@ macro_rules! codes {
 codes! {
     BAD_REQUEST: BadDigest BadRequest EntityTooLarge EntityTooSmall IncompleteBody InvalidArgument InvalidBucketName InvalidPart
         InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidTag InvalidURI KeyTooLongError MalformedPolicy MalformedXML
-        InvalidRetentionPeriod MetadataTooLarge RequestTimeout
+        InvalidRetentionPeriod InvalidStorageClass MetadataTooLarge RequestTimeout
         AccessControlListNotSupported InvalidBucketAclWithObjectOwnership;
     FORBIDDEN: AccessDenied InvalidAccessKeyId;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration

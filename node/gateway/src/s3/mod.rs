@@ -40,6 +40,7 @@ mod lists;
 mod locks;
 mod metadata;
 mod multipart;
+mod native_headers;
 mod native_signer;
 pub(crate) mod notifications;
 mod past;
@@ -80,6 +81,7 @@ pub(super) use self::credential::Credential;
 use self::error::{S3Error, outcome};
 pub(super) use self::foreign::refuse_foreign;
 use self::form::ReceivedForm;
+pub(super) use self::native_headers::{attributes_of_native, check_native_headers};
 pub(super) use self::past::names_moment;
 pub(super) use self::request::OBJECT_BYTES_MAX;
 use self::request::{BucketView, S3Operation, S3Request};
@@ -140,6 +142,9 @@ impl S3Connection {
                     let (identity, request, form) =
                         Box::pin(form::receive(api, &head, request?, body, &mut audit)).await?;
                     (identity, request, Some(Box::new(form)))
+                }
+                Credential::Anonymous => {
+                    (api.identity(&head, None, false)?, request?.with_headers(head.headers)?, None)
                 }
                 Credential::Public(buckets) => {
                     let mut request = request?.with_headers(head.headers)?;

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use axum::http::HeaderValue;
 
 use super::delete::FORCE_DELETE;
-use super::error::S3Error;
+use super::error::{S3Code, S3Error};
 use super::metadata::CHECKSUM_TYPE;
 use super::request::{S3Operation, S3Request};
+use crate::body::coding::CHECKSUM_LISTS;
 use crate::reply::shortened;
 
 const FOR_RIGHTS: &str =
@@ -24,6 +25,11 @@ const FOR_OTHERS: &str = "docs/s3.md lists all operations";
 
 /// Header with which MinIO takes a ZIP archive for a folder.
 const EXTRACT: &str = "x-minio-extract";
+
+const STORAGE_CLASS: &str = "x-amz-storage-class";
+/// The classes of AWS. Each object has `STANDARD`, which gives all that the others promise but their price.
+const STORAGE_CLASSES: &str =
+    "STANDARD STANDARD_IA ONEZONE_IA REDUCED_REDUNDANCY INTELLIGENT_TIERING GLACIER GLACIER_IR DEEP_ARCHIVE";
 
 /// Parameters that choose another operation, and what to use instead.
 const SUBRESOURCES: &[(&str, &str)] = &[
@@ -70,7 +76,7 @@ const PROMISES: &[(&[&str], &str)] = &[
         FOR_CONDITIONS,
     ),
     (
-        &["x-amz-checksum-", "content-digest"],
+        &["x-amz-checksum-", "content-digest", "digest", "repr-digest", "x-goog-hash"],
         "use Content-MD5, CRC32, CRC32C, CRC64NVME, SHA-1 or SHA-256 on a put",
     ),
     (&["x-amz-security-token", "x-amz-s3session-token"], "unset AWS_SESSION_TOKEN"),
@@ -137,7 +143,12 @@ pub(super) fn check_parameter(name: &str, value: &str, is_read: bool) -> Result<
 }
 
 pub(super) fn check_header(name: &str, value: &HeaderValue, is_read: bool) -> Result<(), S3Error> {
-    if !name.starts_with("x-") && !name.starts_with("if-") && !name.starts_with("content-") {
+    if name == STORAGE_CLASS {
+        return check_storage_class(value);
+    }
+    if !["x-", "if-", "content-"].iter().any(|start| name.starts_with(start))
+        && !CHECKSUM_LISTS.contains(&name)
+    {
         return Ok(());
     }
     let is_named = |(starts, _): &&(&[&str], &str)| starts.iter().any(|start| name.starts_with(start));
@@ -153,6 +164,14 @@ pub(super) fn check_header(name: &str, value: &HeaderValue, is_read: bool) -> Re
     }
     let with_value = if harmless.is_some() { " with this value" } else { "" };
     Err(S3Error::unsupported(format!("the header {}{with_value} in this request", shortened(name)), advice))
+}
+
+fn check_storage_class(value: &HeaderValue) -> Result<(), S3Error> {
+    if value.is_empty() || STORAGE_CLASSES.split(' ').any(|class| value == class) {
+        return Ok(());
+    }
+    Err(S3Code::InvalidStorageClass
+        .because(format!("{STORAGE_CLASS} names no storage class: use STANDARD, or leave it out")))
 }
 
 /// Refuses the fields of a form that are extensions of MinIO.

@@ -25,7 +25,7 @@ use super::settings::BucketSetting;
 use super::signature::is_signature_parameter;
 use super::tags::TAGGING;
 use crate::body::checksum::{Checksum, ChecksumAlgorithm};
-use crate::body::coding::SDK_ALGORITHM;
+use crate::body::coding::{CHECKSUM_LISTS, SDK_ALGORITHM};
 use crate::reply::shortened;
 use crate::request::{ENCODED, decode, header};
 
@@ -181,10 +181,10 @@ static ROUTES: &[S3Route] = {
         HeadObject as GetObject, HEAD Object [], OF_READ, [READ_CONDITIONS];
         UploadPartCopy, PUT Object ["uploadId", COPY_SOURCE], &["partNumber"],
             [&OF_COPY, OF_OBJECT, &["x-amz-copy-source-range"]];
-        UploadPart, PUT Object ["uploadId"], &["partNumber"], [OF_OBJECT, &[CHECKSUM_TYPE]];
+        UploadPart, PUT Object ["uploadId"], &["partNumber"], [OF_OBJECT, &[CHECKSUM_TYPE], &CHECKSUM_LISTS];
         CopyObject, PUT Object [COPY_SOURCE], &[],
             [&OF_COPY, OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS];
-        PutObject, PUT Object [], &[], [OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS];
+        PutObject, PUT Object [], &[], [OF_OBJECT, LOCK_HEADERS, WRITE_CONDITIONS, &CHECKSUM_LISTS];
         AbortMultipartUpload, DELETE Object ["uploadId"], &[], [];
         DeleteObject, DELETE Object [], &["versionId"],
             [&["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time", FORCE_DELETE]];
@@ -544,7 +544,6 @@ mod tests {
             ("x-amz-checksum-sha512", "AAAA"),
             ("if-unmodified-since", "Sun, 06 Nov 1994 08:49:37 GMT"),
             ("content-range", "bytes 0-1/5"),
-            ("content-digest", "sha-256=:AAAA:"),
         ] {
             assert_eq!(parse("PUT", "/b/k", &[header]).err(), Some("NotImplemented"), "{header:?}");
         }

@@ -190,7 +190,7 @@ function askForName(parent) {
     submit: "Create",
     async action(signal) {
       const folder = `${parent}${keyOfText(name.value)}/`;
-      await request(pathOf(folder), { method: "PUT", body: "", headers: { "If-None-Match": "*" }, signal }).catch(error => {
+      await request(pathOf(folder), { method: "PUT", headers: { "If-None-Match": "*" }, signal }).catch(error => {
         if (!hasStatus(error, 412)) throw error;
       });
       location.hash = listLink(folder);
