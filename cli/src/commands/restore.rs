@@ -166,12 +166,18 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         lines.extend(report_lines(report, "nothing is lost"));
     }
     context.out.result(&json, &lines.join("\n"))?;
-    if repair.is_none_or(|report| report.is_complete()) {
+    if repair.is_some_and(|report| !report.is_complete()) {
+        message(
+            "all intact data is restored, but some may be missing or outdated (listed above): try another backup with --at",
+        );
+    } else if whole.has_damage {
+        message(&format!(
+            "all intact data is restored, but this backup had damage when it was made: `kvadmin check --data-dir {dir}` \
+             lists what has arrived here; or choose another backup of `kvadmin backup list` with --at"
+        ));
+    } else {
         return Ok(Exit::Ok);
     }
-    message(
-        "all intact data is restored, but some may be missing or outdated (listed above): try another backup with --at",
-    );
     Ok(Exit::Corruption)
 }
 

@@ -266,6 +266,8 @@ fn damaged_backup_fails_and_displaces_no_intact_one() {
     keeps_intact(prune(&plain).expect_code(6), &intact[0]);
     let listed = kvadmin(NO_NODE, ["-o", "json", "backup", "list", &plain]).json_with_code(0);
     assert_eq!(listed.as_array().unwrap().last().unwrap()["has_damage"], true);
+    kvadmin(NO_NODE, ["restore", &plain, "--data-dir", &path("newest")]).expect_code(6);
+    kvadmin(NO_NODE, ["check", "--data-dir", &path("newest")]).expect_code(6);
     kvadmin(NO_NODE, ["restore", &plain, "--at", &intact[0], "--data-dir", &path("restored")]).expect_code(0);
     kvadmin(NO_NODE, ["get", "photo", "--data-dir", &path("restored"), "--out", &path("read")])
         .expect_code(0);
