@@ -1,6 +1,9 @@
-//! Ids and locks of the versions that buckets keep, as all commands show them.
+//! Ids and locks of the versions that buckets keep, as all commands show them, and the comparison of their contents.
 
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use kv_api::versions::{ObjectLock, ObjectRetention, VersionFacts, format_id};
+use kv_client::{Error, ValueStream};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, Failure};
@@ -41,6 +44,31 @@ pub fn version_json(facts: &VersionFacts) -> Value {
         "retention": retention,
         "legal_hold": facts.lock.has_legal_hold,
     })
+}
+
+/// Compares a value with content of the same length. The outer error is that of the content, the inner one that of the value.
+pub async fn has_content(
+    mut value: ValueStream,
+    content: impl Stream<Item = Result<Bytes, Failure>>,
+) -> Result<Result<bool, Error>, Failure> {
+    let mut content = std::pin::pin!(content);
+    let mut received = Bytes::new();
+    while let Some(mut piece) = content.try_next().await? {
+        while !piece.is_empty() {
+            if received.is_empty() {
+                received = match value.next().await {
+                    Some(Ok(next)) => next,
+                    Some(Err(error)) => return Ok(Err(error)),
+                    None => return Ok(Ok(false)),
+                };
+            }
+            let length = piece.len().min(received.len());
+            if piece.split_to(length) != received.split_to(length) {
+                return Ok(Ok(false));
+            }
+        }
+    }
+    Ok(Ok(true))
 }
 
 /// Returns the failure for a version that is missing, or has no value.

@@ -510,8 +510,8 @@ pub struct Restore {
     /// With --prefix or --from: also replace keys that have another value in the cluster.
     #[arg(long, requires = "keys", conflicts_with = "data_dir")]
     pub overwrite: bool,
-    /// With --prefix or --from: also read the old versions that the cluster has, and mend those that are damaged on all
-    /// nodes. --overwrite does so, too.
+    /// With --prefix or --from: write only the values and versions that no node can read. With --overwrite, a lost value
+    /// gets that of the backup even if this is another one.
     #[arg(long, requires = "keys", conflicts_with_all = ["data_dir", "current_only"])]
     pub mend: bool,
     /// With --prefix or --from: leave out old versions, delete markers and locks.

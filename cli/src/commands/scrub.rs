@@ -92,7 +92,10 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
         );
     }
     if values.iter().any(|value| value.version.is_none()) {
-        message("if no node can read a damaged key, write or delete the key, and run `kvadmin scrub run`");
+        message(
+            "if no node can read a damaged key, mend it with `kvadmin restore URL --prefix KEY --mend`, or write or delete \
+             the key. Then run `kvadmin scrub run`",
+        );
     }
     if values.iter().any(|value| value.version.is_some()) {
         message(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::join_all;
-use kv_client::{Client, Scan};
+use kv_client::{Client, Error, Scan};
 use kv_lsm::cold;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{noise, wait};
@@ -206,10 +206,11 @@ fn refill_outlasts_kills_and_overwrites() {
 }
 
 /// Catches: a value that only the first member is asked for; a file that is written without a value, or waits without a word.
+/// A lost value that stays "unavailable", so that no restore replaces it; one that counts as lost while a member is down.
 #[test]
 fn each_node_loses_objects_and_only_values_that_all_have_lost_wait() {
     simulate(async |world| {
-        let cluster = filled(cold_nodes(&world)).await;
+        let mut cluster = filled(cold_nodes(&world)).await;
         for id in cluster.ids() {
             cluster.move_all_to_objects(id).await;
         }
@@ -230,8 +231,14 @@ fn each_node_loses_objects_and_only_values_that_all_have_lost_wait() {
             assert!(named.is_complete && named.values[0].key == key(0), "{named:?}");
             lost_keys.extend(named.values.into_iter().map(|value| value.key));
         }
-        let error = client.with_deadline(Duration::from_secs(3)).get(key(0)).await.unwrap_err();
-        assert!(error.to_string().contains("no other node has sent a copy"), "{error}");
+        let failure = async || client.with_deadline(Duration::from_secs(3)).get(key(0)).await.unwrap_err();
+        let is_lost = |error: &Error| matches!(error, Error::Corrupt(_));
+        wait().until(failure, is_lost).await;
+        let follower = cluster.leader().await % 3 + 1;
+        cluster.terminate(follower).await;
+        wait().until(failure, |error| !is_lost(error) && error.to_string().contains("may have it")).await;
+        cluster.launch(follower).await;
+        wait().until(failure, is_lost).await;
         for number in (0..KEYS).filter(|number| lost_keys.iter().any(|lost| *lost == key(*number))) {
             client.put(key(number), value(number)).await.unwrap();
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use kv_api::disks::{NodeDisks, states};
-use kv_client::Client;
+use kv_client::{Client, Error};
 use kv_lsm::cold;
 use kv_lsm::gc::{GcOptions, are_most_missing};
 use kv_proof::shelf::DiskCondition;
@@ -220,7 +220,8 @@ fn lost_disk_costs_its_live_bytes_and_its_node_confirms_writes() {
 }
 
 /// Catches: refills that wait for each other; a value that one node has, but that counts as lost. Also an old or wrong
-/// value in place of one that all nodes have lost.
+/// value in place of one that all nodes have lost; an error for it that no restore takes for a loss; a loss while a disk that
+/// has the value is only absent.
 #[test]
 fn each_node_loses_a_disk_and_each_value_that_one_has_is_read_and_refilled() {
     simulate(async |world| {
@@ -232,13 +233,23 @@ fn each_node_loses_a_disk_and_each_value_that_one_has_is_read_and_refilled() {
         let lost: Vec<_> = disks.iter().map(|(id, bay)| keys_on(&cluster, *id, *bay)).collect();
         let copies = |number: &u64| lost.iter().filter(|lost| !lost.contains(number)).count();
         assert!((0..KEYS).any(|number| copies(&number) == 1), "no value has a single copy: {lost:?}");
-        join_all(disks.into_iter().map(|(id, bay)| replace(&cluster, id, bay))).await;
+        let leader = cluster.leader().await;
+        let (away, away_bay) = *disks.iter().find(|(id, _)| *id != leader).unwrap();
+        cluster.shelf(away).unmount(away_bay);
+        let others = disks.into_iter().filter(|(id, _)| *id != away);
+        join_all(others.map(|(id, bay)| replace(&cluster, id, bay))).await;
         let client = cluster.client();
+        let failure =
+            async |number| client.with_deadline(Duration::from_secs(3)).get(key(number)).await.unwrap_err();
+        let is_lost = |error: &Error| matches!(error, Error::Corrupt(_));
+        for _ in 0..3 {
+            let error = failure(KEYS / 2).await;
+            assert!(!is_lost(&error), "{error}");
+        }
+        replace(&cluster, away, away_bay).await;
         read(&client, (0..KEYS).filter(|number| copies(number) > 0)).await;
         for number in (0..KEYS).filter(|number| copies(number) == 0) {
-            let failed = client.with_deadline(Duration::from_secs(1)).get(key(number)).await;
-            let why = failed.map(drop).unwrap_err().to_string();
-            assert!(why.contains("no other node has sent a copy"), "{why}");
+            wait().until(async || failure(number).await, is_lost).await;
             // The file of a lost value is written anew only once its key is.
             client.put(key(number), value(number)).await.unwrap();
         }

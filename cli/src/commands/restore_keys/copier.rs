@@ -1,19 +1,21 @@
 //! Reads the keys of a backup, and writes their current values to the cluster.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::{AclMark, ObjectLabels, split_key};
+use kv_api::buckets::{AclMark, ObjectLabels, etag_of, split_key};
+use kv_api::listing::ListedKey;
 use kv_api::ranges::{KeySpan, STILL_LOST, SpanSet};
-use kv_api::versions::{NULL_ID, VersionChoice, VersionTerms};
+use kv_api::versions::{NULL_ID, VersionChoice, VersionFacts, VersionTerms};
 use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_of_part, upload_prefix};
 use kv_client::{
-    Attributes, Batch, BucketCalls, Cause, Client, Error, Expect, PutOptions, Ttl, ValueStream, VersionCalls,
+    Attributes, Batch, BucketCalls, Cause, Client, Error, Expect, PutOptions, Ttl, VersionCalls,
 };
-use kv_lsm::keeping::{KeepRules, VersionScan, VersionStep};
+use kv_lsm::keeping::{KeepRules, VersionScan, VersionStamp, VersionStep};
 use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot, StoreError};
 use tokio::sync::{OnceCell, mpsc};
 
@@ -26,6 +28,7 @@ use crate::local::blocking;
 use crate::offline::failure;
 use crate::progress::message;
 use crate::tree::{Budget, STREAM_BYTES};
+use crate::versions::has_content;
 use crate::{keys, store_clock};
 
 /// Maximum number of keys that were found and wait for their turn.
@@ -42,8 +45,10 @@ enum Compared {
     /// It does not exist, as this condition says.
     Missing(Expect),
     Same,
-    /// It has another value with this revision, other attributes, or a damaged value.
+    /// It has another value with this revision, or other attributes.
     Other(u64),
+    /// No node can read its value.
+    Lost,
     /// A client has changed it during the comparison.
     Changing,
 }
@@ -55,6 +60,19 @@ pub(super) struct BackupHead {
     pub attributes: Bytes,
     /// `None` unless the value is an object.
     pub header: Option<Header>,
+    etag: String,
+}
+
+/// Write that gives a key its value of the backup.
+struct KeyWrite {
+    done: Done,
+    expect: Expect,
+    ttl: Ttl,
+    attributes: Bytes,
+    /// Id of the version that gets the value, in a bucket with versions. `None`: the write is a put.
+    mended: Option<u64>,
+    /// True if it may give the ACL `public-read` to a key that lacks it.
+    publishes: bool,
 }
 
 /// Copies keys from a backup to the cluster.
@@ -70,12 +88,14 @@ pub(super) struct Copier {
     /// Time by which the clock was ahead of log time when the backup was created, in seconds.
     pub clock_ahead: i64,
     pub overwrite: bool,
-    /// True if all old versions are read, to find their damage.
-    pub mends: bool,
+    /// True if only lost values are written.
+    pub only_mends: bool,
     pub dry_run: bool,
     pub budget: Budget,
     pub files: Arc<OnDemandCopy>,
     pub failures: Mutex<KeyFailures>,
+    /// Number of keys and versions that have become public.
+    pub published: AtomicU64,
     /// Time of the store in milliseconds since 1970, and when it was read.
     pub store_clock: OnceCell<(u64, Instant)>,
 }
@@ -121,7 +141,11 @@ impl Copier {
         let Some(found) = self.contents.get(key, Some(0..HEADER_BYTES as u64))? else { return Ok(None) };
         let version = self.contents.find(&Bytes::copy_from_slice(key))?;
         let revision = version.as_ref().map_or(found.revision, |version| version.client_revision());
-        let attributes = version.map(|version| version.attributes()).unwrap_or_default();
+        let attributes = version.as_ref().map(|version| version.attributes()).unwrap_or_default();
+        let etag = version.map(|version| {
+            let written_at = version.written_at().map(u64::from);
+            etag_of(&decoded(&attributes), VersionStamp::of(&version).id, written_at)
+        });
         // No object has attributes.
         let may_be_header = found.value_bytes == HEADER_BYTES as u64 && attributes.is_empty();
         let mut header = Header::decode(&found.value).ok().flatten().filter(|_| may_be_header);
@@ -131,7 +155,7 @@ impl Copier {
             header =
                 self.contents.iter(IterOptions { range, ..IterOptions::default() }).next()?.then_some(valid);
         }
-        Ok(Some(BackupHead { found, attributes, header }))
+        Ok(Some(BackupHead { found, attributes, header, etag: etag.unwrap_or_default() }))
     }
 
     /// Returns the rest of the time to live; `None` if the value has expired.
@@ -142,23 +166,37 @@ impl Copier {
             .map_or(Some(Ttl::Never), |expires| lifetime(expires, self.clock_ahead, now()).map(Ttl::After))
     }
 
-    /// Copies a key, and returns the length of its value.
+    /// Copies a key, and returns the length of its value. `stays_private`: the cluster has taken the ACL from this version.
     #[inline(never)]
     pub(super) fn copy<'a>(
         self: &'a Arc<Self>,
         key: &'a Bytes,
+        stays_private: bool,
     ) -> LocalBoxFuture<'a, Result<(Done, u64), Failure>> {
         Box::pin(async move {
             let (head, bytes) = self.head(key).await?;
             let Some(ttl) = self.ttl_of(&head) else { return Ok((Done::Expired, 0)) };
             let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
+            let acl = AclMark::of(&head.attributes).filter(|_| !stays_private);
+            let put = |done, expect| {
+                let attributes = for_new_write(&head.attributes, acl);
+                KeyWrite { done, expect, ttl, attributes, mended: None, publishes: acl.is_some() }
+            };
             for _ in 0..ATTEMPTS {
-                let (done, expect) = match self.compare(key, &head, bytes).await? {
+                let write = match self.compare(key, &head, bytes).await? {
                     Compared::Changing => continue,
+                    Compared::Lost => {
+                        let Some((facts, present)) = self.current(key).await? else { continue };
+                        match self.replacement(key, facts.id, &present, (&head, bytes), ttl).await? {
+                            Some(write) => write,
+                            None => return Ok((Done::Different, bytes)),
+                        }
+                    }
+                    _ if self.only_mends => return Ok((Done::Skipped, 0)),
                     Compared::Same => return Ok((Done::Unchanged, bytes)),
-                    Compared::Missing(expect) => (Done::Written, expect),
+                    Compared::Missing(expect) => put(Done::Written, expect),
                     Compared::Other(revision) if self.overwrite => {
-                        (Done::Replaced, Expect::Revision(revision))
+                        put(Done::Replaced, Expect::Revision(revision))
                     }
                     Compared::Other(_) => return Ok((Done::Different, bytes)),
                 };
@@ -166,35 +204,14 @@ impl Copier {
                 if head.found.value.len() as u64 != bytes {
                     self.content(key, &head).try_for_each(async |_| Ok(())).await?;
                 }
-                if self.dry_run {
-                    return Ok((done, bytes));
-                }
-                let content = self.content(key, &head);
-                // The times of an earlier write or restore do not hold for this one.
-                let undated = |labels: ObjectLabels| {
-                    let acl = labels.acl.and_then(AclMark::for_restore);
-                    ObjectLabels { log_time: None, restored_at: None, acl, ..labels }
-                };
-                let attributes =
-                    ObjectLabels::changed_in(&head.attributes, &undated).unwrap_or(head.attributes.clone());
-                let written = if self.may_destroy_null_version(key).await? {
-                    let batch_with = |upload| {
-                        let put = Batch::new().check(key.clone(), expect).put_upload(upload, ttl);
-                        put.described(attributes.clone()).stamped(VersionTerms::Added)
-                    };
-                    VersionCalls::new(&self.client)
-                        .put_in_batch(key.clone(), content, bytes, &batch_with)
-                        .await
-                } else {
-                    let mut options = PutOptions::new().ttl(ttl).length(bytes);
-                    // A cluster with older nodes has no conditions for objects.
-                    if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
-                        options = options.expect(expect);
-                    }
-                    self.client.put_described(key.clone(), content, options, attributes).await
-                };
+                let written = if self.dry_run { Ok(()) } else { self.write(key, &head, bytes, &write).await };
                 match written {
-                    Ok(_) => return Ok((done, bytes)),
+                    Ok(()) => {
+                        if write.publishes {
+                            self.name_if_public(key, VersionChoice::Latest, &keys::format(key)).await?;
+                        }
+                        return Ok((write.done, bytes));
+                    }
                     // Another client has changed the key, or the outcome is unknown: compare again.
                     Err(Error::Refused { .. } | Error::Unknown(_)) => {}
                     Err(error) if error.cause() == Some(Cause::BucketState) => {
@@ -208,6 +225,104 @@ impl Copier {
         })
     }
 
+    /// Returns the write for a key whose version `id` has lost its value; `None` if the backup has another one, which is not
+    /// wanted. The rest of the key was never lost, so the write keeps its ACL, or narrows it for another value.
+    async fn replacement(
+        &self,
+        key: &Bytes,
+        id: u64,
+        present: &ListedKey,
+        (head, bytes): (&BackupHead, u64),
+        ttl: Ttl,
+    ) -> Result<Option<KeyWrite>, Failure> {
+        let etag = etag_of(&decoded(&present.attributes), id, present.written_at);
+        let is_same = present.value_bytes == bytes && etag == head.etag;
+        let acl =
+            AclMark::of(&present.attributes).filter(|_| is_same || AclMark::of(&head.attributes).is_some());
+        let mut write = KeyWrite {
+            done: Done::Replaced,
+            expect: Expect::Revision(present.revision),
+            ttl,
+            attributes: for_new_write(&head.attributes, acl),
+            mended: None,
+            publishes: false,
+        };
+        if is_same && (self.only_mends || !self.overwrite) {
+            write.done = Done::Mended;
+            write.attributes = for_new_write(&present.attributes, acl);
+            if split_key(key).is_some() && VersionCalls::new(&self.client).versioning(key).await?.is_some() {
+                write.mended = Some(id);
+            } else if present.expires_at.is_some() {
+                write.ttl = Ttl::Keep;
+            } else {
+                write.ttl = Ttl::Never;
+            }
+        } else if !self.overwrite {
+            message(&format!(
+                "{}: the value is lost in the cluster, and this backup has another one",
+                keys::format(key)
+            ));
+            return Ok(None);
+        }
+        Ok(Some(write))
+    }
+
+    async fn write(
+        self: &Arc<Self>,
+        key: &Bytes,
+        head: &BackupHead,
+        bytes: u64,
+        write: &KeyWrite,
+    ) -> Result<(), Error> {
+        let KeyWrite { expect, ttl, ref attributes, mended, .. } = *write;
+        let content = self.content(key, head);
+        let terms = match mended {
+            Some(id) => Some(VersionTerms::Mended { id }),
+            None => self.may_destroy_null_version(key).await?.then_some(VersionTerms::Added),
+        };
+        if let Some(terms) = terms {
+            let batch_with = |upload| {
+                let put = Batch::new().check(key.clone(), expect).put_upload(upload, ttl);
+                put.described(attributes.clone()).stamped(terms)
+            };
+            VersionCalls::new(&self.client).put_in_batch(key.clone(), content, bytes, &batch_with).await?;
+        } else {
+            let mut options = PutOptions::new().ttl(ttl).length(bytes);
+            // A cluster with older nodes has no conditions for objects.
+            if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
+                options = options.expect(expect);
+            }
+            self.client.put_described(key.clone(), content, options, attributes.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Names a key or a version that was written with the ACL of the backup, if its bucket has granted that.
+    pub(super) async fn name_if_public(
+        &self,
+        key: &Bytes,
+        choice: VersionChoice,
+        name: &str,
+    ) -> Result<(), Failure> {
+        if self.dry_run {
+            message(&format!("{name}: would be public, as in the backup, if its bucket still allows that"));
+        } else {
+            let found = VersionCalls::new(&self.client).info(key.clone(), choice).await?;
+            if found.is_none_or(|(_, stored)| AclMark::of(&stored.attributes).is_none()) {
+                return Ok(());
+            }
+            message(&format!("{name}: is public, as in the backup"));
+        }
+        self.published.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    /// Describes the current value of a key in the cluster.
+    async fn current(&self, key: &Bytes) -> Result<Option<(VersionFacts, ListedKey)>, Error> {
+        let latest = VersionCalls::new(&self.client).info(key.clone(), VersionChoice::Latest).await?;
+        Ok(latest.filter(|(facts, _)| facts.is_current()))
+    }
+
     /// Compares the value of a key in the cluster with that of the backup, which has this length.
     async fn compare(
         self: &Arc<Self>,
@@ -215,28 +330,30 @@ impl Copier {
         head: &BackupHead,
         bytes: u64,
     ) -> Result<Compared, Failure> {
-        let value = match self.client.get_stream(key.clone()).await {
+        let mut value = match self.client.get_stream(key.clone()).await {
             Ok(Some(value)) => value,
             Ok(None) => return Ok(Compared::Missing(Expect::Absent)),
             Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(Compared::Missing(STILL_LOST)),
-            Err(Error::Corrupt(_)) => {
-                message(&format!("{}: the value is damaged in the cluster", keys::format(key)));
-                let found = self.client.info(key.clone()).await?;
-                return Ok(found.map_or(Compared::Changing, |found| Compared::Other(found.revision)));
-            }
-            Err(error) => return Err(error.into()),
+            Err(error) => return after_failed_read(error),
         };
         let other = Compared::Other(value.revision);
+        if self.only_mends {
+            while let Some(piece) = value.next().await {
+                if let Err(error) = piece {
+                    return after_failed_read(error);
+                }
+            }
+            return Ok(other);
+        }
         // The ETag does not count: the same content has another one if it was uploaded in other parts.
-        let attributes = Attributes::decode(&head.attributes).unwrap_or_default().with_digests(Bytes::new());
+        let attributes = decoded(&head.attributes).with_digests(Bytes::new());
         if value.value_bytes != bytes || value.info().attributes != attributes {
             return Ok(other);
         }
-        Ok(match Self::has_content(value, self.content(key, head)).await? {
-            None => Compared::Changing,
-            Some(true) => Compared::Same,
-            Some(false) => other,
-        })
+        match has_content(value, self.content(key, head)).await? {
+            Ok(is_same) => Ok(if is_same { Compared::Same } else { other }),
+            Err(error) => after_failed_read(error),
+        }
     }
 
     /// Gives an object the tags that it has in the backup. Returns false if it has them already.
@@ -244,25 +361,21 @@ impl Copier {
         if split_key(key).is_none() {
             return Ok(false);
         }
-        let present = match VersionCalls::new(&self.client).info(key.clone(), VersionChoice::Latest).await {
-            Ok(Some((facts, stored))) if facts.is_current() => stored.attributes,
-            Ok(_) | Err(Error::Protocol { .. }) => return Ok(false),
-            Err(error) => return Err(error.into()),
-        };
-        let [present, former] = [present, self.head(key).await?.0.attributes]
-            .map(|encoded| ObjectLabels::of(&Attributes::decode(&encoded).unwrap_or_default()).tags);
+        let Some((_, present)) = self.current(key).await? else { return Ok(false) };
+        let [present, former] = [present.attributes, self.head(key).await?.0.attributes]
+            .map(|encoded| ObjectLabels::of(&decoded(&encoded)).tags);
         Ok(present != former && (self.dry_run || BucketCalls::new(&self.client).retag(key, &former).await?))
     }
 
     /// Returns true if the key has an old null version, and its bucket may be suspended: a put would then replace it.
-    async fn may_destroy_null_version(&self, key: &Bytes) -> Result<bool, Failure> {
+    async fn may_destroy_null_version(&self, key: &Bytes) -> Result<bool, Error> {
         let Some((bucket, _)) = split_key(key) else { return Ok(false) };
         match VersionCalls::new(&self.client).info(key.clone(), VersionChoice::Id(NULL_ID)).await {
             Ok(Some((facts, _))) if !facts.is_marker && !facts.is_current() => {}
             // An older node keeps no versions.
             Ok(_) | Err(Error::Protocol { .. }) => return Ok(false),
             Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(false),
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
         // A user who is limited to a folder cannot read the settings.
         let listed = BucketCalls::new(&self.client).list(Some(bucket)).await.unwrap_or_default();
@@ -286,31 +399,6 @@ impl Copier {
         let read = async || Ok::<_, Failure>((store_clock::present_ms(&self.client).await?, Instant::now()));
         let (then_ms, read_at) = self.store_clock.get_or_try_init(read).await?;
         Ok((Duration::from_millis(*then_ms) + read_at.elapsed()).as_secs().try_into().unwrap_or(u32::MAX))
-    }
-
-    /// Compares a value with content of the same length. Returns `None` if the value is replaced meanwhile.
-    pub(super) async fn has_content(
-        mut value: ValueStream,
-        content: impl Stream<Item = Result<Bytes, Failure>>,
-    ) -> Result<Option<bool>, Failure> {
-        let (mut content, mut received) = (std::pin::pin!(content), Bytes::new());
-        while let Some(mut piece) = content.try_next().await? {
-            while !piece.is_empty() {
-                if received.is_empty() {
-                    received = match value.next().await {
-                        Some(Ok(next)) => next,
-                        Some(Err(error)) if error.cause() == Some(Cause::Replaced) => return Ok(None),
-                        Some(Err(Error::Corrupt(_))) | None => return Ok(Some(false)),
-                        Some(Err(error)) => return Err(error.into()),
-                    };
-                }
-                let length = piece.len().min(received.len());
-                if piece.split_to(length) != received.split_to(length) {
-                    return Ok(Some(false));
-                }
-            }
-        }
-        Ok(Some(true))
     }
 
     /// Returns true if the value of this key, or a part of it, is damaged in the backup.
@@ -358,6 +446,28 @@ impl Copier {
             let copier = copier.clone();
             async move { Ok(copier.read(move |copier| copier.contents.get(&key, range)).await?.value) }
         })
+    }
+}
+
+fn decoded(attributes: &[u8]) -> Attributes {
+    Attributes::decode(attributes).unwrap_or_default()
+}
+
+/// Returns stored attributes for a write with this stored ACL. The times of an earlier write or restore do not hold for it.
+fn for_new_write(attributes: &Bytes, acl: Option<AclMark>) -> Bytes {
+    let changed = |acl: Option<AclMark>| {
+        let change = |labels| ObjectLabels { log_time: None, restored_at: None, acl, ..labels };
+        ObjectLabels::changed_in(attributes, &change)
+    };
+    changed(acl.and_then(AclMark::for_restore)).or_else(|| changed(None)).unwrap_or(attributes.clone())
+}
+
+/// Returns the state of a key whose value the cluster has not sent.
+fn after_failed_read(error: Error) -> Result<Compared, Failure> {
+    match error {
+        Error::Corrupt(_) => Ok(Compared::Lost),
+        _ if error.cause() == Some(Cause::Replaced) => Ok(Compared::Changing),
+        _ => Err(error.into()),
     }
 }
 

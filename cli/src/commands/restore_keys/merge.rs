@@ -29,6 +29,8 @@ pub(super) struct ComparedVersion {
     pub value_bytes: u64,
     /// `None` in the cluster, and for a value without parts.
     pub parts: Option<PartsName>,
+    /// True if it has the ACL `public-read`.
+    pub is_public: bool,
     /// Hash of the ETag; 0 for a marker.
     content: u64,
     /// Its id before any restore, if its labels have it.
@@ -45,8 +47,8 @@ impl ComparedVersion {
         let attributes = Attributes::decode(attributes).unwrap_or_default();
         let etag = etag_of(&attributes, facts.id, None);
         let content = if facts.is_marker { 0 } else { xxh3_64(etag.as_bytes()) };
-        let first_id = ObjectLabels::of(&attributes).etag_revision;
-        Self { facts, written_at, value_bytes, parts: None, content, first_id }
+        let ObjectLabels { etag_revision: first_id, acl, .. } = ObjectLabels::of(&attributes);
+        Self { facts, written_at, value_bytes, parts: None, is_public: acl.is_some(), content, first_id }
     }
 
     /// Returns true if both have the same length and ETag.

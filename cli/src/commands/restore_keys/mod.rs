@@ -8,6 +8,7 @@ mod merge;
 mod summary;
 mod versions;
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -54,7 +55,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     context.client()?.limits().await?;
     let mut summary = Summary::default();
-    let mut loss = LossRepair::begin(&context.client()?, &wanted).await?;
+    let mut loss = if args.mend { None } else { LossRepair::begin(&context.client()?, &wanted).await? };
     let groups = match context.global.group {
         Some(group) => std::slice::from_ref(group_in(&catalogue, group)?),
         None => &catalogue.groups,
@@ -127,7 +128,11 @@ async fn restore_cluster(
     };
     let (outcome, store) = blocking(move || Ok(open())).await?.map_err(explain)?;
     let ownership = Ownership::of(&store);
-    let owned = owned.cloned().unwrap_or_else(|| keys_of_cluster(ownership.as_deref(), wanted));
+    let owned = owned.cloned().unwrap_or_else(|| {
+        let owned = keys_of_cluster(ownership.as_deref());
+        summary.lacks_groups = !wanted.without(&owned).is_empty();
+        owned
+    });
     let wanted = common(&owned, wanted);
     let rules = if args.current_only { Arc::default() } else { KeepRules::of(&store) };
     let has_versions = !rules.by_prefix().is_empty();
@@ -149,11 +154,12 @@ async fn restore_cluster(
         contents: store.snapshot(),
         clock_ahead: store.clock_offsets().unwrap_or_default().wall_offset_ms / 1000,
         overwrite: args.overwrite,
-        mends: args.mend || args.overwrite,
+        only_mends: args.mend,
         dry_run: args.dry_run,
         budget: Budget::new(PARALLEL, BYTES_MAX),
         files: files.clone(),
         failures: Mutex::default(),
+        published: AtomicU64::new(0),
         store_clock: OnceCell::new(),
     });
     if let Err(refusal) = check_buckets(&copier).await {
@@ -166,24 +172,21 @@ async fn restore_cluster(
     store.stop();
     drop(unfinished);
     *summary = copied.map_err(|failure| explain(failure).and("; run the command again to go on"))?;
+    summary.published += copier.published.load(Relaxed);
     let failures = copier.failures();
     summary.failed += failures.count();
     summary.failure = summary.failure.or((failures.count() > 0).then(|| failures.exit()));
     Ok((wanted, ownership))
 }
 
-/// Returns the keys that the cluster of a backup served. Warns if other groups had some of the wanted ones.
-fn keys_of_cluster(ownership: Option<&Ownership>, wanted: &SpanSet) -> SpanSet {
+/// Returns the keys that the cluster of a backup served.
+fn keys_of_cluster(ownership: Option<&Ownership>) -> SpanSet {
     let Some(ownership) = ownership else { return KeySpan::default().into() };
-    let owned: SpanSet = ownership
+    ownership
         .writable()
         .iter()
         .map(|range| KeySpan { from: range.from.clone(), to: range.to.clone() })
-        .collect();
-    if !wanted.without(&owned).is_empty() {
-        message("this backup has only one group of a store, which did not own all of these keys");
-    }
-    owned
+        .collect()
 }
 
 async fn copy_all(
@@ -202,7 +205,7 @@ async fn copy_all(
             if !has_value || versions.current.is_some() || versions.has_current_failed {
                 return Ok(versions.current);
             }
-            let (done, bytes) = match copier.copy(&key).await {
+            let (done, bytes) = match copier.copy(&key, versions.is_current_private).await {
                 Err(_) if copier.is_damaged(&key).await => {
                     message(&format!("{}: the value is damaged in the backup", keys::format(&key)));
                     (Done::Damaged, 0)
@@ -212,9 +215,10 @@ async fn copy_all(
             progress.advance(bytes);
             Ok::<_, Failure>(Some((done, bytes)))
         };
+        let restores_tags = copier.overwrite && !copier.only_mends;
         let with_tags = async {
             match copying.await? {
-                Some((Done::Unchanged, _)) if copier.overwrite && copier.restore_tags(&key).await? => {
+                Some((Done::Unchanged, _)) if restores_tags && copier.restore_tags(&key).await? => {
                     Ok(Some((Done::Replaced, 0)))
                 }
                 current => Ok::<_, Failure>(current),

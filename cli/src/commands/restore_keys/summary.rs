@@ -18,6 +18,10 @@ pub(super) struct Summary {
     pub written: u64,
     /// They had another value, or other attributes.
     pub replaced: u64,
+    /// No node could read their values, which the backup has.
+    pub mended: u64,
+    /// They are missing or readable, and only lost values were wanted.
+    pub skipped: u64,
     /// They had the same value and attributes.
     pub unchanged: u64,
     /// They have another value or other attributes, and were kept.
@@ -28,9 +32,13 @@ pub(super) struct Summary {
     pub damaged: u64,
     /// True if the backup has lost writes whose keys are unknown.
     pub has_gaps: bool,
+    /// True if the backup is of one group, and others had some of the wanted keys.
+    pub lacks_groups: bool,
     /// Length of all values that were written, in bytes.
     pub bytes: u64,
     pub versions: VersionCounts,
+    /// Keys and versions that have got the ACL `public-read` of the backup.
+    pub published: u64,
     /// Keys and versions that have failed for another reason.
     pub failed: u64,
     /// Exit code for these.
@@ -45,6 +53,8 @@ impl Summary {
         let (counter, bytes) = match done {
             Done::Written => (&mut self.written, bytes),
             Done::Replaced => (&mut self.replaced, bytes),
+            Done::Mended => (&mut self.mended, bytes),
+            Done::Skipped => (&mut self.skipped, 0),
             Done::Unchanged => (&mut self.unchanged, 0),
             Done::Different => (&mut self.different, 0),
             Done::Expired => (&mut self.expired, 0),
@@ -65,6 +75,8 @@ impl Summary {
 pub(super) enum Done {
     Written,
     Replaced,
+    Mended,
+    Skipped,
     Unchanged,
     Different,
     Expired,
@@ -86,6 +98,8 @@ pub(super) struct VersionCounts {
     pub renumbered: u64,
     /// The cluster had them, but had lost their values, or their ids and metadata.
     pub mended: u64,
+    /// The cluster lacks them, and only lost values were wanted.
+    pub skipped: u64,
     /// The cluster had them with a weaker lock.
     pub locked: u64,
     pub bytes: u64,
@@ -99,6 +113,7 @@ impl VersionCounts {
         self.damaged += other.damaged;
         self.renumbered += other.renumbered;
         self.mended += other.mended;
+        self.skipped += other.skipped;
         self.locked += other.locked;
         self.bytes += other.bytes;
     }
@@ -115,18 +130,27 @@ pub(super) fn print(
     let Summary {
         written,
         replaced,
+        mended,
+        skipped,
         unchanged,
         different,
         expired,
         damaged,
         has_gaps,
+        lacks_groups,
         bytes,
         versions,
+        published,
         failed,
         failure,
     } = summary;
     let name = &catalogue.backup;
-    if summary == Summary::default() && !has_ended_loss {
+    if lacks_groups {
+        message(
+            "this backup has only one group of a store: restore the other keys from the backups of their groups",
+        );
+    }
+    if summary == (Summary { lacks_groups, ..Summary::default() }) && !has_ended_loss {
         let why = match &args.prefix {
             Some(Key(prefix)) if args.from.is_empty() && args.until.is_empty() => {
                 format!("backup {name} has no key with the prefix '{}'", keys::format(prefix))
@@ -138,7 +162,7 @@ pub(super) fn print(
     let json = json!({
         "backup": name, "dry_run": args.dry_run, "written": written, "replaced": replaced, "unchanged": unchanged,
         "different": different, "expired": expired, "damaged": damaged, "bytes": bytes, "versions": versions,
-        "failed": failed,
+        "failed": failed, "mended": mended, "skipped": skipped, "published": published,
     });
     let verb = if args.dry_run { "would write" } else { "wrote" };
     let mut text = format!(
@@ -153,10 +177,15 @@ pub(super) fn print(
             "\nversions and delete markers: {verb} {written}, {unchanged} were there already, {left_out} left out"
         );
     }
-    if versions.mended + versions.locked > 0 {
-        let VersionCounts { mended, locked, .. } = versions;
-        let (mend, lock) = if args.dry_run { ("would mend", "would lock") } else { ("mended", "locked") };
-        text += &format!("\n{mend} {}, and {lock} {locked} again", count(mended, "version"));
+    let (mend, lock) = if args.dry_run { ("would mend", "would lock") } else { ("mended", "locked") };
+    let mending = format!("{mend} {} and {}", count(mended, "key"), count(versions.mended, "version"));
+    if args.mend {
+        let others = count(replaced, "other lost value");
+        text = format!(
+            "{mending} from backup {name}, and {verb} over {others}\nmissing and readable keys stay as they are"
+        );
+    } else if mended + versions.mended + versions.locked > 0 {
+        text += &format!("\n{mending}, and {lock} {} again", versions.locked);
     }
     context.out.result(&json, &text)?;
     if versions.renumbered > 0 {
@@ -190,6 +219,7 @@ pub(super) fn print(
     }
     Ok(match failure {
         Some(exit) => exit,
+        None if lacks_groups && !has_ended_loss => Exit::Error,
         None if different + versions.left_out == 0 || has_ended_loss => Exit::Ok,
         None => Exit::Error,
     })

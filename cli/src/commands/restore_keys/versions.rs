@@ -28,7 +28,7 @@ use crate::keys;
 use crate::progress::message;
 use crate::stored::kept::facts_of;
 use crate::tree::STREAM_BYTES;
-use crate::versions::lock_text;
+use crate::versions::{has_content, lock_text};
 
 const ALTERNATIVE: &str = "--current-only restores the current values without their versions and locks";
 const REMOVAL: VersionEdit = VersionEdit::Remove { bypasses_governance: false };
@@ -97,6 +97,8 @@ pub(super) struct VersionCopy<'a> {
     pub current: Option<(Done, u64)>,
     /// True if that value has failed. A copy of it would lack its id and lock.
     pub has_current_failed: bool,
+    /// True if the cluster has that value as a version without the ACL `public-read`.
+    pub is_current_private: bool,
     /// True if the key is in a range that waits for its restore.
     is_lost: bool,
     last_long: Option<LongVersion>,
@@ -121,6 +123,7 @@ impl<'a> VersionCopy<'a> {
             counts: VersionCounts::default(),
             current: None,
             has_current_failed: false,
+            is_current_private: false,
             is_lost: false,
             last_long: None,
             mended_parts: None,
@@ -192,6 +195,10 @@ impl<'a> VersionCopy<'a> {
             merge.passed(twin.facts.id);
             return self.complete(twin, version).await;
         }
+        if self.copier.only_mends {
+            self.counts.skipped += 1;
+            return Ok(());
+        }
         let may_replace = self.copier.overwrite && version.facts.is_current();
         let stand_in = merge.stand_in_for(version);
         let Some(mut place) = stand_in.or(merge.place(version, may_replace || merge.current().is_none()))
@@ -262,6 +269,7 @@ impl<'a> VersionCopy<'a> {
         self.counts.written += 1;
         self.counts.renumbered += u64::from(id != version.facts.id);
         self.note_parts(version, id, true);
+        self.name_if_public(version, id).await?;
         Ok(Some(id))
     }
 
@@ -269,7 +277,8 @@ impl<'a> VersionCopy<'a> {
     async fn complete(&mut self, twin: &ComparedVersion, version: &ComparedVersion) -> Result<(), Unwritten> {
         let id = twin.facts.id;
         let edits = lock_edits(version.facts.lock, twin.facts.lock, now());
-        if !edits.is_empty() {
+        self.is_current_private |= version.facts.is_current() && !twin.is_public;
+        if !edits.is_empty() && !self.copier.only_mends {
             if !self.copier.dry_run {
                 let add = |batch: Batch, edit| batch.edit_version(self.key.clone(), id, edit);
                 self.copier.client.commit(edits.into_iter().fold(Batch::new(), add)).await?;
@@ -279,7 +288,7 @@ impl<'a> VersionCopy<'a> {
             self.counts.locked += 1;
         }
         let is_current = twin.facts.is_current() && version.facts.is_current();
-        let is_read = is_current || self.copier.mends;
+        let is_read = is_current || self.copier.only_mends || self.copier.overwrite;
         if !is_read || version.facts.is_marker || self.is_readable(id).await? {
             self.counts.unchanged += 1;
             self.note_parts(version, id, is_read);
@@ -334,6 +343,7 @@ impl<'a> VersionCopy<'a> {
         let removal = removal.edit_version(self.key.clone(), facts.id, REMOVAL);
         if self.write(version, removal, restored(version, facts), None).await?.is_some() {
             self.counts.mended += 1;
+            self.name_if_public(version, facts.id).await?;
             if facts.is_current() && version.facts.is_current() {
                 self.current = Some((Done::Unchanged, version.value_bytes));
             }
@@ -423,6 +433,14 @@ impl<'a> VersionCopy<'a> {
         }
     }
 
+    /// Names a version that has come back with the id `id`, if it is public.
+    async fn name_if_public(&self, version: &ComparedVersion, id: u64) -> Result<(), Failure> {
+        if !version.is_public {
+            return Ok(());
+        }
+        self.copier.name_if_public(self.key, VersionChoice::Id(id), &self.name(version)).await
+    }
+
     /// Names a version that the backup has lost. Returns no revision.
     fn note_damage(&mut self, version: &ComparedVersion) -> Option<u64> {
         message(&format!("{}: the value is damaged in the backup", self.name(version)));
@@ -464,7 +482,12 @@ impl<'a> VersionCopy<'a> {
         let Some((_, value)) = self.calls().open(self.key.clone(), choice, 0..u64::MAX).await? else {
             return Ok(false);
         };
-        Ok(Copier::has_content(value, self.copier.content(&stored, &head)).await? == Some(true))
+        match has_content(value, self.copier.content(&stored, &head)).await? {
+            Err(error) if matches!(error, Error::Corrupt(_)) || error.cause() == Some(Cause::Replaced) => {
+                Ok(false)
+            }
+            compared => Ok(compared?),
+        }
     }
 
     fn note_parts(&mut self, version: &ComparedVersion, id: u64, is_intact: bool) {

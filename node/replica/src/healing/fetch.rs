@@ -1,6 +1,6 @@
 //! Fetches many lost values from other members at once, and sends them to such a member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,6 +15,7 @@ use kv_lsm::{DamagedValue, ExportRecord, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::losses::has_absent_disk;
 use super::{ANSWER_DEADLINE, FAILED_TIME_MAX};
 use crate::members::facts::MemberFacts;
 use crate::members::state::Members;
@@ -44,8 +45,7 @@ pub(crate) async fn send_values(
     core: &Core,
     WantedValues(names): WantedValues,
 ) -> Result<SentValues, String> {
-    // The upper 48 bits of a revision are the index of its entry.
-    let entries = Vec::from_iter(names.iter().map(|(_, revision)| revision >> 16));
+    let entries = Vec::from_iter(names.iter().map(|(_, revision)| entry_of(*revision)));
     let waited = core.wait_applied(entries.iter().copied().max().unwrap_or_default()).await;
     let store = core.store().clone();
     let applied = store.applied().map_or(0, |at| at.index);
@@ -53,13 +53,21 @@ pub(crate) async fn send_values(
     if entries.iter().all(|entry| *entry > applied) {
         waited.map_err(|error| error.to_string())?;
     }
+    let was_disk_absent = has_absent_disk(&store);
     let found = run_blocking(move || store.export().versions(&names, WantedValues::BYTES_MAX)).await;
+    let is_disk_absent = was_disk_absent || has_absent_disk(core.store());
     let answer = |(found, entry): (Result<Option<ExportRecord>, StoreError>, u64)| match found {
         Ok(Some(record)) => SentValue::Record(record.into()),
+        Ok(None) if entry <= applied && is_disk_absent => SentValue::DiskAbsent,
         Ok(None) if entry <= applied => SentValue::Lacking,
         Ok(None) | Err(_) => SentValue::Unreadable,
     };
     Ok(SentValues(found.map_err(|panic| panic.to_string())?.into_iter().zip(entries).map(answer).collect()))
+}
+
+/// Returns the index of the log entry that has written this revision.
+fn entry_of(revision: u64) -> u64 {
+    revision >> 16
 }
 
 /// Removes the first values: at most `count_max`, and `bytes_max` bytes, but at least one.
@@ -85,6 +93,8 @@ pub(super) struct FetchedValues {
     pub lacking: Vec<DamagedValue>,
     /// True if a member has not said whether it has one of these.
     pub is_unsure: bool,
+    /// Members that have not ruled out that they have one of these.
+    doubted: BTreeSet<u64>,
     /// True if any member has answered.
     pub is_answered: bool,
     /// Length of the records that have arrived, in bytes.
@@ -148,6 +158,14 @@ impl ValueFetcher {
             self.connections.lock().0 = Instant::now();
             result.into_inner()
         })
+    }
+
+    /// Returns true if no member has this value, which a fetch has left lacking.
+    pub(super) fn is_lost(&self, fetched: &FetchedValues, value: &DamagedValue) -> bool {
+        // A new member gives no answer for it, and cannot catch up until the value is mended.
+        let has_never_had_it =
+            |id: &u64| self.members.durable_next(*id).is_some_and(|next| next <= entry_of(value.revision));
+        fetched.refusal.is_none() && fetched.doubted.iter().all(has_never_had_it)
     }
 
     fn drop_idle_connections(&self) {
@@ -217,7 +235,7 @@ impl ValueFetcher {
                         && sent.iter().all(|value| matches!(value, SentValue::Unreadable));
                     let answered = Vec::from_iter(open.into_iter().zip(sent));
                     next = answered.last().map_or(next, |((position, _), _)| position + 1);
-                    page.take(answered).await;
+                    page.take(id, answered).await;
                     if is_stuck {
                         self.suspects.lock().insert(id, Instant::now());
                         break;
@@ -231,9 +249,12 @@ impl ValueFetcher {
                 }
             }
         }
+        let mut has_unanswered = false;
         for (_, (_, is_unsure)) in page.open.lock().range_mut(next..) {
             *is_unsure = true;
+            has_unanswered = true;
         }
+        page.result.lock().doubted.extend(has_unanswered.then_some(id));
     }
 
     /// Returns the answers for the first ones of these values.
@@ -273,22 +294,26 @@ impl Page<'_> {
         self.open.lock().range(first..).map(|(position, (value, _))| (*position, value.clone())).collect()
     }
 
-    /// Passes the records in an answer to the sink.
-    async fn take(&self, answered: Vec<((usize, DamagedValue), SentValue)>) {
+    /// Passes the records in the answer of a member to the sink.
+    async fn take(&self, member: u64, answered: Vec<((usize, DamagedValue), SentValue)>) {
         let mut records = Vec::new();
         let mut bytes = 0;
+        let mut is_doubted = false;
         for ((position, value), sent) in answered {
             match sent {
                 SentValue::Lacking => {}
+                SentValue::DiskAbsent => is_doubted = true,
                 SentValue::Unreadable => {
+                    is_doubted = true;
                     _ = self.open.lock().entry(position).and_modify(|open| open.1 = true)
                 }
-                SentValue::Record(record) => {
-                    if let Ok(record) = record.unpack() {
+                SentValue::Record(record) => match record.unpack() {
+                    Ok(record) => {
                         bytes += record.bytes() as u64;
                         records.push((position, value, record));
                     }
-                }
+                    Err(_) => is_doubted = true,
+                },
             }
         }
         let sink = self.sink.clone();
@@ -297,6 +322,7 @@ impl Page<'_> {
         let taken = run_blocking(pass).await.unwrap_or_default();
         let mut result = self.result.lock();
         result.is_answered = true;
+        result.doubted.extend(is_doubted.then_some(member));
         result.bytes += bytes;
         for (position, taken) in taken {
             match taken {

@@ -1,4 +1,7 @@
 //! Values that no member can read: the proof of such a loss, and the advice for it.
+//!
+//! A value is *lost* if each member has [damage](as_damage) in its place, and no absent disk [may return](may_return) it. The tier
+//! does not matter. Only then do reads fail with `Corrupt`, on which a restore mends the value.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,6 +21,23 @@ use super::{ANSWER_DEADLINE, Repairer};
 use crate::raft::peer::peer_call;
 use crate::tenants::{MEND_VERSION, REPLACE_KEY};
 
+/// Makes damage of a bad sector, and of a cold object that is missing or has wrong bytes. Leaves other errors as they are.
+pub(crate) fn as_damage(error: StoreError) -> StoreError {
+    match error {
+        StoreError::Io(lost) if is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
+        other => other,
+    }
+}
+
+pub(super) fn has_absent_disk(store: &Store) -> bool {
+    store.options().cold.disks.as_ref().is_some_and(|disks| disks.is_any_absent())
+}
+
+/// Returns true if this damage may end when an absent disk is mounted.
+pub(super) fn may_return(store: &Store, damage: &str) -> bool {
+    cold::names_missing_object(damage) && has_absent_disk(store)
+}
+
 /// Returns true if a store has the version `id` of an object, and can read these bytes of it. Damage of a table and an
 /// absent disk are errors: the value may still be there.
 pub(crate) async fn has_intact_bytes(
@@ -35,16 +55,11 @@ pub(crate) async fn has_intact_bytes(
 }
 
 fn is_intact(store: &Store, item: &ScanItem, bytes: &Range<u64>) -> Result<bool, StoreError> {
-    let is_any_absent = || store.options().cold.disks.as_ref().is_some_and(|disks| disks.is_any_absent());
-    match store.verify_value(item, bytes) {
-        Err(error) if cold::names_missing_object(&error.to_string()) && is_any_absent() => {
-            Err(StoreError::Invalid(
-                "an absent value disk may have the version: mount it, or run `kvadmin disk retire PATH`"
-                    .into(),
-            ))
-        }
+    match store.verify_value(item, bytes).map_err(as_damage) {
+        Err(error) if may_return(store, &error.to_string()) => Err(StoreError::Invalid(
+            "an absent value disk may have the version: mount it, or run `kvadmin disk retire PATH`".into(),
+        )),
         Err(error) if error.is_damage() => Ok(false),
-        Err(StoreError::Io(error)) if is_bad_sector(&error) => Ok(false),
         verified => verified.map(|()| true),
     }
 }
@@ -112,7 +127,7 @@ fn advice_for(store: &Store, item: &ScanItem) -> String {
     let object = object_of(&item.key).unwrap_or_else(|| item.key.clone());
     let key = object.escape_ascii();
     let Some(id) = kept_id(&KeepRules::of(store), item).map(format_id) else {
-        return format!("{REPLACE_KEY} \"{key}\"");
+        return format!("{REPLACE_KEY} \"{key}\", or mend it with `kvadmin restore URL --prefix KEY --mend`");
     };
     format!(
         "{MEND_VERSION} {id} of the key \"{key}\" with `kvadmin restore URL --prefix KEY --mend`, or remove it with \
@@ -132,6 +147,11 @@ pub(crate) async fn with_advice(store: &Arc<Store>, why: String) -> String {
         Ok(Some(advice)) => format!("{why}; {advice}"),
         _ => why,
     }
+}
+
+/// Returns the objects of which this node has met a value that it cannot read. Waits for the disk.
+pub(crate) fn objects_with_losses(store: &Store) -> BTreeSet<Bytes> {
+    store.lost_values().into_iter().map(|lost| object_of(&lost.owner).unwrap_or(lost.owner)).collect()
 }
 
 /// Returns the current value, or a kept version, that has this lost value or part.

@@ -351,7 +351,10 @@ impl Repairer {
                 if !round.members.is_empty() {
                     values.fetch(&mut waiting, round.attempt_interval).await;
                 }
-                answer(waiting, round.repair_state(&mut failed_tables).await);
+                match round.repair_state(&mut failed_tables).await {
+                    Healing::Done => waiting.into_iter().for_each(|request| values.answer(request)),
+                    healing => answer(waiting, healing),
+                }
             }
         };
         let fetching_entries = async {

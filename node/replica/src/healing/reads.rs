@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use kv_api::KvError;
-use kv_lsm::Store;
 use kv_lsm::cold::names_missing_object;
+use kv_lsm::{Store, without_check_advice};
 use tokio::time::Instant;
 
+use super::losses::may_return;
 use super::requests::Healing;
 
 /// Number of rounds in a row that a read gives the same damage. Its copy may be displaced before the read runs.
@@ -26,27 +27,23 @@ pub(crate) struct HealedRead {
 }
 
 impl HealedRead {
-    /// Returns the error for the client, unless a further round may help.
+    /// Returns the error for the client, unless a further round may help. It is [`KvError::Corrupt`] only if waiting cannot help.
     pub(crate) fn check(&mut self, store: &Store, error: KvError) -> Result<(), KvError> {
-        let why = match error {
-            KvError::Corrupt(why) => why,
-            KvError::Unavailable(why) if names_missing_object(&why) => why,
-            other => return Err(other),
-        };
+        let KvError::Corrupt(why) = error else { return Err(error) };
         if why != self.damage {
             self.damage.clone_from(&why);
             self.rounds = 0;
         }
         let is_late = self.began.get_or_insert_with(Instant::now).elapsed() >= HEALING_TIME_MAX;
         match self.last_round {
-            None | Some(Healing::Done) if self.rounds == 0 && is_late => {
-                Err(KvError::Unavailable(format!("the read needs many copies from other nodes: {why}")))
-            }
-            None | Some(Healing::Done) if self.rounds < ROUNDS_MAX => Ok(()),
             // The client asks another node.
             Some(Healing::Delayed) => Err(KvError::Unavailable(format!("a repair waits for a scan: {why}"))),
-            last if names_missing_object(&why) => Err(missing(store, last == Some(Healing::Alone), &why)),
-            _ => Err(KvError::Corrupt(format!("no other node has sent a copy: {why}"))),
+            Some(Healing::Alone) => Err(without_copy(store, Healing::Alone, &why)),
+            Some(healing) if self.rounds >= ROUNDS_MAX => Err(without_copy(store, healing, &why)),
+            _ if self.rounds == 0 && is_late => {
+                Err(KvError::Unavailable(format!("the read needs many copies from other nodes: {why}")))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -57,14 +54,17 @@ impl HealedRead {
     }
 }
 
-/// Returns the error for a value in a missing object. It is lost for certain only if no disk and no member can return.
-fn missing(store: &Store, is_alone: bool, why: &str) -> KvError {
-    let why = format!("no other node has sent a copy: {why}");
-    match &store.options().cold.disks {
-        Some(disks) if disks.is_any_absent() => {
-            KvError::Unavailable(format!("{why}; a value disk is absent, see `kvadmin disk list`"))
+/// Returns the error for a read that the last round, with this result, has not helped.
+fn without_copy(store: &Store, healing: Healing, damage: &str) -> KvError {
+    let why = format!("no other node has sent a copy: {damage}");
+    let passing = |reason: &str| KvError::Unavailable(format!("{}; {reason}", without_check_advice(&why)));
+    match healing {
+        _ if may_return(store, damage) => passing("a value disk is absent, see `kvadmin disk list`"),
+        Healing::Unsure => {
+            passing("a node that does not answer, or lacks a disk, may have it: see `kvadmin cluster health`")
         }
-        Some(_) if is_alone => KvError::Corrupt(why),
-        _ => KvError::Unavailable(why),
+        // The copies of a lost disk displace each other.
+        Healing::Done if names_missing_object(damage) => passing("it is safe to retry"),
+        _ => KvError::Corrupt(why),
     }
 }

@@ -31,8 +31,12 @@ const EXPORT_ROUNDS_MAX: usize = 1_000;
 /// Result of a round of repairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Healing {
-    /// The round has ended. Damage remains where a repair has failed, or no other member has sent the data.
+    /// The round has ended, and each value has its copy. Damage remains where the repair of a table or an entry has failed.
     Done,
+    /// Values are lost: each member has answered that it lacks them, too.
+    Lost,
+    /// Values have no copy yet, but a member may have one: it does not answer, or one of its disks is absent.
+    Unsure,
     /// The repair of a table waits for the end of a scan, or for disk space. Other members can answer meanwhile.
     Delayed,
     /// There is no other member to ask.
@@ -118,12 +122,13 @@ impl Healer {
 
     /// [`Healer::round`] for a read, which goes on once its own values are fetched. Later copies could displace them.
     pub(super) async fn round_up_to(&self, last_value: u64) -> Healing {
-        wait_for_round(&self.requests, last_value).await
+        wait_for_round(&self.requests, last_value).await.unwrap_or(Healing::Unsure)
     }
 
     /// Waits for a round that fetches the damaged log entries which reads have met before this call.
     async fn round_of_entries(&self) -> Result<Healing, Elapsed> {
-        timeout(ENTRY_DEADLINE, wait_for_round(&self.entry_requests, u64::MAX)).await
+        let healing = timeout(ENTRY_DEADLINE, wait_for_round(&self.entry_requests, u64::MAX)).await?;
+        Ok(healing.unwrap_or(Healing::Alone))
     }
 
     /// Runs `read` on a separate thread, which may wait for object storage. Repeats it after a round of repairs as
@@ -202,11 +207,11 @@ impl Healer {
     }
 }
 
-async fn wait_for_round(requests: &mpsc::Sender<RoundRequest>, last_value: u64) -> Healing {
+/// Returns `None` if the request is dropped, because the node is stopping.
+async fn wait_for_round(requests: &mpsc::Sender<RoundRequest>, last_value: u64) -> Option<Healing> {
     let (answer, done) = oneshot::channel();
-    // If the request is dropped, the node is stopping.
     _ = requests.send(RoundRequest { answer, last_value }).await;
-    done.await.unwrap_or(Healing::Alone)
+    done.await.ok()
 }
 
 /// Repeats an attempt that fails because of the object storage, for at most `outage_max`.

@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use crate::disk::DiskGuard;
+use crate::healing::losses::as_damage;
 use crate::healing::reads::HealedRead;
 use crate::raft::RaftNode;
 use crate::raft::features::{ATTRIBUTES, LOST_KEYS, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
@@ -272,7 +273,7 @@ impl OwnGroup {
             loop {
                 let (store, read) = (self.store().clone(), read.clone());
                 let result = run_blocking_as(name, move || {
-                    kv_lsm::cold::waiting(Patience::Background, || read(&store))
+                    kv_lsm::cold::waiting(Patience::Background, || read(&store)).map_err(as_damage)
                 })
                 .await;
                 match result.map_err(|error| KvError::Unavailable(error.to_string()))? {

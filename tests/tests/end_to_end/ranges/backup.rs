@@ -64,7 +64,7 @@ async fn restored_store_has_each_value_and_revision() {
     assert!(values(contents(original).await).eq(values(before.clone())));
     json(original, &format!("backup create {url}-of-3 --group 3"));
     let partial = run(original, &format!("restore {url}-of-3 --prefix u/ -o json"));
-    assert!(partial.stderr.contains("only one group") && partial.json_with_code(0)["unchanged"] == 3);
+    assert!(partial.stderr.contains("only one group") && partial.json_with_code(1)["unchanged"] == 3);
 
     let [first, second, third] = [1, 2, 3].map(|group| restored(&groups, &url, group));
     run(&first, "get u/a/short").fails_with_code(1, &["group attach"]);

@@ -240,16 +240,100 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
         assert!(scrub.contains(&format!("damaged key: {named}\n")), "{scrub}");
     }
 
-    assert_incomplete(
-        shop.run("restore {dir}/backups --prefix plain"),
-        &["damaged in the cluster", "--overwrite"],
-    );
-    assert_eq!(shop.json("restore {dir}/backups --prefix plain --overwrite")["replaced"], 1);
+    assert_eq!(shop.json("restore {dir}/backups --prefix plain --mend")["mended"], 1);
     assert_eq!(shop.json("restore {dir}/backups --prefix shop/ --mend")["versions"]["mended"], 1);
     shop.run(&format!("delete shop/unsaved --version {unsaved}")).expect_code(5);
     shop.json(&discard);
     assert_eq!(all_versions(&shop.node, "shop").await, before);
     shop.json("scrub run");
+}
+
+/// Catches: a mend that publishes a private object, or resets tags; that a full quota refuses; that brings back or replaces the
+/// neighbours of a key, or puts an older value in the place of a lost one unasked. A restore that publishes without a word.
+#[tokio::test(flavor = "multi_thread")]
+async fn mend_changes_only_lost_values_and_a_restore_names_what_it_publishes() {
+    let shop = Shop::without_versions();
+    for line in
+        ["vlog gc pause", "put files/ ", "bucket set files --allow-acls", "bucket set shop --allow-acls"]
+    {
+        shop.node.kvadmin(line.split(' ')).expect_code(0);
+    }
+    shop.json("bucket set shop --keep-versions 30d");
+    let values = [("a", 50_000), ("long", LONG_BYTES), ("newer", 50_000), ("gone", 9), ("other", 9)];
+    let s3 = S3Client::new(&shop.node.listen);
+    for bucket in ["files", "shop"] {
+        for (name, bytes) in values {
+            s3.send(&format!("PUT /{bucket}/{name}"), &[("x-amz-acl", "public-read")], noise(1, bytes))
+                .await
+                .ok();
+        }
+    }
+    shop.json("backup create {dir}/backups");
+    let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
+    let mut lost = Vec::new();
+    for bucket in ["files", "shop"] {
+        for name in ["a", "long", "gone"] {
+            s3.send(&format!("PUT /{bucket}/{name}?acl"), &[("x-amz-acl", "private")], "").await.ok();
+        }
+        s3.send(&format!("PUT /{bucket}/a?tagging"), &[], tags).await.ok();
+        s3.send(&format!("PUT /{bucket}/newer"), &[], noise(2, 50_000)).await.ok();
+        s3.send(&format!("PUT /{bucket}/other"), &[], "later").await.ok();
+        shop.json(&format!("delete {bucket}/gone"));
+        shop.json(&format!("bucket set {bucket} --quota 1000"));
+        lost.extend(["a", "long", "newer"].map(|name| format!("{bucket}/{name}")));
+    }
+    // A node does not start with damage in its last segment.
+    for seed in [5, 6] {
+        shop.node.client().put("filler", noise(seed, 1 << 20)).await.unwrap();
+        shop.json("flush");
+    }
+    let Shop { node, dir } = shop;
+    node.terminate().expect_code(0);
+    let data = dir.path().join("data");
+    let starts = [noise(1, 50_000), noise(2, 50_000), noise(1, LONG_BYTES).split_off(LONG_BYTES - 100)];
+    for name in files::names(&data).into_iter().filter(|name| name.ends_with(".seg")) {
+        let content = files::read(&data.join(&name));
+        for (offset, window) in content.windows(16).enumerate() {
+            if starts.iter().any(|start| start[0] == window[0] && start.starts_with(window)) {
+                files::flip_bit(&data.join(&name), offset as u64 + 8);
+            }
+        }
+    }
+    let shop = Shop { node: Launch::new(&data).start(), dir };
+    for key in &lost {
+        shop.run(&format!("get {key}")).expect_code(6);
+    }
+    let s3 = S3Client::new(&shop.node.listen);
+    let is_public =
+        async |key: &str| s3.ask(&format!("GET /{key}?acl")).await.ok().text().contains("AllUsers");
+
+    for bucket in ["files", "shop"] {
+        let restore = format!("restore {{dir}}/backups --prefix {bucket}/");
+        assert_incomplete(
+            shop.run(&format!("{restore} --mend")),
+            &["newer: the value is lost", "--overwrite"],
+        );
+        for (name, bytes) in &values[..2] {
+            let key = format!("{bucket}/{name}");
+            assert!(
+                shop.run(&format!("get {key}")).stdout == noise(1, *bytes) && !is_public(&key).await,
+                "{key}"
+            );
+        }
+        assert_eq!(shop.json(&format!("stat {bucket}/a"))["tags"], json!({ "k": "v" }));
+
+        shop.json(&format!("bucket set {bucket} --quota 1GiB"));
+        assert_eq!(shop.json(&format!("{restore} --mend --overwrite"))["replaced"], 1);
+        assert!(!is_public(&format!("{bucket}/newer")).await);
+        shop.run(&format!("get {bucket}/gone")).expect_code(4);
+        shop.shows(&format!("get {bucket}/other"), &["later"]);
+
+        // Only a bucket with versions remembers that the deleted object was made private.
+        let restored = shop.run(&format!("{restore}gone"));
+        let is_named = restored.stderr.contains(&format!("{bucket}/gone: is public"));
+        restored.expect_code(0);
+        assert_eq!([is_named, is_public(&format!("{bucket}/gone")).await], [bucket == "files"; 2]);
+    }
 }
 
 /// Catches: a long value that is sent and stored again for each change of its metadata.

@@ -9,6 +9,7 @@ use kv_api::versions::VersionEdit;
 use kv_lsm::{Store, StoreError};
 
 use super::usage::QuotaBytes;
+use crate::healing::losses::objects_with_losses;
 use crate::service::call::ClientCall;
 
 /// The changes of one write in one bucket with a quota.
@@ -21,6 +22,8 @@ pub(super) struct BucketWrite {
     repeated: Vec<Bytes>,
     /// The part of `stored` that adds less if its key exists: its last new value or, with versions, a delete marker.
     in_place: BTreeMap<Bytes, QuotaBytes>,
+    /// `stored` by key.
+    by_key: BTreeMap<Bytes, QuotaBytes>,
 }
 
 impl BucketWrite {
@@ -54,6 +57,7 @@ impl BucketWrite {
             _ => return,
         };
         self.stored += bytes;
+        *self.by_key.entry(key.clone()).or_default() += bytes;
         if is_in_place {
             self.in_place.insert(key.clone(), bytes);
         }
@@ -78,17 +82,28 @@ impl BucketWrite {
     ///
     /// No key makes space for another: concurrent writes could all spend the same space. The marker of an existing object is
     /// free, so that its delete always works. Other markers would let deletes fill the disk.
+    ///
+    /// A mend adds nothing, but its parts look like those of any upload. So the writes to an object with a lost value are free
+    /// for an administrator, who could also raise the quota.
     pub(super) async fn replaced_bytes(self, call: &ClientCall) -> Result<QuotaBytes, KvError> {
-        let in_place = self.in_place;
+        let Self { mut in_place, by_key, .. } = self;
+        let mut mended = QuotaBytes::default();
+        if call.is_admin() {
+            let lost = call.read_store(|store| Ok(objects_with_losses(store))).await?;
+            in_place.retain(|key, _| !lost.contains(key));
+            mended = by_key.into_iter().filter(|(key, _)| lost.contains(key)).map(|(_, bytes)| bytes).sum();
+        }
         if in_place.is_empty() {
-            return Ok(QuotaBytes::default());
+            return Ok(mended);
         }
         let replaced_in = |store: &Store, key: &Bytes, new: QuotaBytes| {
             let growth = new - present(store, key)?;
             Ok::<_, StoreError>(new - growth)
         };
-        call.read_store(move |store| in_place.iter().map(|(key, new)| replaced_in(store, key, *new)).sum())
-            .await
+        let replaced = call
+            .read_store(move |store| in_place.iter().map(|(key, new)| replaced_in(store, key, *new)).sum());
+        mended += replaced.await?;
+        Ok(mended)
     }
 }
 

@@ -11,7 +11,7 @@ use kv_api::KvError;
 use kv_api::erased::spawn;
 use kv_lsm::cold::DiskSet;
 use kv_lsm::{Store, StoreError, cold};
-use kv_vfs::{Patience, is_bad_sector};
+use kv_vfs::Patience;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -104,10 +104,6 @@ impl ColdReads {
                         error.public_text()
                     };
                     Err(unavailable(&why))
-                }
-                // The caller then waits for a copy from another node.
-                (Ok(Err(StoreError::Io(error))), _) if self.disks.is_some() && is_bad_sector(&error) => {
-                    Err(KvError::Corrupt(error.to_string()))
                 }
                 (ended, slot) => Ok((read_result(ended)?, slot)),
             }

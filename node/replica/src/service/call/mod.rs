@@ -28,6 +28,7 @@ pub(super) use page_turns::PageTurns;
 
 use super::errors::{read_result, to_wire};
 use super::shared::Shared;
+use crate::healing::losses::as_damage;
 use crate::healing::reads::HealedRead;
 use crate::raft::Healing;
 
@@ -216,7 +217,7 @@ impl ClientCall {
             let mut healed = HealedRead::default();
             loop {
                 let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
-                let local = move || unless_cold(local(&shared, &attempt));
+                let local = move || unless_cold(local(&shared, &attempt).map_err(as_damage));
                 let found = match threads {
                     Threads::Page if !self.memory.sends() => self.page_turns.run(name, local).await,
                     Threads::Blocking | Threads::Page => read_result(run_blocking_as(name, local).await),
@@ -247,7 +248,7 @@ impl ClientCall {
         let (call, needed) = (self.clone(), self.memory.release().into());
         let waiting = move || {
             let attempt = Attempt { cold_since: Some(Instant::now()), needed, ..call.attempt() };
-            Ok((read(&call, &attempt)?, attempt.needed.into_inner()))
+            Ok((read(&call, &attempt).map_err(as_damage)?, attempt.needed.into_inner()))
         };
         let ((found, needed), _slot) = self.cold_reads.run_in_slot(waiting).await?;
         if needed > 0 {

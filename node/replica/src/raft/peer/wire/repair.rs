@@ -35,6 +35,8 @@ pub enum SentValue {
     Unreadable,
     /// The value, without metadata.
     Record(WireRecord),
+    /// The node lacks the value, but one of its value disks is absent, and may bring it back.
+    DiskAbsent,
 }
 
 /// Deserialises a list with one item for each value, at most [`WantedValues::COUNT_MAX`].

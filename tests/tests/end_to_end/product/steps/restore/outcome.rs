@@ -99,7 +99,7 @@ impl RestoredKey<'_> {
             saved.values().chain(change.before.values()).any(|it| it.content == found.content)
         };
         ensure!(Rule::Agreement, change.after.values().all(is_known), "a value that {saved} lacks: {change}");
-        if !self.is_busy {
+        if !self.is_busy && !self.restore.mends {
             self.check_current(is_success);
             self.check_versions(is_success);
         } else if !self.replaces() {
