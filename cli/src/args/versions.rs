@@ -18,7 +18,7 @@ pub struct Undo {
     /// A bucket, or the start of keys in one: shop, shop/photos/
     #[arg(value_parser = key())]
     pub prefix: Key,
-    /// The time: '2h ago', or a date such as 2027-01-05T09:30:15Z or '2027-01-05 10:30+01:00'. Without a zone, it is in UTC.
+    /// The time: '2h ago', or a date such as 2027-01-05T09:30:15Z or '2027-01-05 10:30+01:00'. It needs a zone, unless this machine is in UTC.
     #[arg(long, value_name = "TIME", value_parser = past_time)]
     pub to: PastTime,
     /// Do not ask.
@@ -27,9 +27,13 @@ pub struct Undo {
     /// List all changes, and make none.
     #[arg(long, conflicts_with = "yes")]
     pub dry_run: bool,
-    /// Also replace values that already have the right checksum. The thief of a token can forge checksums.
+    /// Copy each changed key anew, without comparing it with its value of that time.
     #[arg(long)]
     pub ignore_checksums: bool,
+    /// Go on although the state of that time is not fully known. A key whose version of that time is missing gets an older
+    /// one, or is deleted.
+    #[arg(long)]
+    pub accept_gaps: bool,
 }
 
 /// A time on the command line.
@@ -52,16 +56,18 @@ impl PastTime {
         }
     }
 
-    /// Warns if a date without a zone means another time on this machine. `flag`: the words before the date.
-    pub fn warn_of_zone(self, flag: &str) {
-        if let Self::AtAssumedUtc(seconds) = self
-            && let Some(local) =
-                i64::try_from(seconds).ok().and_then(|time| Local.timestamp_opt(time, 0).single())
-            && local.offset().local_minus_utc() != 0
-        {
-            let date = views::seconds(seconds).replace('Z', &local.offset().to_string());
+    /// Returns the date with the zone of this machine, if it has no zone, and this machine is not in UTC.
+    pub fn as_local_date(self) -> Option<String> {
+        let Self::AtAssumedUtc(seconds) = self else { return None };
+        let offset = *Local.timestamp_opt(seconds.try_into().ok()?, 0).single()?.offset();
+        (offset.local_minus_utc() != 0).then(|| views::seconds(seconds).replace('Z', &offset.to_string()))
+    }
+
+    /// Warns if a date without a zone means another time on this machine.
+    pub fn warn_of_zone(self) {
+        if let Some(date) = self.as_local_date() {
             message(&format!(
-                "warning: a date without a zone is in UTC, but this machine has another zone. For its local time, write {flag}{date}"
+                "warning: a date without a zone is in UTC, but this machine has another zone. For its local time, write {date}"
             ));
         }
     }

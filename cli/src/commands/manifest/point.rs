@@ -29,7 +29,7 @@ impl HistoryPoint {
         match given {
             NumberOrTime::Number(number) => Self::Number(number),
             NumberOrTime::Time(time) => {
-                time.warn_of_zone("");
+                time.warn_of_zone();
                 Self::Second(time.seconds(present_second()))
             }
         }

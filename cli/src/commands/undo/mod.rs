@@ -1,23 +1,24 @@
 //! `undo`: gives keys the values that they had at a past time, as new versions.
 //!
 //! One pass over the changed keys shows the changes, and a second one makes them. So memory has a bound. Each
-//! write has a condition, and a copy has the identity of its original, so a second run finds nothing to do.
+//! write has a condition, and a copy with the bytes of its original counts as done, so a second run finds nothing to do.
 
 mod plan;
 mod shown;
 
+use std::cell::RefCell;
 use std::pin::pin;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::{BucketSettings, ObjectLabels, split_key};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
+use kv_api::buckets::{AclMark, BucketSettings, ObjectLabels, split_key};
 use kv_api::overview::short_size;
 use kv_api::versions::{VersionChoice, VersionSubset};
-use kv_client::{Batch, BucketCalls, Client, Error, Expect, PutOptions, VersionCalls};
+use kv_client::{Batch, BrowseVersions, BucketCalls, Cause, Client, Error, Expect, PutOptions, VersionCalls};
 use serde::Serialize;
 
-use self::plan::{UndoPlanner, UndoStep, gaps};
+use self::plan::{UndoPlanner, UndoStep, UndoTerms};
 use self::shown::ShownSteps;
 use crate::args::Undo;
 use crate::context::Context;
@@ -28,7 +29,7 @@ use crate::progress::{ProgressLine, Style, Unit, message};
 use crate::question::confirm;
 use crate::tree::{BYTES_MAX, Budget, STREAM_BYTES};
 use crate::version_list::list_versions;
-use crate::versions::no_such_version;
+use crate::versions::{has_content, no_such_version};
 use crate::{keys, store_clock, views};
 
 /// Maximum number of keys that are changed at the same time.
@@ -48,6 +49,8 @@ struct Tally {
     /// Their versions have changed since the command began.
     skipped: u64,
     failed: u64,
+    /// Their state of that time is not fully known, or cannot be set.
+    incomplete: u64,
     /// Length of the copied values.
     bytes: u64,
 }
@@ -100,32 +103,41 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     if !prefix.contains(&b'/') {
         prefix.push(b'/');
     }
-    let (bucket, start) = split_key(&prefix).filter(|(bucket, _)| !bucket.is_empty()).ok_or_else(|| {
+    let (bucket, _) = split_key(&prefix).filter(|(bucket, _)| !bucket.is_empty()).ok_or_else(|| {
         Failure::new(Exit::Usage, "the prefix must begin with a bucket, as in shop/photos/")
     })?;
     let settings = settings_with_versions(&context.client()?, bucket).await?;
     let client = context.patient_client()?;
     let begun = store_clock::finish_second(&client).await?;
     let to = args.to.seconds(begun);
-    args.to.warn_of_zone("--to ");
+    if let Some(local) = args.to.as_local_date() {
+        let utc = views::seconds(to);
+        let why = format!(
+            "the date has no zone: write --to {local} for the time of this machine, or --to {utc} for UTC"
+        );
+        return Err(Failure::new(Exit::Usage, why));
+    }
     if to > begun {
         let why = format!("this time is in the future: it is {} now", views::seconds(begun));
         return Err(Failure::new(Exit::Usage, why));
     }
-    for gap in gaps(&settings, start, to, begun) {
-        message(&format!(
-            "warning: {gap}. A key whose version of that time is missing gets an older one, or is deleted"
-        ));
+    if !args.accept_gaps {
+        check_time(&client, &prefix, to).await?;
     }
     let undoer = Undoer {
         client,
         prefix: prefix.into(),
-        to,
-        begun,
-        ignores_checksums: args.ignore_checksums,
+        terms: UndoTerms {
+            settings,
+            to,
+            begun,
+            ignores_checksums: args.ignore_checksums,
+            accepts_gaps: args.accept_gaps,
+        },
         budget: Budget::new(PARALLEL, BYTES_MAX),
     };
     let (mut tally, shown) = undoer.preview(args.dry_run, context.progress(), &mut context.out).await?;
+    let incomplete = tally.incomplete;
     let mut failures = KeyFailures::default();
     let mut text = format!("going back to {} changes {}", views::seconds(to), tally.text());
     if tally.changes() == 0 {
@@ -141,6 +153,7 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
             ProgressLine::start(context.progress(), "undo", Unit::Operations, Some(tally.changes()));
         let applied = undoer.apply(shown, &mut failures, &progress).await;
         tally = applied.map_err(|failure| failure.and("; to go on: ").and(&undoer.command(to)))?;
+        tally.incomplete = incomplete;
         text = format!("changed {}", tally.text());
     }
     let json = UndoJson {
@@ -150,8 +163,16 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
         undo_to: views::seconds(begun),
     };
     context.out.result(&json, &text)?;
+    let has_gaps = incomplete > 0 && !args.accept_gaps;
+    if has_gaps {
+        message(&format!(
+            "{} cannot get the whole state of that time: `kvadmin restore URL --prefix KEY --overwrite` sets that of a backup. \
+             With --accept-gaps, a key whose version is missing gets an older one, or is deleted",
+            views::count(incomplete, "key")
+        ));
+    }
     if args.dry_run || tally.skipped + tally.failed == 0 {
-        return Ok(Exit::Ok);
+        return Ok(if has_gaps && !args.dry_run { Exit::Error } else { Exit::Ok });
     }
     let left = views::count(tally.skipped + tally.failed, "key");
     message(&format!(
@@ -182,11 +203,28 @@ impl NotableKeys {
 }
 
 fn line_of(step: &UndoStep) -> String {
-    format!("{:<9}{}", step.name(), keys::format(&step.key))
+    let public = if step.publishes && !step.is_overtaken { " (public)" } else { "" };
+    format!("{:<9}{}{public}", step.name(), keys::format(&step.key))
+}
+
+/// Refuses a time for which the nodes would not list these keys, because the bucket lacks their versions.
+async fn check_time(client: &Client, prefix: &[u8], to: u64) -> Result<(), Failure> {
+    let past = BrowseVersions::prefix(Bytes::copy_from_slice(prefix)).at(to).page_entries(1);
+    match VersionCalls::new(client).pages(past).try_next().await {
+        Err(error) if error.cause() == Some(Cause::BucketState) => Err(Failure::new(
+            Exit::Refused,
+            format!(
+                "{error}. Choose a later time, or restore a backup. With --accept-gaps, a key whose version is missing gets an \
+                 older one, or is deleted"
+            ),
+        )),
+        listed => Ok(listed.map(drop)?),
+    }
 }
 
 async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketSettings, Failure> {
-    let listed = match BucketCalls::new(client).list(Some(bucket)).await.map_err(failure_of_new_call) {
+    let listed = match BucketCalls::new(client).list_in_full(Some(bucket)).await.map_err(failure_of_new_call)
+    {
         Err(failure) if failure.exit == Exit::Refused => {
             return Err(failure.and(
                 ". An undo checks the settings of the bucket, so it needs a user of the whole bucket; the data browser \
@@ -211,27 +249,34 @@ async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketS
 struct Undoer {
     client: Client,
     prefix: Bytes,
-    to: u64,
-    /// Last second before the first pass.
-    begun: u64,
-    ignores_checksums: bool,
+    terms: UndoTerms,
     budget: Budget,
 }
 
 impl Undoer {
     fn command(&self, to: u64) -> String {
         format!(
-            "kvadmin undo '{}' --to {}{}",
+            "kvadmin undo '{}' --to {}{}{}",
             keys::as_argument(&self.prefix).replace('\'', r"\x27"),
             views::seconds(to),
-            if self.ignores_checksums { " --ignore-checksums" } else { "" }
+            if self.terms.ignores_checksums { " --ignore-checksums" } else { "" },
+            if self.terms.accepts_gaps { " --accept-gaps" } else { "" }
         )
     }
 
+    /// Returns the steps after their comparison.
+    fn compared_steps(&self, progress: &ProgressLine) -> impl Stream<Item = Result<UndoStep, Error>> {
+        self.steps(Some(progress)).map_ok(|step| self.compared(step).map(Ok)).try_buffered(PARALLEL)
+    }
+
     fn steps(&self, progress: Option<&ProgressLine>) -> impl Stream<Item = Result<UndoStep, Error>> {
-        let mut planner = UndoPlanner::new(self.to, self.begun, self.ignores_checksums);
-        let versions =
-            list_versions(&self.client, self.prefix.clone(), VersionSubset::ChangedAfter(self.to), progress);
+        let mut planner = UndoPlanner::new(&self.terms);
+        let versions = list_versions(
+            &self.client,
+            self.prefix.clone(),
+            VersionSubset::ChangedAfter(self.terms.to),
+            progress,
+        );
         // After an error, the end of the list must not decide that the last key had no older version.
         versions
             .map_ok(Some)
@@ -243,6 +288,24 @@ impl Undoer {
                 listed.map(|version| stream::iter(planner.add(version)).map(Ok))
             })
             .try_flatten()
+    }
+
+    /// Makes a step idle if the key has the wanted bytes already. A value that cannot be read counts as different.
+    #[inline(never)]
+    fn compared(&self, mut step: UndoStep) -> LocalBoxFuture<'_, UndoStep> {
+        Box::pin(async move {
+            let Some((id, wanted)) = step.lookalike.zip(step.wanted.as_ref()) else { return step };
+            let _share = self.budget.take(wanted.stored.value_bytes.min(STREAM_BYTES)).await;
+            let open = |id| {
+                VersionCalls::new(&self.client).open(step.key.clone(), VersionChoice::Id(id), 0..u64::MAX)
+            };
+            if let Ok(Some((_, value))) = open(id).await
+                && let Ok(Some((_, original))) = open(wanted.facts.id).await
+            {
+                step.is_idle = matches!(has_content(value, original.err_into()).await, Ok(Ok(true)));
+            }
+            step
+        })
     }
 
     /// Prints the changes, the deletes first.
@@ -257,9 +320,15 @@ impl Undoer {
         let mut shown = ShownSteps::default();
         let mut others = Vec::new();
         let mut beside_folder = NotableKeys::default();
-        let mut outdated = NotableKeys::default();
-        let mut steps = pin!(self.steps(Some(&progress)));
+        let mut steps = pin!(self.compared_steps(&progress));
         while let Some(step) = steps.try_next().await? {
+            tally.incomplete += u64::from(step.gap.is_some());
+            if let Some(gap) = step.gap.filter(|_| names_all || tally.incomplete <= NAMED_MAX) {
+                progress.note(&format!("{}: {}", keys::format(&step.key), gap.text()));
+            }
+            if step.is_idle {
+                continue;
+            }
             tally.add(&step);
             shown.add(&step);
             let after_prefix = step.key.get(self.prefix.len());
@@ -267,7 +336,6 @@ impl Undoer {
                 !self.prefix.ends_with(b"/") && after_prefix.is_some_and(|next| *next != b'/'),
                 &step,
             );
-            outdated.add_if(step.is_outdated, &step);
             if !step.deletes() {
                 others.extend((others.len() < NAMED_MAX as usize).then(|| line_of(&step)));
             } else if !out.is_json() && (names_all || tally.deleted <= NAMED_MAX) {
@@ -283,10 +351,9 @@ impl Undoer {
                 "warning: the prefix has no slash at its end, so this also changes {keys}. For the folder alone, write {folder}"
             ));
         }
-        if let Some(keys) = outdated.text() {
-            progress.note(&format!(
-                "warning: the version or delete marker of that time is missing for {keys}. Such a key gets an older value"
-            ));
+        if !names_all && tally.incomplete > NAMED_MAX {
+            let more = views::count(tally.incomplete - NAMED_MAX, "more key");
+            progress.note(&format!("{more} cannot get the whole state of that time; --dry-run names all"));
         }
         Ok((tally, shown))
     }
@@ -307,9 +374,9 @@ impl Undoer {
         }
         let unnamed = tally.restored + tally.reverted + tally.skipped - others.len() as u64;
         if names_all && unnamed > 0 {
-            let mut steps = pin!(self.steps(Some(progress)));
+            let mut steps = pin!(self.compared_steps(progress));
             while let Some(step) = steps.try_next().await? {
-                if !step.deletes() {
+                if !step.is_idle && !step.deletes() {
                     progress.print(out, &line_of(&step))?;
                 }
             }
@@ -324,17 +391,23 @@ impl Undoer {
 
     async fn apply(
         &self,
-        mut shown: ShownSteps,
+        shown: ShownSteps,
         failures: &mut KeyFailures,
         progress: &ProgressLine,
     ) -> Result<Tally, Failure> {
         let mut tally = Tally::default();
+        let shown = RefCell::new(shown);
         {
-            let writes = self.steps(None).map_ok(|mut step| {
-                step.is_overtaken |= !shown.take(&step);
-                async move { Ok((self.write(&step).await, step)) }
-            });
-            let mut writes = pin!(writes.try_buffer_unordered(PARALLEL));
+            let change = async |step| {
+                let mut step = self.compared(step).await;
+                if step.is_idle {
+                    return Ok(None);
+                }
+                step.is_overtaken |= !shown.borrow_mut().take(&step);
+                Ok(Some((self.write(&step).await, step)))
+            };
+            let writes = self.steps(None).map_ok(&change).try_buffer_unordered(PARALLEL);
+            let mut writes = pin!(writes.try_filter_map(|written| std::future::ready(Ok(written))));
             while let Some((written, step)) = writes.try_next().await? {
                 match written {
                     Ok(true) => {
@@ -352,7 +425,7 @@ impl Undoer {
                 progress.advance(1);
             }
         }
-        let missed = shown.missed_copies();
+        let missed = shown.into_inner().missed_copies();
         if missed > 0 {
             progress.note(&format!(
                 "{}: skipped, because versions were removed meanwhile",
@@ -380,8 +453,14 @@ impl Undoer {
                         .open(key.clone(), VersionChoice::Id(id), 0..u64::MAX)
                         .await?;
                     let (_, content) = opened.ok_or_else(|| no_such_version(key, id, false))?;
-                    let attributes = ObjectLabels::attributes_of_copy(&stored.attributes, id)
+                    let mut attributes = ObjectLabels::attributes_of_copy(&stored.attributes, id)
                         .unwrap_or_else(|| stored.attributes.clone());
+                    if step.publishes {
+                        let acl = AclMark::of(&stored.attributes).and_then(AclMark::for_restore);
+                        attributes =
+                            ObjectLabels::changed_in(&attributes, &|labels| ObjectLabels { acl, ..labels })
+                                .ok_or_else(|| Failure::error("its attributes leave no space for its ACL"))?;
+                    }
                     let options =
                         PutOptions::new().expect(*expect).length(stored.value_bytes).discard_on_error();
                     self.client.put_described(key.clone(), content, options, attributes).await

@@ -39,6 +39,10 @@ pub struct ObjectLabels {
     /// programs ignore it.
     #[serde(skip)]
     pub restored_at: Option<u32>,
+    /// Time at which the tags or the ACL of a kept version were last changed in place. The former ones are not kept. It is
+    /// stored after `restored_at`, for which 0 then stands in.
+    #[serde(skip)]
+    pub relabeled_at: Option<u32>,
     /// The ACL `public-read`. It is stored last, and older programs ignore it, too.
     #[serde(skip)]
     pub acl: Option<AclMark>,
@@ -86,8 +90,10 @@ impl ObjectLabels {
         match attributes.digests().split_first() {
             Some((&MARK, layer)) => match postcard::take_from_bytes(layer) {
                 Ok((labels, rest)) => {
-                    let (time, acl) = AclMark::split_off(rest);
-                    Self { restored_at: postcard::from_bytes(time).ok(), acl, ..labels }
+                    let (times, acl) = AclMark::split_off(rest);
+                    let (restored_at, later) = postcard::take_from_bytes::<u32>(times).unwrap_or_default();
+                    let restored_at = Some(restored_at).filter(|time| *time > 0);
+                    Self { restored_at, relabeled_at: postcard::from_bytes(later).ok(), acl, ..labels }
                 }
                 Err(_) => Self::default(),
             },
@@ -98,7 +104,7 @@ impl ObjectLabels {
     /// Replaces the labels and the digests in these attributes.
     #[must_use]
     pub fn store_in(self, attributes: Attributes) -> Attributes {
-        let has_times = self.log_time.is_some() || self.restored_at.is_some();
+        let has_times = self.log_time.or(self.restored_at).or(self.relabeled_at).is_some();
         let has_labels =
             !self.tags.is_empty() || self.etag_revision.is_some() || has_times || self.acl.is_some();
         // Without their layer, digests that look like labels would become those, with a mark that no leader has granted.
@@ -106,7 +112,8 @@ impl ObjectLabels {
             return attributes.with_digests(self.digests);
         }
         let mut layer = Vec::from(super::encode(&(MARK, &self)));
-        layer.extend(self.restored_at.iter().flat_map(super::encode));
+        let times = [self.restored_at.or(self.relabeled_at.map(|_| 0)), self.relabeled_at];
+        layer.extend(times.iter().flatten().flat_map(super::encode));
         layer.extend(self.acl.into_iter().flat_map(AclMark::encode));
         attributes.with_digests(layer.into())
     }
@@ -124,6 +131,12 @@ impl ObjectLabels {
     pub fn shown_since(encoded: &[u8], written_at: Option<u64>) -> Option<u64> {
         let restored_at = Attributes::decode(encoded).ok().and_then(|it| Self::of(&it).restored_at);
         written_at.max(restored_at.map(u64::from))
+    }
+
+    /// Returns true if the tags or the ACL in these encoded attributes were changed in place after the second `time`.
+    #[must_use]
+    pub fn is_relabeled_after(encoded: &[u8], time: u64) -> bool {
+        Attributes::decode(encoded).is_ok_and(|it| Self::of(&it).relabeled_at.map(u64::from) > Some(time))
     }
 
     /// Returns encoded attributes that tell the log time of a write; `None` if they do so already, or would be too long.
@@ -155,7 +168,13 @@ impl ObjectLabels {
     pub fn attributes_of_copy(encoded: &[u8], id: u64) -> Option<Bytes> {
         let named = Self::with_etag_revision(encoded, id);
         let attributes = Attributes::decode(named.as_deref().unwrap_or(encoded)).ok()?;
-        let labels = Self { log_time: None, restored_at: None, acl: None, ..Self::of(&attributes) };
+        let labels = Self {
+            log_time: None,
+            restored_at: None,
+            relabeled_at: None,
+            acl: None,
+            ..Self::of(&attributes)
+        };
         (labels.etag_revision.is_some() || !labels.digests.is_empty())
             .then(|| labels.store_in(attributes).encode())
     }
@@ -209,10 +228,12 @@ mod tests {
         let plain = ObjectLabels { digests: vec![0, 7].into(), ..ObjectLabels::default() };
         let tagged = ObjectLabels { tags: [("k".into(), "v".into())].into(), ..plain.clone() };
         let restored = ObjectLabels { restored_at: Some(9), ..plain.clone() };
+        let relabeled = ObjectLabels { relabeled_at: Some(8), ..plain.clone() };
         for (labels, bytes) in [
             (plain, &[0, 7][..]),
             (tagged, &[2, 1, 1, b'k', 1, b'v', 0, 0, 2, 0, 7]),
             (restored, &[2, 0, 0, 0, 2, 0, 7, 9]),
+            (relabeled, &[2, 0, 0, 0, 2, 0, 7, 0, 8]),
         ] {
             let attributes = labels.clone().store_in(Attributes::new());
             assert_eq!((&attributes.digests()[..], ObjectLabels::of(&attributes)), (bytes, labels));

@@ -7,9 +7,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_api::buckets::ObjectLabels;
+use kv_api::buckets::{AclMark, ObjectLabels};
 use kv_api::listing::ListedKey;
-use kv_api::versions::{ObjectVersion, format_id};
+use kv_api::versions::{ObjectVersion, VersionChoice, format_id};
 use kv_client::{Attributes, BrowseVersions, Client, Error, ListBudget, ListPosition, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
 use ring::digest::{SHA256, digest};
@@ -94,7 +94,7 @@ fn fields_of(ObjectVersion { stored, facts, is_latest }: &ObjectVersion) -> Valu
     fields.into()
 }
 
-/// Returns a text that a version shares with its copies.
+/// Returns a text that a version shares with its copies. It proves nothing: a writer chooses all that it comes from.
 fn fingerprint_of(stored: &ListedKey, id: u64) -> Option<String> {
     let attributes = ObjectLabels::attributes_of_copy(&stored.attributes, id)?;
     Some(hex::encode(digest(&SHA256, &[&stored.value_bytes.to_be_bytes()[..], &attributes].concat())))
@@ -115,7 +115,8 @@ fn next_page(
     format!("/?{kind}&key={key}&{parameter}={name}{below}{at}&limit={}&delimiter={delimiter}", query.limit)
 }
 
-/// Copies a version to its key, with its attributes. That makes a new version, so it can be undone.
+/// Copies a version to its key, with its attributes. That makes a new version, so it can be undone. The copy has the ACL of the
+/// version, unless it replaces a private value.
 pub(super) async fn restore(
     client: &Client,
     key: Bytes,
@@ -135,7 +136,15 @@ pub(super) async fn restore(
         ));
     }
     let ListedKey { value_bytes, attributes, .. } = download.stored_info().clone();
-    let attributes = ObjectLabels::attributes_of_copy(&attributes, facts.id).unwrap_or(attributes);
+    let acl = AclMark::of(&attributes).and_then(AclMark::for_restore);
+    let mut attributes = ObjectLabels::attributes_of_copy(&attributes, facts.id).unwrap_or(attributes);
+    if acl.is_some() {
+        let latest = VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await?;
+        if latest.is_none_or(|(facts, it)| !facts.is_current() || AclMark::of(&it.attributes).is_some()) {
+            let published = ObjectLabels::changed_in(&attributes, &|labels| ObjectLabels { acl, ..labels });
+            attributes = published.unwrap_or(attributes);
+        }
+    }
     let content = as_body(download.read(0..value_bytes, &resources.downloads).await?);
     let mut body = RequestBody::new(&HeaderMap::new(), content, resources.bodies.clone());
     body.length = Some(value_bytes);

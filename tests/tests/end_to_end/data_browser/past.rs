@@ -40,7 +40,7 @@ async fn person_finds_downloads_and_restores_a_deleted_file() {
 }
 
 /// Catches: a download or a restore of today's value; a restore that deletes a later file.
-/// Also a restore that copies an unchanged or restored file, or leaves out a folder whose files are all deleted.
+/// Also a restore that copies an unchanged file, trusts a checksum, or leaves out a folder whose files are all deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn person_looks_at_a_past_time_and_restores_from_there() {
     let prepare = [
@@ -67,7 +67,7 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     visit.sign_in_with_key("ann", &visit.ann.clone());
     visit.choose("shop/");
     visit.choose("Go back in time");
-    visit.browser.wait_for("no files at that time");
+    visit.browser.wait_for("keeps versions only since");
     visit.focus("Time");
     let local = format!("new Date({then}000).toLocaleString('sv').replace(' ', 'T')");
     visit.browser.value_of(&format!("document.activeElement.value = {local}"));
@@ -96,7 +96,7 @@ async fn person_looks_at_a_past_time_and_restores_from_there() {
     visit.browser.wait_for("This restores");
     visit.choose("Restore");
     visit.wait_for_heading("shop/");
-    assert_eq!(client.get("shop/price.txt").await.unwrap().unwrap().revision, copy);
+    assert!(client.get("shop/price.txt").await.unwrap().unwrap().revision > copy);
 
     visit.go_to(&format!("past={then}/shop/"));
     visit.browser.wait_for("Restore this folder");

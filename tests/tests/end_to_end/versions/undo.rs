@@ -1,6 +1,8 @@
 //! `kvadmin undo`.
 
-use kv_client::Batch;
+use futures::TryStreamExt as _;
+use kv_client::{Batch, BrowseVersions, VersionCalls};
+use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
 use kv_tests::{ProcessResult, kvadmin_command, noise};
 use serde_json::{Value, json};
@@ -47,7 +49,8 @@ async fn undo_can_be_repeated_and_undone() {
     assert!(again.1 == after.1 && again.0[1..] == after.0[1..]);
 }
 
-/// Catches: a write during the question that is overwritten, although the user has not seen it.
+/// Catches: a write during the question that is overwritten, although the user has not seen it; the delete of keys
+/// whose versions of that time were never kept.
 #[test]
 fn undo_asks_and_keeps_what_clients_write_meanwhile() {
     let shop = Shop::without_versions();
@@ -56,18 +59,19 @@ fn undo_asks_and_keeps_what_clients_write_meanwhile() {
         shop.json(line);
     }
     shop.run("undo shop --to 2999-01-01").fails_with_code(2, &["future"]);
+    shop.run("undo shop --to 2020-01-01 --yes").fails_with_code(5, &["versions only since", "--accept-gaps"]);
     for (answer, code, code_of_get) in [("\n", 5, 0), ("y\n", 1, 4)] {
         let (screen, terminal) = open_terminal();
         let end = || terminal.try_clone().unwrap();
         let mut command = kvadmin_command(&shop.node.listen);
         let mut undo = command
-            .args(["undo", "shop", "--to", "2d ago"])
+            .args(["undo", "shop", "--to", "2d ago", "--accept-gaps"])
             .stdin(end())
             .stdout(end())
             .stderr(end())
             .spawn()
             .unwrap();
-        assert!(read_until(&screen, "[y/N]").contains("only for 1 day"));
+        read_until(&screen, "[y/N]");
         shop.json("put shop/b meanwhile");
         rustix::io::write(&screen, answer.as_bytes()).unwrap();
         assert_eq!(undo.wait().unwrap().code(), Some(code));
@@ -79,7 +83,7 @@ fn undo_asks_and_keeps_what_clients_write_meanwhile() {
 }
 
 /// Catches: a delete beside the folder that other changes hide; a local time that is silently read as UTC; an older value
-/// that returns without a warning.
+/// that returns unasked.
 #[tokio::test(flavor = "multi_thread")]
 async fn preview_shows_what_the_user_may_not_mean() {
     let shop = Shop::without_versions();
@@ -95,19 +99,72 @@ async fn preview_shows_what_the_user_may_not_mean() {
     let deleted = shop.json("ls shop/ --deleted");
     assert!(deleted.as_array().unwrap().len() == 21 && deleted[0]["deleted_at"].is_u64(), "{deleted}");
     let asked = shop.run(&format!("undo shop/img --to {before}"));
-    for warning in ["also changes 1 key, such as shop/img2027/a", "missing for 1 key, such as shop/img/00"] {
+    for warning in ["also changes 1 key, such as shop/img2027/a", "shop/img/00: its version"] {
         assert!(asked.stderr.contains(warning), "{}", asked.stderr);
     }
-    assert!(asked.expect_code(5).starts_with("delete   shop/img2027/a\nrestore  shop/img/00\n"));
-    let all = shop.run(&format!("undo shop/img --to {before} --dry-run")).expect_code(0);
+    assert!(asked.expect_code(5).starts_with("delete   shop/img2027/a\nrestore  shop/img/01\n"));
+    let all = shop.run(&format!("undo shop/img --to {before} --dry-run --accept-gaps")).expect_code(0);
     assert!(all.starts_with("delete ") && all.matches("restore  ").count() == 21, "{all}");
 
-    for (time, is_warned) in [("2020-01-01 14:30", true), ("2020-01-01T09:30:00.000-05:00", false)] {
+    let undo_to = |time| {
         let mut command = kvadmin_command(&shop.node.listen);
-        let ended = command.env("TZ", "EST5").args(["undo", "shop/", "--dry-run", "--to", time]).output();
-        let ended = ProcessResult::from(ended.unwrap());
-        assert_eq!(ended.stderr.contains("--to 2020-01-01T14:30:00-05:00"), is_warned, "{}", ended.stderr);
-        assert!(ended.expect_code(0).contains("back to 2020-01-01T14:30:00Z"));
+        command.env("TZ", "EST5").args(["undo", "shop/", "--dry-run", "--accept-gaps", "--to", time]);
+        ProcessResult::from(command.output().unwrap())
+    };
+    let advised = "2020-01-01T09:30:00-05:00";
+    undo_to("2020-01-01 09:30").fails_with_code(2, &[advised]);
+    assert!(undo_to(advised).expect_code(0).contains("back to 2020-01-01T14:30:00Z"));
+}
+
+/// Catches: other bytes that stay, because they carry the checksum of the original; a public file that comes back private, or
+/// a private one public; success although tags or an ACL were changed in place.
+#[tokio::test(flavor = "multi_thread")]
+async fn undo_compares_bytes_restores_acls_and_names_changed_labels() {
+    let shop = Shop::without_versions();
+    shop.json("bucket set shop --keep-versions forever --allow-acls");
+    let s3 = S3Client::new(&shop.node.listen);
+    let public = [("x-amz-acl", "public-read")];
+    for (name, headers) in
+        [("forged", &[][..]), ("logo", &public), ("icon", &public), ("secret", &[]), ("tagged", &[])]
+    {
+        s3.send(&format!("PUT /shop/{name}"), headers, "good").await.ok();
+    }
+    let undo = format!("undo shop/ --to {} --yes", finished_second());
+    let client = shop.node.client();
+    let calls = VersionCalls::new(&client);
+    let original = calls.list(BrowseVersions::key("shop/forged")).try_next().await.unwrap().unwrap();
+    client
+        .commit(Batch::new().put("shop/forged", "evil").described(original.stored.attributes))
+        .await
+        .unwrap();
+    shop.json("delete shop/logo");
+    s3.send("PUT /shop/icon", &[], "good").await.ok();
+    let is_public =
+        async |name: &str| s3.ask(&format!("GET /shop/{name}?acl")).await.ok().text().contains("AllUsers");
+
+    shop.shows(&undo, &["revert   shop/forged\n", "restore  shop/logo (public)"]);
+    shop.shows("get shop/forged", &["good"]);
+    assert!(is_public("logo").await && is_public("icon").await);
+    assert_eq!(changes(&shop.json(&undo)), json!([0, 0, 0]));
+
+    let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
+    s3.send("PUT /shop/tagged?tagging", &[], tags).await.ok();
+    s3.send("PUT /shop/secret?acl", &public, "").await.ok();
+    shop.json("delete shop/secret");
+    let ended = shop.run(&format!("{undo} --json"));
+    for name in ["secret", "tagged"] {
+        assert!(ended.stderr.contains(&format!("shop/{name}: its tags or ACL")), "{}", ended.stderr);
+    }
+    assert_eq!(ended.json_with_code(1)["incomplete"], 2);
+    assert!(!is_public("secret").await);
+    shop.json(&format!("{undo} --accept-gaps"));
+
+    // The restore of one version publishes only what has no private value.
+    let restore = format!("PUT /shop/logo?restore&versionId={}", shop.id_of("shop/logo", 0));
+    for (line, is_published) in [("delete shop/logo", true), ("put shop/logo private", false)] {
+        shop.json(line);
+        HttpClient::new(&shop.node.listen).ask(&restore).await.ok();
+        assert_eq!(is_public("logo").await, is_published, "{line}");
     }
 }
 

@@ -1,8 +1,8 @@
 // The views of a folder or a file as it was at a past time, from which it can be downloaded and restored.
 
-import { getJson, pathOf } from "./api.js";
+import { getJson, hasStatus, pathOf } from "./api.js";
 import { pagesOf } from "./bulk.js";
-import { bar, button, dateToSecond, element, fill, headingIn, size } from "./dom.js";
+import { bar, button, dateToSecond, element, errorBox, fill, headingIn, size } from "./dom.js";
 import { mayWrite, showFolder } from "./folder.js";
 import { folderOf, keyLink, keyOf, listLink, parentOf, pastLink, shown } from "./keys.js";
 import { showPreview } from "./preview.js";
@@ -26,7 +26,7 @@ export function showPast(view, place) {
 }
 
 /** @param {import("./versions.js").Version} version @returns {Entry} */
-const entryOf = version => ({ key: keyOf(version), id: version.id, fingerprint: version.fingerprint, bytes: version.value_bytes, isCurrent: version.current });
+const entryOf = version => ({ key: keyOf(version), id: version.id, bytes: version.value_bytes, isCurrent: version.current });
 
 /** @param {number} time @param {string} key */
 const headingAt = (time, key) => headingIn(parentOf(key), `${shown(key.slice(parentOf(key).length))} at ${dateToSecond(time)}`, above => pastLink(time, above));
@@ -34,7 +34,7 @@ const headingAt = (time, key) => headingIn(parentOf(key), `${shown(key.slice(par
 /** @param {number} time @param {string} folder @param {Entry[]} entries */
 function askToGoBack(time, folder, entries) {
   const later = entries.some(entry => entry.isFolder) ? " Files that were added later stay." : "";
-  const outlook = `Each file gets the value that it had at ${dateToSecond(time)}. If it has this value again, it is not copied. A replaced value is kept as an old version.${later}`;
+  const outlook = `Each file gets the value that it had at ${dateToSecond(time)}. A replaced value is kept as an old version.${later}`;
   askToRestoreAll({ entries, outlook, folder, contentOf: (inner, closed) => changedSince(time, inner, closed) });
 }
 
@@ -77,11 +77,15 @@ async function showPastFolder(view, time, folder) {
     ...versions.filter(version => version.value_bytes > 0 || keyOf(version) !== folder).map(fileRow),
   ];
   const first = pathOf(folder, `versions&at=${time}&delimiter=/&limit=${FOLDER_PAGE_ENTRIES}`);
-  const table = await pagedTable([selection.head("Name"), "Size", "Written"], first, rowsOf, signal);
+  let empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
+  const table = await pagedTable([selection.head("Name"), "Size", "Written"], first, rowsOf, signal).catch(error => {
+    // The bucket does not know that time. The form for another one must stay.
+    if (!hasStatus(error, 400)) throw error;
+    empty = errorBox(error);
+  });
   const restoreAll = table && mayRestore && button("Restore this folder", () => restore([{ key: folder, isFolder: true }]));
   const tools = bar(timeForm(time, folder), restoreAll, button("Back to the present", () => (location.hash = listLink(folder))));
-  const empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
-  const caveat = element("p", { className: "soft" }, "If the bucket has not kept the version of that time, a file is missing here, or older.");
+  const caveat = element("p", { className: "soft" }, "If the version of that time was removed, a file is missing here, or older.");
   fill(area, ...headingAt(time, folder), selection.tools(tools), status, table ?? empty, caveat);
 }
 

@@ -11,13 +11,13 @@ import { listLink } from "./keys.js";
 const HISTORY_ENTRIES = 1000;
 
 /** An entry without an id is a deleted file, which gets its last value. @param {Entry} entry @param {AbortSignal} signal */
-async function restore({ key, id, fingerprint }, signal) {
+async function restore({ key, id }, signal) {
   /** @param {string} version @param {Record<string, string>} headers */
   const copy = (version, headers = {}) => request(pathOf(key, `restore&versionId=${version}`), { method: "PUT", headers, signal });
   /** @type {import("./versions.js").VersionsPage} */
   const { versions } = await getJson(pathOf(key, `history&limit=${id ? 1 : HISTORY_ENTRIES}`), signal);
-  // It may have changed since the page has listed it, or an earlier restore has made the copy.
-  if (id) return versions.some(it => it.current && (it.id === id || (fingerprint && it.fingerprint === fingerprint))) || copy(id);
+  // Only the id shows that nothing is to do: a writer can give other content the checksum of this version.
+  if (id) return versions.some(it => it.current && it.id === id) || copy(id);
   const last = versions.find(version => !version.delete_marker);
   if (!last) throw new ApiError(404, "no version of it is kept");
   return copy(last.id, { "If-None-Match": "*" });
@@ -52,7 +52,6 @@ export function askToRestoreAll({ entries, outlook, folder, contentOf = async fu
       keys += changed.length;
       bytes += changed.reduce((sum, entry) => sum + (entry.bytes ?? 0), 0);
     }
-    // The list does not tell whether an earlier restore has copied a version already.
     const copies = `This restores at most ${count(keys, "changed or deleted file")}${bytes > 0 ? `, with ${size(bytes)}` : ""}.`;
     fill(status, keys > 0 ? copies : "There is nothing to restore: none of these files has changed.");
   };

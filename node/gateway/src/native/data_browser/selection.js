@@ -5,7 +5,7 @@ import { shown } from "./keys.js";
 
 /**
  * A file or a folder. A file has the revision or the id that the person has seen, and `isCurrent` if this version was its value then.
- * @typedef {{ key: string, isFolder?: boolean, bytes?: number, revision?: string, id?: string, fingerprint?: string | null, isCurrent?: boolean }} Entry
+ * @typedef {{ key: string, isFolder?: boolean, bytes?: number, revision?: string, id?: string, isCurrent?: boolean }} Entry
  * @typedef {{ text: string, run: (entries: Entry[], trigger: HTMLButtonElement) => unknown, className?: string, needsFiles?: boolean }} Command
  */
 

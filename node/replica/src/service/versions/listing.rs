@@ -10,6 +10,7 @@ use kv_api::versions::{
 use kv_lsm::keeping::{ScannedVersion, VersionScan, VersionStep};
 use kv_lsm::{ScanItem, ScanRange, StoreError};
 
+use super::moments::check_moment;
 use super::stamps::facts_of;
 use crate::service::call::{ClientCall, Threads};
 use crate::service::listing::{PageSpace, admit, entry_of, own_start};
@@ -28,6 +29,10 @@ pub(in crate::service) async fn page(
     let Some(span) = admit(call, &request.list, request.to.clone()).await? else {
         return Ok(FilteredVersionsPage::default());
     };
+    if let Some(time) = request.at {
+        let keys = KeySpan::prefix(&request.list.prefix);
+        check_moment(call, &KeySpan { to: request.to.clone().or(keys.to), ..keys }, time).await?;
+    }
     call.read(Threads::Page, move |shared, _| fill(shared, &request, filter, &span)).await
 }
 
@@ -71,7 +76,10 @@ fn fill(
         let is_settled =
             matches!(filter, Some(VersionSubset::ChangedAfter(time)) if !is_written_after(&item, time));
         // A latest value with a hidden key is not the value of its key.
-        let is_unchanged = is_settled && is_latest && (stamp.is_marker || stamp.replaced_at.is_none());
+        let is_unchanged = is_settled
+            && is_latest
+            && (stamp.is_marker || stamp.replaced_at.is_none())
+            && !matches!(filter, Some(VersionSubset::ChangedAfter(time)) if ObjectLabels::is_relabeled_after(&item.attributes(), time));
         let is_absent = request.at.is_some() && stamp.is_marker;
         let mut done = (is_settled || request.at.is_some()).then(|| KeySpan::of_key(&key));
         if !is_unchanged && !is_absent {

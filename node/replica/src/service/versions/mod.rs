@@ -1,6 +1,7 @@
 //! Reads of the versions that buckets keep. Their changes are in `writing/versions.rs`.
 
 mod listing;
+mod moments;
 mod opening;
 mod stamps;
 mod usage;

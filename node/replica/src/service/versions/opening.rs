@@ -12,6 +12,7 @@ use kv_lsm::keeping::{VersionScan, VersionStamp, VersionStep, find_version};
 use kv_lsm::{ScanItem, ScanRange, Snapshot, StoreError};
 
 use super::listing::is_written_after;
+use super::moments::check_moment;
 use super::stamps::facts_of;
 use crate::service::call::{ClientCall, Threads};
 use crate::service::downloads;
@@ -34,6 +35,9 @@ pub(in crate::service) async fn open(
     call.admit(|| vec![KeySpan::of_key(&key)]).await?;
     if choice == VersionChoice::Versioning {
         return Box::pin(versioning_of(call, &key)).await;
+    }
+    if let VersionChoice::At(time) = choice {
+        Box::pin(check_moment(call, &KeySpan::of_key(&key), time)).await?;
     }
     let is_lost = is_among_lost(call, &key);
     // A scan may pass many versions, so only a look-up runs on this thread.

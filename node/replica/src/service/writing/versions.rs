@@ -165,8 +165,12 @@ async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, edit: &[u8]) -> R
     }
     *id = stamp.id;
     let before = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
-    let attributes =
-        acl_marks::edited(call, &key, ObjectLabels::of(&before), edit).await?.store_in(before).encode();
+    let former = ObjectLabels::of(&before);
+    let mut labels = acl_marks::edited(call, &key, former.clone(), edit).await?;
+    if labels != former {
+        labels.relabeled_at = u32::try_from(call.store.unix_ms() / 1000).ok();
+    }
+    let attributes = labels.store_in(before).encode();
     Attributes::decode(&attributes)
         .map_err(|why| KvError::Invalid(format!("with these tags and this ACL, {why}")))?;
     Ok(attributes)

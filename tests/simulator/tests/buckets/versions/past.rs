@@ -1,6 +1,6 @@
 //! A bucket at a past moment, and what strangers see of the past.
 
-use kv_client::Batch;
+use kv_client::{Batch, BucketCalls};
 use kv_simulator::simulate;
 
 use super::*;
@@ -44,6 +44,54 @@ fn past_moment_is_a_bucket_that_can_only_be_read() {
         client.put(format!("{past}/"), "").await.unwrap();
         client.put(format!("{past}/a"), "real").await.unwrap();
         assert_eq!(s3.ask(&format!("GET /{past}/a")).await.text(), "real");
+    });
+}
+
+/// Catches: an empty list or a 404 for a time whose versions the bucket has not kept, which a `sync --delete` would believe.
+#[test]
+fn moment_whose_versions_are_not_kept_is_refused() {
+    simulate(async |world| {
+        let (node, s3) = versioned_shop(world.nodes(1)).await;
+        let client = node.client();
+        let change = async |change: BucketChange| {
+            BucketCalls::new(&client).change("shop", &change.into()).await.unwrap()
+        };
+        let assert_refused = async |past: &str, path: &str, why: &str| {
+            let answer = s3.ask(&format!("GET /{past}{path}")).await;
+            assert!(answer.text().contains(why), "{}", answer.text());
+            answer.fails(409, "InvalidBucketState");
+        };
+        put(&s3, "tmp/a", "1").await;
+        let past = moment_of(&s3, "tmp/a").await;
+        for path in ["?list-type=2", "/tmp/a"] {
+            assert_refused("shop--at-2020-01-01T0000Z", path, "keeps versions only since").await;
+        }
+        assert_eq!(node.http(1).ask("GET /shop/?versions&at=1").await.status, 400);
+
+        let rule = "<Rule><Status>Enabled</Status><Filter><Prefix>tmp/</Prefix></Filter><NoncurrentVersionExpiration>\
+                    <NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule>";
+        s3.send(
+            "PUT /shop?lifecycle",
+            &[],
+            format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>"),
+        )
+        .await
+        .ok();
+        node.set_clock_ahead(1, 2);
+        s3.ask(&format!("GET /{past}/tmp/a")).await.ok();
+        change(BucketChange::Versioning(false)).await;
+        assert_refused(&past, "/tmp/a", "is suspended").await;
+        change(BucketChange::Versioning(true)).await;
+        assert_refused(&past, "/tmp/a", "only since").await;
+
+        let since =
+            BucketCalls::new(&client).list(Some("shop")).await.unwrap()[0].settings.versioning.unwrap().since;
+        node.set_clock_ahead(1, 2 * 86_400);
+        for (prefix, is_known) in [("shop/", false), ("shop/tmp/a", false), ("shop/img/", true)] {
+            let listed =
+                VersionCalls::new(&client).list(BrowseVersions::prefix(prefix).at(since)).try_next().await;
+            assert_eq!(listed.is_ok(), is_known, "{prefix}: {listed:?}");
+        }
     });
 }
 

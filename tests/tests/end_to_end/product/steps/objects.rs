@@ -108,7 +108,8 @@ pub fn copy_version(world: &mut World, step: &mut Step) -> Option<()> {
         step.pick_near(site.model.contents.versions(&bucket).filter(|(_, it)| is_suitable(it)))?;
     site.journal.note(format!("{key} {old}"));
     let id = old.shown_id();
-    let answer = if step.dice.once_in(2) {
+    // The model does not predict whether a restored version is public again.
+    let answer = if step.dice.once_in(2) && !old.has_acl {
         site.doors().http(&format!("PUT /{key}?restore&versionId={id}"), &[], "")
     } else {
         site.doors().s3(

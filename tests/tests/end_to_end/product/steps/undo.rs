@@ -7,7 +7,7 @@ use kv_tests::wait;
 use crate::product::rules::{KeyChange, Rule, ensure, ensure_success};
 use crate::product::script::Step;
 use crate::product::site::Site;
-use crate::product::state::{Model, Versioning};
+use crate::product::state::{Model, Version, Versioning};
 use crate::product::world::World;
 use crate::product::writer::meanwhile;
 
@@ -29,7 +29,7 @@ impl Moment {
     /// Returns the command that goes back to this moment.
     pub fn command(&self, prefix: &str) -> String {
         let date = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(self.second));
-        format!("undo {prefix} --to {date} --yes")
+        format!("undo {prefix} --to {date} --yes --accept-gaps")
     }
 
     fn check(&self, present: &Model, change: KeyChange<'_>) {
@@ -79,11 +79,9 @@ pub fn undo(world: &mut World, step: &mut Step) -> Option<()> {
         }
         change.ensure_kept(|_| false);
         let mut public = change.after.values().filter(|version| version.has_acl);
-        ensure!(
-            Rule::Public,
-            public.all(|it| change.before.find(it.id).is_some()),
-            "a public copy: {change}"
-        );
+        let was_public =
+            |it: &Version| change.before.values().any(|old| old.has_acl && old.content == it.content);
+        ensure!(Rule::Public, public.all(was_public), "a public copy of a private value: {change}");
         if busy_key.as_deref() != Some(change.key) && !present.doubted.contains(change.key) {
             moment.check(&present, change);
         }
