@@ -1,7 +1,6 @@
 //! Errors of tables and of the engine. There is one variant for each way in which a caller can react.
 //!
-//! The public types cannot get new variants or fields, so a few causes are only in texts. This file has these texts, and
-//! no other file searches a text for them.
+//! A few causes are only in texts. This file has these texts, and no other file searches a text for them.
 
 use std::fmt::Display;
 use std::io;
@@ -13,6 +12,7 @@ use kv_vlog::VlogError;
 
 /// An error of the engine.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StoreError {
     /// Settings or arguments are invalid.
     #[error("invalid: {0}")]
@@ -82,6 +82,13 @@ pub enum StoreError {
     /// The call would change a database that [`Db::open_read_only`](crate::Db::open_read_only) has opened.
     #[error("the database was opened read-only: to change it, open it with `Db::open`")]
     ReadOnly,
+    /// The disk has too little free space for a write that sets a key. Nothing was written. Reads and deletes continue,
+    /// and puts work again when there is space.
+    #[error("nothing was written, because the disk is full: {why}; delete keys, or free disk space")]
+    DiskFull {
+        /// Description of the shortage.
+        why: String,
+    },
 }
 
 /// Start of the error for a directory that is open already. It precedes the path, which may contain any text.
@@ -153,6 +160,7 @@ impl StoreError {
             | StoreError::Refused { .. }
             | StoreError::Closed
             | StoreError::ReadOnly
+            | StoreError::DiskFull { .. }
             | StoreError::Io(_) => false,
         }
     }

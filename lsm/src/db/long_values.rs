@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_vlog::{Expiry, Op, OpValue, PARTS_MAX, PartList, PartName, PartSource, StoredValue, UploadId};
+use kv_vlog::{
+    Expiry, Op, OpValue, PART_PREFIX, PARTS_MAX, PartList, PartName, PartSource, StoredValue, UploadId,
+};
 
 use super::Db;
 use super::batch::{Durability, Lifetime};
@@ -13,12 +15,15 @@ use super::target::key_to_write;
 use crate::error::StoreError;
 use crate::input::AsKey;
 use crate::parts::shared_key;
+use crate::read::values::ScanRange;
 use crate::store::WriteOutcome;
 
-/// Time after which the parts expire that a crash has left without their join.
+/// Time after which parts expire that were neither joined nor deleted.
 const UPLOAD_TTL: Duration = Duration::from_secs(7 * 86_400);
 /// Maximum number of keys of parts that one log entry deletes.
 const DELETES_MAX: usize = 4096;
+/// First number in the id of each upload of a `Db`. Those of a node begin with a hash.
+const OWN_UPLOADS: u64 = 0;
 
 impl Db {
     /// Sets a key to all that `content` returns, and returns its revision. The value has at most 131,072 parts of
@@ -38,7 +43,7 @@ impl Db {
     /// ```
     ///
     /// # Errors
-    /// That of `content`, or of a write; the key is then unchanged. Parts that a crash leaves expire after 7 days.
+    /// That of `content`, or of a write; the key is then unchanged. The next open deletes the parts that a crash leaves.
     pub fn put_from<K>(&self, key: impl AsKey<K>, content: impl Read) -> Result<u64, StoreError> {
         self.put_parts(key.as_key(), content, Lifetime::FOREVER)
     }
@@ -97,7 +102,8 @@ impl Db {
 
     /// Returns an id that no other upload has. An earlier process has written its parts at lower revisions.
     fn new_upload(&self) -> UploadId {
-        let numbers = [0, self.current_revision(), self.running.uploads.fetch_add(1, Ordering::Relaxed)];
+        let numbers =
+            [OWN_UPLOADS, self.current_revision(), self.running.uploads.fetch_add(1, Ordering::Relaxed)];
         let mut id = UploadId([0; _]);
         id.0.copy_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
         id
@@ -144,6 +150,19 @@ impl Db {
             {
                 return tracing::debug!(%error, "the parts of an unfinished value remain until they expire");
             }
+        }
+    }
+
+    /// Deletes the parts that an earlier process has not joined. Call it before the first upload of this process begins.
+    pub(super) fn delete_abandoned_parts(&self) -> Result<(), StoreError> {
+        let mut range = ScanRange::prefix([PART_PREFIX, &OWN_UPLOADS.to_be_bytes()].concat());
+        loop {
+            let found = self.store.scan(range.clone())?.take(DELETES_MAX).map(|item| Ok(item?.key));
+            let keys = found.collect::<Result<Vec<Bytes>, StoreError>>()?;
+            let Some(last) = keys.last() else { return Ok(()) };
+            range.from = [last, &b"\0"[..]].concat().into();
+            // After a crash, the next open repeats these deletes.
+            self.write_ops(keys.into_iter().map(|key| Op::Delete { key }).collect(), Durability::Batched)?;
         }
     }
 

@@ -9,6 +9,7 @@ mod changes;
 mod key_spaces;
 mod long_values;
 mod own_writes;
+mod put_space;
 mod reads;
 mod target;
 mod transaction;
@@ -19,7 +20,7 @@ mod write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use batch::{DbBatch, Durability, WriteBatch};
 pub use key_spaces::KeySpace;
@@ -38,9 +39,6 @@ use crate::key_space::KeyScope;
 use crate::options::Options;
 use crate::store::view::TreeView;
 use crate::store::{Environment, Store, StoreIdentity};
-
-/// Time after which a close that waits for a write checks again whether the disk is full.
-const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Handle of an open embedded database. Clones are cheap, and share the database. Dropping the last one stops
 /// the workers. The directory is unlocked when all snapshots and iterators are dropped, too.
@@ -85,7 +83,8 @@ struct Running {
 }
 
 impl Db {
-    /// Opens the database in `dir` on the real disk. Creates it if it does not exist.
+    /// Opens the database in `dir` on the real disk. Creates it if it does not exist. Deletes the parts of a
+    /// [`Db::put_from`] that a crash has interrupted.
     ///
     /// # Errors
     /// [`StoreError::Invalid`] if the directory is in use, or a setting is invalid. Damage; a failed read or write.
@@ -125,7 +124,7 @@ impl Db {
         // Without other nodes, all entries in the log are committed. This includes writes that were not
         // acknowledged before a crash: each takes effect as a whole, or not at all.
         for entry in store.take_uncommitted() {
-            if let Err(error) = store.apply(&entry) {
+            if let Err(error) = store.apply_embedded(&entry) {
                 store.stop(); // no worker may write after the lock is released
                 return Err(error);
             }
@@ -135,7 +134,12 @@ impl Db {
         }
         skip_revisions_of_copy(environment, &store).inspect_err(|_| store.stop())?;
         let is_read_only = false;
-        Self::start(environment, store, Some(lock), is_read_only)
+        let db = Self::start(environment, store, Some(lock), is_read_only)?;
+        // Damage in this range must not keep the other keys from being read.
+        if let Err(error) = db.delete_abandoned_parts() {
+            tracing::warn!(%error, "the parts of unfinished values remain until the next open, or until they expire");
+        }
+        Ok(db)
     }
 
     /// Opens the database in `dir` only for reads, and changes no file. It has the same contents as after
@@ -226,28 +230,14 @@ impl Db {
             return Ok(());
         }
         self.running.stop_reclaimer();
-        let waited = self.wait_for_stalled_write().inspect_err(|_| self.store.stop());
         // Waits for a change of key spaces: no change-set may follow that of the close.
         drop(self.running.key_spaces.read());
-        waited?;
         let recorded = self.writer.record_clock_offsets();
         // The flush would otherwise wait for `Options::batch_delay`. If the log has failed, `close` reports it.
         let _ = self.store.log().wait_durable();
         self.store.close()?;
         self.writer.is_closed.store(true, Ordering::Release);
         recorded
-    }
-
-    /// Waits until no write is being applied. Fails if the disk has no space for a table meanwhile. A stalled write
-    /// would then block the flush of the close, and changes of key spaces, until the disk has free space.
-    fn wait_for_stalled_write(&self) -> Result<(), StoreError> {
-        let shared = &self.store.shared;
-        let errors = [&shared.flushes_out_of_space, &shared.compactions_out_of_space];
-        let errors = errors.map(|errors| (errors, errors.count()));
-        while shared.applier.try_lock_for(CLOSE_CHECK_INTERVAL).is_none() {
-            errors.iter().try_for_each(|(errors, before)| errors.check_since(*before))?;
-        }
-        Ok(())
     }
 
     /// Returns the keys that this handle reads in `view`. Call it after the read point was chosen.

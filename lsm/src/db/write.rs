@@ -12,6 +12,7 @@ use kv_vlog::{Appended, Entry, LogTime, Op, Payload, Position};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::batch::Durability;
+use super::put_space::PutSpace;
 use crate::error::StoreError;
 use crate::key::Seq;
 use crate::log_clock::LogClock;
@@ -54,6 +55,7 @@ pub(super) struct DbWriter {
     store: Arc<Store>,
     clock: Arc<dyn Clock>,
     log_clock: Mutex<LogClock>,
+    put_space: PutSpace,
     /// Writes in log order, not yet applied.
     waiting: Mutex<VecDeque<Waiting>>,
     /// Held by the thread that applies entries. Lock order: `applying`, then `waiting`.
@@ -75,6 +77,7 @@ impl DbWriter {
             ),
             store,
             clock,
+            put_space: PutSpace::default(),
             waiting: Mutex::default(),
             applying: Mutex::new(()),
             dropped_keys: Mutex::default(),
@@ -99,6 +102,7 @@ impl DbWriter {
 
     /// Writes operations, and waits until they are as durable as requested.
     pub(super) fn write(&self, ops: Vec<Op>, durability: Durability) -> Result<WriteOutcome, StoreError> {
+        let _put = self.put_space.admit(&self.store, &ops)?;
         let time = self.log_time_now();
         if durability == Durability::Batched {
             return self.write_next(ops, time, &self.applying.lock());
@@ -117,6 +121,7 @@ impl DbWriter {
         ranges: &[ScanRange],
         seen: Seq,
     ) -> Result<Option<WriteOutcome>, StoreError> {
+        let _put = self.put_space.admit(&self.store, &ops)?;
         let time = self.log_time_now();
         // With both locks, each entry of the log is either applied or in the queue.
         let applying = self.applying.lock();
@@ -210,7 +215,7 @@ impl DbWriter {
         if has_earlier {
             self.apply_waiting(entry.at.index);
         }
-        let applied = self.store.apply(&entry);
+        let applied = self.store.apply_embedded(&entry);
         log.set_committed(entry.at.index + 1);
         applied
     }
@@ -224,7 +229,7 @@ impl DbWriter {
                 due.then(|| waiting.pop_front()).flatten()
             };
             let Some(next) = next else { break };
-            *next.result.lock() = Some(self.store.apply(&next.entry));
+            *next.result.lock() = Some(self.store.apply_embedded(&next.entry));
         }
     }
 
@@ -278,6 +283,7 @@ impl Worker for Reclaimer {
         if writer.stopping.load(Ordering::Acquire) {
             return Step::Done;
         }
+        writer.put_space.forget_measurement();
         // Does not wait for a write that is being applied: with a `SteppedExecutor`, this may be the thread that
         // applies it.
         if writer.store.next_expiry().is_some_and(|next| next <= writer.log_time_now())

@@ -9,7 +9,9 @@ use kv_vlog::{Entry, LogTime, Op, PART_PREFIX, PartList};
 
 use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
 use super::sessions::{EntryEffect, session_of};
-use super::stalls::{CompactionBacklog, StallStats, in_micros, pressure, write_delay, write_delay_for_gc};
+use super::stalls::{
+    CompactionBacklog, OutOfSpaceErrors, StallStats, in_micros, pressure, write_delay, write_delay_for_gc,
+};
 use super::tree::Applier;
 use super::view::TreeView;
 use super::{Ownership, Store, StoreInner};
@@ -21,11 +23,31 @@ use crate::key::{InternalValue, Seq};
 /// it for nothing.
 const UNCACHED_BYTES_MIN: u64 = 4 << 20;
 
+/// Treatment of an entry that needs a flush or a compaction for which the disk has no space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OnFullDisk {
+    Wait,
+    /// The entry exceeds the limit of the memtable, or of level 0. The space that the log has left bounds the excess.
+    Overfill,
+}
+
+impl OnFullDisk {
+    fn waits_despite(self, errors: &OutOfSpaceErrors) -> bool {
+        self == Self::Wait || !errors.is_pending()
+    }
+}
+
 impl Store {
     /// Applies the next committed entry, whose large values are pointers. May wait for a flush, and may read
     /// from the disk.
     pub fn apply(&self, entry: &Entry) -> Result<WriteOutcome, StoreError> {
         Ok(self.apply_as(entry, None)?.outcome())
+    }
+
+    /// [`Store::apply`] for an embedded database, which never waits for disk space. The entry is in the log already, so an
+    /// error would not undo it: the next open would apply it.
+    pub(crate) fn apply_embedded(&self, entry: &Entry) -> Result<WriteOutcome, StoreError> {
+        Ok(self.apply_with_room(entry, None, OnFullDisk::Overfill)?.outcome())
     }
 
     /// Applies the next entry to a read-only store. Its memtable is never flushed, so this does not wait.
@@ -48,10 +70,19 @@ impl Store {
         entry: &Entry,
         known: Option<KnownResult>,
     ) -> Result<EntryEffect, StoreError> {
+        self.apply_with_room(entry, known, OnFullDisk::Wait)
+    }
+
+    fn apply_with_room(
+        &self,
+        entry: &Entry,
+        known: Option<KnownResult>,
+        on_full_disk: OnFullDisk,
+    ) -> Result<EntryEffect, StoreError> {
         let mut applier = self.shared.applier.lock();
         self.shared.check()?;
         let bytes = log_bytes(entry);
-        self.make_room_for_write(&mut applier, bytes)?;
+        self.make_room_for_write(&mut applier, bytes, on_full_disk)?;
         let needs_checksum = self.shared.tree.needs_checksum(&applier, entry);
         let checksum = needs_checksum.then(|| self.shared.log.record_checksum(entry.at.index)).transpose();
         // Nothing has changed yet. So after damage, the caller may give the log a copy of the entry, and try again.
@@ -277,6 +308,12 @@ impl StoreInner {
         };
         let pressure = pressure(&backlog, &options.stall_limits());
         self.stalls.pressure.store(pressure.to_bits(), Ordering::Release);
+        if backlog.l0_tables < options.l0_tables_stop {
+            self.compactions_out_of_space.resolve();
+        }
+        if view.frozen.len() < options.memtables_waiting_max {
+            self.flushes_out_of_space.resolve();
+        }
     }
 
     /// Returns the write pressure from 0 to 1; `fullness` is the used part of the active memtable.
@@ -295,40 +332,48 @@ impl Store {
     fn has_room_for_write(&self) -> bool {
         let view = self.shared.tree.view();
         let fullness = self.shared.tree.memtable_fullness(&view);
-        !self.must_wait(&view, fullness)
+        !self.must_wait(&view, fullness, OnFullDisk::Wait)
             && self.shared.pressure(&view, fullness) <= 0.0
             && self.shared.space_pressure() <= 0.0
     }
 
-    /// Returns true if writes wait for a flush or a compaction, and not only for a short delay.
+    /// Returns true if [`Store::apply_embedded`] waits for a flush or a compaction, and not only for a short delay.
     pub(crate) fn is_stopped(&self) -> bool {
         let view = self.shared.tree.view();
-        self.must_wait(&view, self.shared.tree.memtable_fullness(&view))
+        self.must_wait(&view, self.shared.tree.memtable_fullness(&view), OnFullDisk::Overfill)
     }
 
     /// Returns true if the next write has to wait for a flush or a compaction. `fullness` is the used part of the active memtable.
-    fn must_wait(&self, view: &TreeView, fullness: f64) -> bool {
-        self.is_level0_full(view) || (fullness >= 1.0 && self.is_flush_queue_full(view))
+    fn must_wait(&self, view: &TreeView, fullness: f64, on_full_disk: OnFullDisk) -> bool {
+        self.waits_for_compaction(view, on_full_disk)
+            || (fullness >= 1.0 && self.waits_for_flush(view, on_full_disk))
     }
 
     /// Waits until the active memtable has room and level 0 has fewer tables than `l0_tables_stop`. Throttles
     /// the write if one of these limits is near, or if value GC must catch up.
-    fn make_room_for_write(&self, applier: &mut Applier, bytes: u64) -> Result<(), StoreError> {
+    fn make_room_for_write(
+        &self,
+        applier: &mut Applier,
+        bytes: u64,
+        on_full_disk: OnFullDisk,
+    ) -> Result<(), StoreError> {
         let view = self.shared.tree.view();
         let fullness = self.shared.tree.memtable_fullness(&view);
         let pressure = self.shared.pressure(&view, fullness);
-        let is_level0_full = self.is_level0_full(&view);
+        let waits_for_compaction = self.waits_for_compaction(&view, on_full_disk);
         // The view would keep each file that GC and compactions free while this write waits for them.
         drop(view);
-        if is_level0_full {
-            self.count_stop(|store| store.wait_while(|view| store.is_level0_full(view)))?;
+        if waits_for_compaction {
+            self.count_stop(|store| store.wait_while(|view| store.waits_for_compaction(view, on_full_disk)))?;
         }
         if fullness >= 1.0 {
             // No other thread can freeze a memtable meanwhile, because that needs the applier.
-            if self.is_flush_queue_full(&self.shared.tree.view()) {
-                self.count_stop(|store| store.wait_while(|view| store.is_flush_queue_full(view)))?;
+            if self.waits_for_flush(&self.shared.tree.view(), on_full_disk) {
+                self.count_stop(|store| store.wait_while(|view| store.waits_for_flush(view, on_full_disk)))?;
             }
-            self.freeze(applier);
+            if !self.is_flush_queue_full(&self.shared.tree.view()) {
+                self.freeze(applier);
+            }
         } else {
             let for_compaction = write_delay(pressure, bytes);
             let for_gc = write_delay_for_gc(self.shared.space_pressure(), bytes);
@@ -346,8 +391,40 @@ impl Store {
         view.frozen.len() >= self.options().memtables_waiting_max
     }
 
-    fn is_level0_full(&self, view: &TreeView) -> bool {
+    fn waits_for_flush(&self, view: &TreeView, on_full_disk: OnFullDisk) -> bool {
+        self.is_flush_queue_full(view) && on_full_disk.waits_despite(&self.shared.flushes_out_of_space)
+    }
+
+    fn waits_for_compaction(&self, view: &TreeView, on_full_disk: OnFullDisk) -> bool {
         view.tables.levels.first().map_or(0, Vec::len) >= self.options().l0_tables_stop
+            && on_full_disk.waits_despite(&self.shared.compactions_out_of_space)
+    }
+
+    /// Waits while writes are stopped after a table has found no disk space, but only for one more attempt. So an embedded
+    /// database can refuse a put before it is in the log.
+    ///
+    /// # Errors
+    /// [`StoreError::DiskFull`] if that attempt fails, too.
+    pub(crate) fn wait_for_table_space(&self) -> Result<(), StoreError> {
+        let errors = [&self.shared.flushes_out_of_space, &self.shared.compactions_out_of_space];
+        if !errors.iter().any(|errors| errors.is_pending()) {
+            return Ok(());
+        }
+        let attempts = || errors.map(OutOfSpaceErrors::count);
+        let is_stopped = |view: &TreeView| {
+            self.must_wait(view, self.shared.tree.memtable_fullness(view), OnFullDisk::Wait)
+        };
+        let before = attempts();
+        self.wait_while(|view| is_stopped(view) && attempts() == before)?;
+        if attempts() != before && is_stopped(&self.shared.tree.view()) {
+            return Err(StoreError::DiskFull { why: "it has no space for the next table".into() });
+        }
+        Ok(())
+    }
+
+    /// Delays a write while value GC frees space for it, by at most 100 ms.
+    pub(crate) fn pause_for_space(&self) {
+        self.slow_down(PAUSE_MAX, Cause::Space);
     }
 
     /// Runs `wait`, and counts it as the wait of a stopped write.

@@ -474,7 +474,11 @@ impl Replayer<'_> {
             && self.tree.is_memtable_full()
         {
             if self.tree.view().frozen.len() >= self.tree.options.memtables_waiting_max {
-                self.flush_oldest(manifest)?;
+                match self.flush_oldest(manifest) {
+                    // Deletes have overfilled the memtable on a full disk. The database must open, so that they can go on.
+                    Err(error) if self.is_embedded && error.is_out_of_space() => self.manifest = None,
+                    flushed => flushed?,
+                }
             }
             // `None`: the next memtable begins with entries that were written before this process.
             let begin_of_next = None;

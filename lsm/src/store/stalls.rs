@@ -133,7 +133,11 @@ pub(crate) fn in_micros(waited: Duration) -> u64 {
 
 /// Tables that could not be written for lack of disk space.
 #[derive(Debug, Default)]
-pub(crate) struct OutOfSpaceErrors(Mutex<Errors>);
+pub(crate) struct OutOfSpaceErrors {
+    errors: Mutex<Errors>,
+    /// True from an error until a change of the tables shows that no write waits for this kind of job.
+    is_pending: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 struct Errors {
@@ -144,18 +148,28 @@ struct Errors {
 
 impl OutOfSpaceErrors {
     pub(crate) fn count(&self) -> u64 {
-        self.0.lock().count
+        self.errors.lock().count
     }
 
     pub(crate) fn add(&self, error: &StoreError) {
-        let mut errors = self.0.lock();
+        let mut errors = self.errors.lock();
         errors.count += 1;
         errors.last = error.to_string();
+        self.is_pending.store(true, Ordering::Release);
+    }
+
+    /// Returns true if a write that waits for this kind of job would wait for disk space.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.is_pending.load(Ordering::Acquire)
+    }
+
+    pub(super) fn resolve(&self) {
+        self.is_pending.store(false, Ordering::Release);
     }
 
     /// Returns an error if a table could not be written since [`OutOfSpaceErrors::count`] returned `count`.
     pub(crate) fn check_since(&self, count: u64) -> Result<(), StoreError> {
-        let errors = self.0.lock();
+        let errors = self.errors.lock();
         if errors.count == count { Ok(()) } else { Err(StoreError::NoRoom { why: errors.last.clone() }) }
     }
 }

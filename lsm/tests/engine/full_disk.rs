@@ -1,15 +1,17 @@
-//! A store on a full disk. It has reserved some disk space before the disk was full.
+//! A store on a full disk.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kv_fixture::dice::noise;
+use kv_lsm::gc::GcOptions;
 use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError};
-use kv_vfs::{MemVfs, Reserve, ReserveVfs, Survival, SystemClock, ThreadExecutor, Vfs};
+use kv_vfs::fault::{Fault, Rule, Times};
+use kv_vfs::{FaultVfs, MemVfs, OpKind, Reserve, ReserveVfs, Survival, SystemClock, ThreadExecutor, Vfs};
+
+use super::world::World;
 
 const DIR: &str = "/data";
 const KEYS: u32 = 120;
@@ -24,6 +26,7 @@ fn value(number: u32) -> Vec<u8> {
     noise(u64::from(number) + 1, 40_000)
 }
 
+/// Opens a store that reserves some disk space in a file.
 fn open(disk: &MemVfs) -> (Db, Arc<Reserve>) {
     let reserve = Reserve::open(Arc::new(disk.clone()), PathBuf::from(DIR).join("RESERVE"), RESERVE_BYTES);
     // Tables can be written later, so they leave half of the reserve to other files.
@@ -136,42 +139,110 @@ fn starts_that_fail_leave_no_file() {
     assert!(failed >= 3, "only {failed} starts failed");
 }
 
-/// Catches: a close that waits for a stalled write, or for a drop behind it, until the disk has free space.
+#[track_caller]
+fn assert_disk_full<T: std::fmt::Debug>(result: Result<T, StoreError>) {
+    assert!(matches!(result, Err(StoreError::DiskFull { .. })), "{result:?}");
+}
+
+/// Puts this value under new keys until the disk is full. Returns the number of stored keys.
+fn fill(db: &Db, value: &[u8]) -> u32 {
+    let refused = |number| db.put(key(number), value).err().map(|error| (number, error));
+    let (stored, error) = (0..10_000).find_map(refused).unwrap();
+    assert_disk_full::<()>(Err(error));
+    stored
+}
+
+/// Catches: puts that take the space of the log, and so stop the database; a refused put that the next open applies;
+/// deletes that free nothing; a reserve that leaves a small disk no space for puts.
 #[test]
-fn close_ends_writes_that_wait_for_disk_space() {
-    let disk = MemVfs::new();
-    let (clock, executor) = (Arc::new(SystemClock::default()), Arc::new(ThreadExecutor));
-    let environment = Environment { vfs: Arc::new(disk.clone()), clock, executor };
-    let options = Options { memtable_bytes_max: 16 << 10, ..Options::default() };
-    let db = Db::open_in(&environment, DIR, options).unwrap();
-    let space = db.keyspace("space").unwrap().with_durability(Durability::Batched);
-    db.put("preallocates the log", "").unwrap();
-    disk.set_space(0);
-    let written = AtomicU32::new(0);
-    thread::scope(|scope| {
-        let put =
-            |number| space.put(key(number), vec![1; 200]).map(|_| written.fetch_add(1, Ordering::SeqCst));
-        let writer = scope.spawn(move || (0..).find_map(|number| put(number).err()));
-        kv_testkit::wait().block_until(|| written.load(Ordering::SeqCst), |written| *written > 0);
-        let further_writes = || {
-            let before = written.load(Ordering::SeqCst);
-            thread::sleep(Duration::from_millis(500));
-            written.load(Ordering::SeqCst) - before
-        };
-        kv_testkit::wait().block_until(further_writes, |writes| *writes == 0);
-        let dropper = scope.spawn(|| db.drop_keyspace("other"));
-        let (closer, began) = (scope.spawn(|| db.clone().close()), Instant::now());
-        while !closer.is_finished() && began.elapsed() < Duration::from_secs(20) {
-            thread::sleep(Duration::from_millis(10));
+fn full_disk_refuses_puts_until_deletes_have_freed_it() {
+    let gc = GcOptions { reserve_bytes: 256 << 10, ..GcOptions::default() };
+    let small =
+        Options { segment_bytes: 256 << 10..=256 << 10, part_bytes: 50_000, gc, ..Options::default() };
+    for (options, disk_bytes, value_bytes) in
+        [(small, 8 << 20, 40_000), (Options::default(), 64 << 20, 1 << 20)]
+    {
+        let (world, value) = (World::new(), noise(1, value_bytes));
+        world.disk.set_space(disk_bytes);
+        let db = world.open(options.clone());
+        let space = db.keyspace("space").unwrap();
+        let clears: [(&Db, &dyn Fn()); 2] =
+            [(&db, &|| assert!(db.clear().unwrap() > 0)), (&space, &|| space.clear().unwrap())];
+        for (keys, clear) in clears {
+            let stored = fill(keys, &value);
+            assert!(u64::from(stored) * value_bytes as u64 > disk_bytes / 2, "{stored} values");
+            assert_disk_full(keys.put_from(key(0), &value.repeat(2)[..]));
+            assert_disk_full(keys.transaction(|t| t.scan("a".."z", 1).map(|_| t.put(key(0), "new"))));
+            let reopened = world.crashed(&Survival::Everything).open(options.clone());
+            let count = reopened.range(..).count() + reopened.keyspace("space").unwrap().range(..).count();
+            assert_eq!(count, stored as usize);
+            assert!(keys.get(key(0)).unwrap().unwrap().value == value);
+            clear();
+            for _ in 0..30 {
+                world.executor.advance(Duration::from_secs(1));
+                // The simulated disk frees the space of removed files only when their directory is synced.
+                world.disk.sync_dir(Path::new(super::world::DIR)).unwrap();
+            }
         }
-        // Ends all threads, also if the test fails.
-        let has_closed = closer.is_finished();
-        disk.set_space(1 << 30);
-        assert!(has_closed && matches!(closer.join().unwrap(), Err(StoreError::NoRoom { .. })));
-        assert!(matches!(writer.join().unwrap(), Some(StoreError::Closed)));
-        assert!(matches!(dropper.join().unwrap(), Ok(false) | Err(StoreError::Closed)));
+        db.put("again", value).unwrap();
+        db.close().unwrap();
+    }
+}
+
+/// Catches: a put that trusts an old measurement after another program has used the space, or the inodes.
+#[test]
+fn disk_that_another_program_fills_refuses_only_puts() {
+    for fill_disk in [MemVfs::set_space, MemVfs::set_free_files] {
+        let world = World::new();
+        let db = world.open(Options::default());
+        db.put("old", "value").unwrap();
+        fill_disk(&world.disk, 0);
+        world.executor.advance(Duration::from_secs(11));
+        assert_disk_full(db.put("new", "value"));
+        assert_eq!(db.clear().unwrap(), 1);
+        fill_disk(&world.disk, 1 << 30);
+        db.put("new", "value").unwrap();
+    }
+}
+
+/// Catches: a put, a delete, a close or an open that waits for a flush without disk space, as under a quota; an expired key
+/// that stays visible meanwhile.
+#[test]
+fn nothing_waits_for_a_table_without_disk_space() {
+    let world = World::new();
+    let vfs = FaultVfs::new(Arc::new(world.disk.clone()));
+    let environment = Environment { vfs: Arc::new(vfs.clone()), ..world.environment() };
+    let options = Options { memtable_bytes_max: 16 << 10, ..Options::default() };
+    let open =
+        || Db::open_in(&environment, DIR, options.clone()).unwrap().with_durability(Durability::Batched);
+    let db = open();
+    let space = db.keyspace("space").unwrap();
+    space.put("key", "value").unwrap();
+    db.put_with_ttl("brief", "value", Duration::from_secs(600)).unwrap();
+    vfs.fail(Rule {
+        op: OpKind::Create,
+        path_contains: ".sst".into(),
+        nth: 1,
+        times: Times::Forever,
+        error: Fault::Enospc,
     });
-    drop((db, space));
-    let db = Db::open_in(&environment, DIR, Options::default()).unwrap();
-    assert!(db.keyspace("space").unwrap().range(..).count() >= written.into_inner() as usize);
+    let stored = fill(&db, &[1; 200]);
+    world.clock.advance(Duration::from_secs(601));
+    assert_eq!(db.get("brief").unwrap(), None);
+    space.clear().unwrap();
+    assert!(db.drop_keyspace("space").unwrap());
+    // The memtable grows far beyond its limit, which the next open must accept, too.
+    for number in std::iter::once(0).chain(stored..stored + 1_000) {
+        db.delete(key(number)).unwrap();
+    }
+    assert!(matches!(db.close(), Err(StoreError::NoRoom { .. })));
+    drop(space);
+
+    let db = open();
+    world.executor.run_until_idle();
+    assert_disk_full(db.put("new", "value"));
+    assert_eq!(db.clear().unwrap(), u64::from(stored) - 1);
+    vfs.clear();
+    db.put("new", "value").unwrap();
+    db.close().unwrap();
 }

@@ -116,7 +116,7 @@ fn parts_live_exactly_as_long_as_their_value() {
     assert_eq!(db.get("expired").unwrap(), None);
 }
 
-/// Catches: a value that changes, or parts that stay, after a failed read; parts that a crash leaves for ever.
+/// Catches: a value that changes, or parts that stay, after a failed read; parts that stay after a crash.
 #[test]
 fn unfinished_value_leaves_nothing() {
     let (world, value) = (World::new(), noise(1, 55_000));
@@ -134,11 +134,42 @@ fn unfinished_value_leaves_nothing() {
     assert_eq!((db.get("key").unwrap().unwrap().value, part_keys(db.store()).len()), ("old".into(), 0));
 
     let world = crashed.unwrap();
+    let reader = Db::open_read_only_in(&world.environment(), DIR, options()).unwrap();
+    assert_eq!(part_keys(reader.store()).len(), 5);
+    drop(reader);
+    // The second crash comes before the deletes are durable.
     let db = world.open(options());
-    assert_eq!(part_keys(db.store()).len(), 5);
-    world.clock.advance(Duration::from_secs(7 * 86_400 + 2));
+    let world = world.crashed(&Survival::Synced);
+    assert_eq!(part_keys(db.store()).len(), 0);
+    let db = world.open(options());
     collect_all(&db);
     assert_eq!((db.get("key").unwrap().unwrap().value, live_bytes(&db)), ("old".into(), 0));
+}
+
+/// Catches: an empty database that keeps the disk space of an interrupted value; an open that deletes only the first parts,
+/// or those of a whole value.
+#[test]
+fn disk_space_of_a_crashed_upload_comes_back() {
+    let gc = GcOptions { idle_bytes: 0, ..GcOptions::default() };
+    let options = Options { part_bytes: 1_500, gc, ..options() };
+    let (world, value, mut crashed) = (World::new(), noise(1, 5_000 * 1_500), None);
+    let db = world.open(options.clone());
+    db.put_from("whole", &value[..5_000]).unwrap();
+    let crashing = OnRead(|| {
+        db.sync().unwrap();
+        crashed = Some(world.crashed(&Survival::Synced));
+        Err(io::Error::other("cable pulled"))
+    });
+    db.put_from("key", value.chain(crashing)).unwrap_err();
+    let world = crashed.unwrap();
+    let db = world.open(options);
+    assert_eq!(part_keys(db.store()).len(), 0);
+    for _ in 0..30 {
+        world.executor.advance(Duration::from_secs(10));
+    }
+    let disk_bytes = db.stats().unwrap().disk_bytes;
+    assert!(disk_bytes < 1 << 20, "{disk_bytes}");
+    assert!(db.get("whole").unwrap().unwrap().value == value[..5_000]);
 }
 
 /// Catches: parts that keep their first segments in the manifest; a join that loses parts whose pointers have changed.
