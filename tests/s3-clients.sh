@@ -69,7 +69,7 @@ has_tree() {
     kvadmin export --prefix "$1" run/exported >/dev/null
     diff -r tree run/exported
 }
-count_keys() { kvadmin -o json ls "$1" | jq length; }
+count_keys() { kvadmin -o json ls "$1" --keys-only | jq length; }
 has_no() { [ "$(count_keys "$1")" = 0 ] || fail "keys with the prefix $1 remain"; }
 # is_copy PATH ORIGINAL: compares files or directories, and deletes the copy.
 is_copy() { diff -r "$1" "$2"; rm -rf "$1"; }

@@ -7,8 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_api::multipart::is_multipart;
-use kv_api::uploads::is_leased;
+use kv_api::uploads::is_resumable;
 use kv_api::versions::{VersionChoice, VersionEdit, VersionFacts};
 use kv_client::{Client, Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload, VersionCalls};
 use serde::Serialize;
@@ -107,9 +106,9 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
     }
 }
 
-/// Returns true if `put` takes an upload over. It leaves those over HTTP and S3 alone.
+/// Returns true if `put` takes an upload over. It leaves those over HTTP and S3 alone, and exclusive ones.
 fn can_continue(UnfinishedUpload { name, parts, .. }: &UnfinishedUpload) -> bool {
-    *parts > 0 && !is_leased(name.number) && !is_multipart(name.number)
+    *parts > 0 && is_resumable(name.number)
 }
 
 /// The pieces of a value, and its length if that is known.

@@ -38,10 +38,20 @@ pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Fa
     let scan = range(&args).scan().map(|scan| with_options(scan, &args, value_bytes_max));
     let mut items = pin!(stream::iter(scan).flat_map(|scan| items(&client, scan, &args)));
     let mut is_empty = true;
+    let mut exit = Exit::Ok;
     while !context.out.is_closed()
         && let Some(item) = items.try_next().await?
     {
         listing.item(&mut context.out, &item)?;
+        // A table shows only the start of a value, but JSON promises all of it.
+        if context.out.is_json() && !args.keys_only && item.value.is_none() {
+            message(&format!(
+                "{}: the output lacks this value of {} bytes; read it with `kvadmin get`, or list with --keys-only",
+                keys::format(&item.key),
+                item.value_bytes
+            ));
+            exit = Exit::Error;
+        }
         is_empty = false;
     }
     listing.end(&mut context.out)?;
@@ -51,7 +61,7 @@ pub async fn run(mut args: args::Scan, context: &mut Context) -> Result<Exit, Fa
     if is_empty && !context.out.is_json() {
         message("no keys found");
     }
-    Ok(Exit::Ok)
+    Ok(exit)
 }
 
 #[derive(Serialize)]
@@ -77,6 +87,8 @@ async fn count(client: &Client, args: &args::Scan, context: &mut Context) -> Res
 
 /// Reads keys. Lists the parts of long values only if the user asks for them.
 fn items(client: &Client, scan: Scan, args: &args::Scan) -> BoxStream<'static, Result<Item, Error>> {
+    // One key must not end the list. A stopped store also omits the values that it cannot read.
+    let scan = scan.omit_long_values();
     if args.parts { client.walk(scan).boxed() } else { client.list(scan).boxed() }
 }
 
@@ -108,7 +120,7 @@ struct JsonItem<'a> {
     key: Base64<'a>,
     revision: u64,
     value_bytes: u64,
-    /// Omitted with `--keys-only`.
+    /// Omitted with `--keys-only`, and if a scan cannot return it.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Base64<'a>>,
     /// Expiry in seconds since 1970; omitted if the key does not expire.

@@ -135,7 +135,7 @@ fn files_are_values_too() {
 }
 
 /// Catches: a `get` that returns the header of a file in parts; parts that remain after their key is
-/// deleted.
+/// deleted; JSON that lacks a value, with exit code 0.
 #[test]
 fn a_file_that_is_stored_as_an_object_is_one_value() {
     let node = Node::with_objects();
@@ -146,6 +146,9 @@ fn a_file_that_is_stored_as_an_object_is_one_value() {
     let put = || kvadmin(&node, ["put", "k", "--file", from.to_str().unwrap()]);
     let revision = put().stdout(0);
     assert_eq!(node.keys().len(), 4, "a header and three parts");
+    let listed = kvadmin(&node, ["scan", "-o", "json"]);
+    assert!(listed.stderr.contains("k: the output lacks this value"), "{}", listed.stderr);
+    assert_eq!(listed.json(1), kvadmin(&node, ["scan", "-o", "json", "--keys-only"]).json(0));
     assert_eq!(kvadmin(&node, ["get", "k"]).bytes(0), content);
     assert_eq!(
         kvadmin(&node, ["get", "k", "--offset", "990", "--length", "1020"]).bytes(0),

@@ -9,6 +9,8 @@
 //!
 //! A *leased* upload is one that no other writer would continue. Its number says so. The leader ends it after 15 s without
 //! a new part. A writer that has none to send renews the lease with an empty part of the last number.
+//!
+//! No other writer continues an *exclusive* upload either, but it needs no lease. So its join may come much later.
 
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::kv::Revision;
+use crate::multipart::is_multipart;
 
 /// Maximum number of parts of a value.
 pub const PARTS_MAX: u32 = 1 << 17;
@@ -33,6 +36,8 @@ pub const LEASE_PART: u32 = PARTS_MAX - 1;
 pub const LEASE_TIME: Duration = Duration::from_secs(15);
 /// Upper half of the number of a leased upload.
 const LEASE_MARK: u64 = 0x4c45_4153;
+/// Upper half of the number of an exclusive upload.
+const EXCLUSIVE_MARK: u64 = 0x4558_434c;
 
 /// Returns the number of a leased upload, with the lower half of `random`.
 #[doc(hidden)]
@@ -46,6 +51,20 @@ pub fn leased_number(random: u64) -> u64 {
 #[must_use]
 pub fn is_leased(number: u64) -> bool {
     number >> 32 == LEASE_MARK
+}
+
+/// Returns the number of an exclusive upload, with the lower half of `random`.
+#[doc(hidden)]
+#[must_use]
+pub fn exclusive_number(random: u64) -> u64 {
+    (EXCLUSIVE_MARK << 32) | (random & u64::from(u32::MAX))
+}
+
+/// Returns true if another writer may continue the upload with this number.
+#[doc(hidden)]
+#[must_use]
+pub fn is_resumable(number: u64) -> bool {
+    number >> 32 != EXCLUSIVE_MARK && !is_leased(number) && !is_multipart(number)
 }
 
 /// Name of an upload.

@@ -16,17 +16,18 @@ use std::{
     future::Future,
     io::{self, Read},
     ops::{Deref, RangeBounds},
+    pin::Pin,
     sync::Arc,
     time::Duration,
 };
 
 use bytes::{Buf as _, Bytes};
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use kv_api::kv::{Expect, Item, Revision, WriteReply};
 use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
 use crate::{
-    Batch, Builder, CasOutcome, Error, Feed, FeedChange, IntoBytes, IntoEndpoints, PutOptions, Scan,
+    Batch, Builder, CasOutcome, Change, Error, Feed, FeedChange, IntoBytes, IntoEndpoints, PutOptions, Scan,
     Transaction, Ttl, Value, ValueStream, upload::READ_BYTES, write::transaction::Conflicts,
 };
 
@@ -243,10 +244,24 @@ impl Client {
         BlockingFeed { feed: self.client.feed(name), runtime: Arc::clone(&self.runtime) }
     }
 
-    /// Returns an iterator over a stream of the async client, such as a [`watch`](crate::Client::watch) or a
-    /// [`mirror`](crate::Client::mirror).
-    pub fn iter<S: futures::Stream + Unpin>(&self, mut stream: S) -> impl Iterator<Item = S::Item> + use<S> {
-        let runtime = Arc::clone(&self.runtime);
+    /// See [`Client::watch`](crate::Client::watch). Returns once the watch has begun. The first error ends the iterator.
+    ///
+    /// # Errors
+    /// Those of the stream, if the watch cannot begin.
+    pub fn watch(
+        &self,
+        range: Scan,
+        after: Option<Revision>,
+    ) -> Result<impl Iterator<Item = Result<Change, Error>> + use<>, Error> {
+        Ok(self.iter(self.wait(async { self.client.watch(range, after).await })?))
+    }
+
+    /// Starts a stream of the async client, such as a [`mirror`](crate::Client::mirror), and returns an iterator over it.
+    pub fn iter<S: futures::Stream + Unpin>(&self, stream: S) -> impl Iterator<Item = S::Item> + use<S> {
+        let (runtime, mut stream) = (Arc::clone(&self.runtime), stream.peekable());
+        // A watch that was made outside of a runtime begins at its first poll.
+        let _entered = self.runtime.handle.enter();
+        Pin::new(&mut stream).peek().now_or_never();
         std::iter::from_fn(move || runtime.handle.block_on(stream.next()))
     }
 }

@@ -78,8 +78,8 @@ pub enum Error {
     /// The user of the client lacks a right, or the node requires a token. Nothing happened.
     #[error("access denied: {0}")]
     Denied(String),
-    /// The content of a [long value](crate::Client::put_stream) ended with this error. The old value is
-    /// unchanged.
+    /// The content of a [long value](crate::Client::put_stream) ended with this error, or does not have its
+    /// [declared length](crate::PutOptions::length). The old value is unchanged.
     #[error("cannot read the content to store: {0}")]
     Content(String),
     /// The node has tried, and failed. Another attempt would fail, too, until the cause is removed.

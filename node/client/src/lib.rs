@@ -24,7 +24,7 @@
 //!
 //!     let accounts: Vec<_> = client.scan(Scan::prefix("account/")).try_collect().await?;
 //!     for account in accounts {
-//!         println!("{:?} has {:?}", account.key, account.value.unwrap_or_default());
+//!         println!("{:?} has {:?}", account.key, account.value.expect("the scan has asked for values"));
 //!     }
 //!     Ok(())
 //! }

@@ -3,18 +3,54 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::kv::{KvRequest, KvResponse, ScanRequest};
 use kv_api::transport::Service;
-use kv_client::{Client, Scan};
+use kv_client::{Client, Error, Scan};
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::calls::{ask, open};
-use kv_tests::wait;
+use kv_tests::{LongValue, wait};
 use tarpc::client::Channel;
 
 async fn found(client: &Client, scan: Scan) -> Vec<(Bytes, Option<Bytes>)> {
     let items: Vec<_> = client.scan(scan).try_collect().await.unwrap();
     items.into_iter().map(|item| (item.key, item.value)).collect()
+}
+
+/// Catches: a long value that passes for an empty one; advice that does not help; a transaction that fails for a value which
+/// it has deleted.
+#[test]
+fn long_value_ends_a_scan_that_has_not_asked_to_omit_it() {
+    simulate(async |world| {
+        let node = world.nodes(1).setting("limits.value_bytes_max", "4KiB").start().await;
+        let (client, long) = (node.client(), LongValue { seed: 1, bytes: 4_097 });
+        client.put_stream("a", LongValue { bytes: 4_096, ..long }.stream()).await.unwrap();
+        client.put_stream("long", long.stream()).await.unwrap();
+        client.put("z", "").await.unwrap();
+        let names_key = |error: &Error| matches!(error, Error::Invalid(why) if why.contains("\"long\""));
+        for scan in [Scan::all(), Scan::all().reverse().page_items(1), Scan::all().value_bytes_max(5_000)] {
+            for items in [
+                client.scan(scan.clone()),
+                client.walk(scan.clone()).boxed(),
+                client.list(scan.clone()).boxed(),
+            ] {
+                let items: Vec<_> = items.collect().await;
+                assert!(matches!(&items[..], [Ok(_), Err(error)] if names_key(error)), "{items:?}");
+            }
+            assert!(names_key(&client.transaction(async |t| t.scan(scan.clone()).await).await.unwrap_err()));
+            let omitted = found(&client, scan.omit_long_values()).await;
+            assert_eq!(Vec::from_iter(omitted.iter().map(|(_, value)| value.is_some())), [true, false, true]);
+        }
+        long.assert_is(&client, "long").await;
+        for scan in [Scan::all().keys_only(), Scan::all().value_bytes_max(10)] {
+            assert_eq!(found(&client, scan).await.len(), 3);
+        }
+        let without_long = async |t: kv_client::Transaction| {
+            t.delete("long");
+            Ok(t.scan(Scan::all()).await?.len())
+        };
+        assert_eq!(client.transaction(without_long).await, Ok(2));
+    });
 }
 
 /// Catches: a page that ends or begins at the wrong key, or that shows an older version of a key.

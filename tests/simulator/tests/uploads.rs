@@ -42,6 +42,65 @@ async fn wait_for_uploads(client: &Client, holds: impl Fn(&[UnfinishedUpload]) -
     wait().until(async || client.uploads(Scan::all()).await.unwrap(), |uploads| holds(uploads)).await;
 }
 
+/// Leaves an upload of `key` that another call may continue, with all full parts of the content.
+async fn interrupt_after(client: &Client, content: impl Stream<Item = Result<Bytes, &'static str>> + Send) {
+    // In simulated time, the last parts are stored during this pause.
+    let end = stream::iter([Err("interrupted")]).then(|end| sleep(Duration::from_secs(1)).map(move |()| end));
+    assert_eq!(client.put_stream("key", content.chain(end)).await, Err(Error::Content("interrupted".into())));
+}
+
+/// Catches: content that ends early without an error, or goes on, and replaces a good value; an end that is not noticed
+/// after a full part.
+#[test]
+fn content_must_have_its_declared_length() {
+    simulate(async |world| {
+        let node = with_short_parts(world.nodes(1)).start().await;
+        let client = node.client();
+        for declared in [0, 100, 4_096, 8_192, 10_000] {
+            let (key, options) = (declared.to_string(), PutOptions::new().length(declared));
+            let good = noise(1, declared as usize);
+            client.put_reader(&key, &good[..], options).await.unwrap();
+            for bytes in [0, 99, 101, 4_096, 8_191, 8_192, 8_193, 20_000]
+                .into_iter()
+                .filter(|bytes| *bytes != declared)
+            {
+                let stored =
+                    client.put_stream_with(&key, LongValue { seed: 2, bytes }.stream(), options).await;
+                assert!(matches!(stored, Err(Error::Content(_))), "{bytes} for {declared}: {stored:?}");
+                assert!(value(&client, &key).await.as_ref() == Some(&good));
+            }
+        }
+    });
+}
+
+/// Catches: a writer that takes over the parts which another job is about to commit; parts that stay after an error, although
+/// no call can continue them.
+#[test]
+fn no_other_writer_takes_an_exclusive_upload_over() {
+    simulate(async |world| {
+        let node = with_short_parts(world.nodes(1)).start().await;
+        let client = node.client();
+        let [first, second, other] = [1, 2, 3].map(|seed| LongValue { seed, bytes: 20_000 });
+        // If the first job continued this upload, others could continue it, too.
+        interrupt_after(&client, other.stream()).await;
+        let staged = client.upload("key", first.stream()).await.unwrap();
+        sleep(Duration::from_secs(700)).await;
+        let also_staged = client.upload("key", second.stream()).await.unwrap();
+        client.upload("key", other.broken(10_000)).await.unwrap_err();
+        let meanwhile = stream::once(async {
+            sleep(Duration::from_secs(20)).await;
+            client.put_stream("key", other.stream()).await.map(|_| Bytes::new()).map_err(|_| "put")
+        });
+        let slow = other.stream().chain(meanwhile);
+        client.put_stream_with("key", slow, PutOptions::new().discard_on_error()).await.unwrap();
+        for (upload, content) in [(staged, first), (also_staged, second)] {
+            client.commit(Batch::new().put_upload(upload, Ttl::Never)).await.unwrap();
+            content.assert_is(&client, "key").await;
+        }
+        assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
+    });
+}
+
 /// Catches: slow uploads that keep the memory from others, or are cut for it; bytes that are lost where a part ends early.
 #[test]
 fn stalled_uploads_neither_hold_up_others_nor_are_cut() {
@@ -353,7 +412,7 @@ fn upload_is_continued_after_damage_and_a_change_of_settings() {
         let node = with_short_parts(world.nodes(1)).setting("engine.segment_bytes_max", "64KiB");
         let mut node = node.setting("engine.segment_bytes_min", "64KiB").start().await;
         let content = LongValue { seed: 1, bytes: 300_000 };
-        drop(node.client().upload("key", content.stream()).await.unwrap());
+        interrupt_after(&node.client(), content.stream()).await;
         node.terminate(1).await;
         node.disk(1).damage_value(&content.pieces(4_096..8_192).next().unwrap());
         node.set(&[1], "limits.upload_ttl_ms", "30d");
@@ -402,7 +461,7 @@ fn upload_is_continued_although_its_last_parts_arrive_late() {
         // In the second round, the late parts replace stored ones.
         for other_parts in [0, 3] {
             let stored = [vec![1; 10 * 4_096], vec![2; other_parts * 4_096]].concat();
-            drop(client.upload("key", stream::iter([Ok::<_, &str>(stored.into())])).await.unwrap());
+            interrupt_after(&client, stream::iter([Ok(stored.into())])).await;
             let revision = client.uploads(Scan::all()).await.unwrap()[0].revision;
             let content = content_with_late_parts(3, Duration::from_secs(1), Err("interrupted"));
             let repeating = async {

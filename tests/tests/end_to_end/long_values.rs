@@ -22,7 +22,12 @@ fn long(seed: u64) -> LongValue {
 }
 
 async fn listed(client: &Client) -> Vec<(Bytes, u64)> {
-    client.scan(Scan::all()).map_ok(|item| (item.key, item.value_bytes)).try_collect().await.unwrap()
+    client
+        .scan(Scan::all().omit_long_values())
+        .map_ok(|item| (item.key, item.value_bytes))
+        .try_collect()
+        .await
+        .unwrap()
 }
 
 /// Takes a long value through all that can happen to a key. `disturb` is called in the middle of two uploads.
@@ -212,10 +217,11 @@ async fn upload_has_one_writer_and_leaves_nothing() {
     node.kvadmin(["uploads", "--abort"]).expect_code(0);
     assert!(is_gone(join(aborted).await));
 
-    let former = client.upload("continued", content.stream()).await.unwrap();
     let shorter = LongValue { seed: 1, bytes: 10_000 };
-    client.put_stream("continued", shorter.stream()).await.unwrap();
-    assert!(is_gone(join(former).await));
+    let taking_over = stream::once(async {
+        client.put_stream("continued", shorter.stream()).await.map(|_| Bytes::new()).map_err(|_| "put")
+    });
+    assert!(is_gone(client.put_stream("continued", content.stream().chain(taking_over)).await));
     shorter.assert_is(&client, "continued").await;
 
     let changing =

@@ -242,7 +242,8 @@ pub struct Item {
     pub revision: Revision,
     /// Length of the value in bytes.
     pub value_bytes: u64,
-    /// The value; `None` with `keys_only`, and for a joined value that is longer than `value_bytes_max`.
+    /// The value; `None` with `keys_only`. A node also omits a joined value that is longer than `value_bytes_max`, which the
+    /// client accepts only with `Scan::omit_long_values`.
     #[serde(with = "crate::encoding::option")]
     pub value: Option<Bytes>,
     /// Time at which the key expires, by the clock of the node, in seconds since 1970; `None`: never.

@@ -72,6 +72,7 @@ impl Listing {
                 self.has_omitted = true;
                 continue;
             };
+            self.rest.check_value(&item)?;
             self.rest.limit = self.rest.limit.map(|left| left.saturating_sub(1));
             return Ok(Some(item));
         }

@@ -15,7 +15,7 @@ use futures::{
 use kv_api::kv::{Item, Revision};
 use kv_api::ranges::KeySpan;
 
-use crate::{Client, Error, IntoBytes, ListBudget, ScanBounds, object::Listing};
+use crate::{Client, Error, IntoBytes, ListBudget, ScanBounds, object::Listing, values::Shortened};
 
 /// Range and settings of a [`Client::scan`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,7 @@ pub struct Scan {
     pub(crate) limit: Option<u64>,
     page_items: u32,
     pub(crate) keys_only: bool,
+    omits_long_values: bool,
     pub(crate) at_revision: Option<Revision>,
     pub(crate) value_bytes_max: Option<u64>,
     pub(crate) is_reverse: bool,
@@ -120,6 +121,26 @@ impl Scan {
         Self { keys_only: true, ..self }
     }
 
+    /// Returns a value above [`value_bytes_max`](crate::Limits) with its length, but without its content. By default, such a
+    /// value ends the scan with [`Error::Invalid`]. Read it with [`Client::get_stream`].
+    #[must_use]
+    pub fn omit_long_values(self) -> Self {
+        Self { omits_long_values: true, ..self }
+    }
+
+    /// Returns an error if the item lacks a value that this scan asks for.
+    pub(crate) fn check_value(&self, item: &Item) -> Result<(), Error> {
+        if item.value.is_some() || self.keys_only || self.omits_long_values {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!(
+            "a scan cannot return the value of {:?}, which has {} bytes: scan with `Scan::omit_long_values`, and read \
+             such values with `get_stream`",
+            Shortened(&item.key),
+            item.value_bytes
+        )))
+    }
+
     /// Returns at most this many bytes from the start of each value. The node neither reads nor sends the
     /// rest. Nodes of the oldest supported version do not support this.
     #[must_use]
@@ -137,7 +158,7 @@ impl Scan {
 
 impl Client {
     /// Reads keys in order, all from one snapshot. The next page is fetched while the current one is used. A value above
-    /// [`value_bytes_max`](crate::Limits) comes with its length, but without its content.
+    /// [`value_bytes_max`](crate::Limits) ends the scan with [`Error::Invalid`]: see [`Scan::omit_long_values`].
     ///
     /// The stream ends after the first error. The deadline applies to each page. All pages come from the node
     /// that sent the first one. If that node fails, the scan ends with an error; [`walk`](Client::walk)
@@ -157,8 +178,8 @@ impl Client {
     }
 
     /// Reads keys in order, like [`walk`](Client::walk). An [object](crate::object) is one item, with
-    /// its whole length and without its content. The keys of its parts are omitted, and do not count towards
-    /// the limit.
+    /// its whole length. It needs [`Scan::keys_only`] or [`Scan::omit_long_values`]. The keys of its parts are omitted,
+    /// and do not count towards the limit.
     pub fn list(&self, scan: Scan) -> impl Stream<Item = Result<Item, Error>> + Send + use<> {
         Listing::stream(self, scan)
     }

@@ -107,7 +107,14 @@ pub(super) fn stream(client: Client, scan: Scan) -> BoxStream<'static, Result<It
             items: Vec::new().into_iter(),
         };
         pages.request_page(None);
-        stream::unfold(pages, |mut pages| async move { pages.next().await.map(|item| (item, pages)) })
+        stream::unfold(Some(pages), |pages| async move {
+            let mut pages = pages?;
+            let next = pages.next().await?;
+            Some(match next.as_ref().map(|item| pages.scan.check_value(item)) {
+                Ok(Err(too_long)) => (Err(too_long), None),
+                _ => (next, Some(pages)),
+            })
+        })
     })
     .flatten()
     .boxed()

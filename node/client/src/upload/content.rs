@@ -158,6 +158,20 @@ impl PartLengths {
         self.count += 1;
         self.bytes += part_bytes as u64;
     }
+
+    /// Returns an error if the parts so far contradict the declared length of the content.
+    fn check(&self, is_ended: bool) -> Result<(), Error> {
+        match self.content_bytes {
+            Some(declared) if self.bytes > declared => {
+                Err(Error::Content(format!("it has more than the {declared} bytes that were declared")))
+            }
+            Some(declared) if is_ended && self.bytes < declared => Err(Error::Content(format!(
+                "it ends after {} of the {declared} bytes that were declared",
+                self.bytes
+            ))),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The parts of a value, of which the first one was read.
@@ -187,6 +201,7 @@ impl<'a> ValueParts<'a> {
         let part = self.reader.read_part(bytes).await?;
         self.lengths.add(part.bytes.len());
         self.is_ended = part.is_last;
+        self.lengths.check(part.is_last || part.bytes.is_empty())?;
         Ok(part)
     }
 

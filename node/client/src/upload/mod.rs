@@ -38,7 +38,7 @@ pub struct PutOptions {
     ttl: Option<Ttl>,
     expect: Option<Expect>,
     length: Option<u64>,
-    /// True if each error ends the upload, because nobody would continue it.
+    /// True if the upload continues no other one, and no other call continues it. So each error ends it.
     pub(crate) is_last_try: bool,
 }
 
@@ -62,14 +62,16 @@ impl PutOptions {
     }
 
     /// Deletes the parts after any error. By default they stay after an error of the content or a missed deadline, so that
-    /// another call can continue.
-    /// With this setting, the call itself continues only an upload that has been idle for 10 minutes.
+    /// another call can continue. With this setting, the call continues no earlier upload, and no other call takes it over.
     pub fn discard_on_error(self) -> Self {
         Self { is_last_try: true, ..self }
     }
 
-    /// Tells the length of the content. A value of more than 512 GiB needs this, to get longer parts. From
-    /// 128 GiB on, parts grow with the length, and so does the memory: four parts of up to 64 MiB.
+    /// Declares the exact length of the content. Shorter or longer content fails with [`Error::Content`], and the key keeps
+    /// its value.
+    ///
+    /// A value of more than 512 GiB needs this, to get longer parts. From 128 GiB on, parts grow with the length, and so
+    /// does the memory: four parts of up to 64 MiB.
     pub fn length(self, bytes: u64) -> Self {
         Self { length: Some(bytes), ..self }
     }
@@ -249,6 +251,9 @@ impl Client {
     /// Stores content as [`put_stream`](Client::put_stream) does, but does not change the key yet. So a long value can
     /// be written together with other keys. It may have up to 512 GiB.
     ///
+    /// Each call has parts of its own, which no other writer of the key takes over. So an interrupted call cannot be
+    /// continued. Parts that no batch writes expire after 7 days by default, or end with [`end_upload`](Client::end_upload).
+    ///
     /// ```no_run
     /// # use kv_client::{Batch, Bytes, Ttl};
     /// # async fn example(client: kv_client::Client, frames: impl futures::Stream<Item = std::io::Result<Bytes>> + Send) -> Result<(), kv_client::Error> {
@@ -265,7 +270,7 @@ impl Client {
         key: impl IntoBytes<F>,
         content: impl Stream<Item = Result<Bytes, E>> + Send,
     ) -> Result<Upload, Error> {
-        ValueUpload::new(self, key.into_bytes(), PutOptions::new())
+        ValueUpload::new(self, key.into_bytes(), PutOptions::new().discard_on_error())
             .store(BoxedPartReader::of_stream(content))
             .await
     }

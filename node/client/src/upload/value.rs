@@ -15,8 +15,8 @@ use kv_api::{
     once::KeyChange,
     ranges::STILL_LOST,
     uploads::{
-        LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, is_leased,
-        leased_number,
+        LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, exclusive_number,
+        is_leased, is_resumable, leased_number,
     },
 };
 use std::{pin::pin, time::Duration};
@@ -26,8 +26,6 @@ use super::{Content, LeasedUpload, PutOptions, Upload, unfinished::uploads_of};
 
 /// Time without a new part after which another writer continues an upload.
 const IDLE_TIME: Duration = Duration::from_secs(10);
-/// The same for a writer that does not expect an earlier attempt. It does not wait, and leaves slow writers alone.
-const ABANDONED_TIME: Duration = Duration::from_secs(600);
 /// Time between two checks whether an upload is idle.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time to find the earlier uploads of a key. Their records may be in object storage that does not answer.
@@ -133,7 +131,7 @@ impl<'a> ValueUpload<'a> {
                 match &written {
                     Ok(_) if !has_surplus => {}
                     // Another writer may have continued the upload.
-                    Err(Error::Failed(_)) if self.window.is_none() => {}
+                    Err(Error::Failed(_)) if !self.options.is_last_try => {}
                     Ok(_) => self.client.unfinished_uploads().end_if_possible(ticket.name).await,
                     Err(error) => self.end_after(error, ticket.name).await,
                 }
@@ -215,10 +213,11 @@ impl<'a> ValueUpload<'a> {
                 _ => {}
             }
         }
-        let idle = if self.window.is_none() { self.idle_upload().await? } else { None };
+        let idle = if self.options.is_last_try { None } else { self.idle_upload().await? };
         let number = match (&idle, self.window) {
             (Some(idle), _) => idle.name.number,
             (None, Some(_)) => leased_number(self.client.inner.random()),
+            (None, None) if self.options.is_last_try => exclusive_number(self.client.inner.random()),
             (None, None) => self.client.inner.random(),
         };
         let name = UploadName { key: key.clone(), number };
@@ -275,9 +274,6 @@ impl<'a> ValueUpload<'a> {
     async fn idle_upload(&self) -> Result<Option<UnfinishedUpload>, Error> {
         let begun = Instant::now();
         let Some(mut seen) = self.newest_upload().await? else { return Ok(None) };
-        if self.options.is_last_try {
-            return Ok((Duration::from_secs(seen.idle_seconds) >= ABANDONED_TIME).then_some(seen));
-        }
         // Parts that an interrupted call had on their way may still arrive. Further ones show a running writer.
         let parts_max = seen.parts.saturating_add(IN_FLIGHT_MAX as u32);
         // A part that replaces another one changes only the revision.
@@ -300,7 +296,7 @@ impl<'a> ValueUpload<'a> {
         Ok(Some(seen))
     }
 
-    /// Returns the newest upload of the key that has parts, and no lease.
+    /// Returns the newest upload of the key that has parts, and that another writer may continue.
     async fn newest_upload(&self) -> Result<Option<UnfinishedUpload>, Error> {
         let client = self
             .client
@@ -308,7 +304,7 @@ impl<'a> ValueUpload<'a> {
         match client.unfinished_uploads().list_of_key(&uploads_of(&self.key)).await {
             Ok(UploadsReply::Listed(uploads)) => Ok(uploads
                 .into_iter()
-                .filter(|upload| upload.parts > 0 && !is_leased(upload.name.number))
+                .filter(|upload| upload.parts > 0 && is_resumable(upload.name.number))
                 .max_by_key(|upload| upload.revision)),
             // A new upload needs none of the earlier ones.
             Ok(UploadsReply::Off(_)) | Err(Error::Deadline { .. } | Error::Unreachable { .. }) => Ok(None),

@@ -7,27 +7,35 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, future::poll_fn};
+use futures::{
+    FutureExt as _, Stream,
+    future::{BoxFuture, poll_fn},
+};
 use kv_api::watch::FeedChange;
+use tokio::runtime::Handle;
 
 use crate::{
     Client, Error, Scan, StorePosition,
+    group::in_background,
     watch::feed_set::{FeedSet, UNKNOWN_AGE},
 };
 
 /// A [`Watch`](crate::Watch) with the kind, version and time of each change, and with the changes of old versions. The stream
 /// ends after the first error, which is [`Error::Protocol`] if a node is too old. A dropped `next()` loses nothing.
-#[must_use = "a watch begins when it is polled"]
+#[must_use = "a watch returns its changes only when it is polled"]
 pub struct DetailedWatch {
     pub(super) range: Scan,
-    /// An error if the position does not fit the range.
+    /// An error if the position does not fit the range, or if `beginning` has failed. That error stays, because a later
+    /// beginning would miss changes.
     feeds: Result<FeedSet, Error>,
+    /// Task that begins a watch without a position. Its result replaces `feeds`, which are not polled until then.
+    beginning: Option<BoxFuture<'static, Result<FeedSet, Error>>>,
     /// Number of changes until the end of the stream.
     left: u64,
 }
 
 impl DetailedWatch {
-    /// Returns the changes after a position; with `None`, from the first poll on.
+    /// Returns the changes after a position; with `None`, from now on, as [`Client::watch`] does.
     pub fn new(client: &Client, range: Scan, after: Option<&StorePosition>) -> Self {
         Self::with_details(client, range, after, true)
     }
@@ -39,8 +47,9 @@ impl DetailedWatch {
         after: Option<&StorePosition>,
         is_detailed: bool,
     ) -> Self {
-        let feeds = FeedSet::new(client, &range, after, is_detailed);
-        Self { left: range.limit.unwrap_or(u64::MAX), feeds, range }
+        let new_feeds = || FeedSet::new(client, &range, after, is_detailed);
+        let (feeds, beginning) = (new_feeds(), after.is_none().then(|| begin_in_background(new_feeds())));
+        Self { left: range.limit.unwrap_or(u64::MAX), feeds, beginning, range }
     }
 
     /// Returns the position up to which all changes were returned. Waits only if the watch has not begun.
@@ -48,10 +57,9 @@ impl DetailedWatch {
     /// # Errors
     /// Those of the stream, if the watch cannot begin.
     pub async fn store_position(&mut self) -> Result<StorePosition, Error> {
+        poll_fn(|context| self.poll_beginning(context)).await;
         let feeds = self.feeds.as_mut().map_err(|error| error.clone())?;
-        while !feeds.has_begun() {
-            poll_fn(|context| feeds.poll_step(context)).await?;
-        }
+        begin(feeds).await?;
         Ok(feeds.position())
     }
 
@@ -73,7 +81,16 @@ impl DetailedWatch {
         self.feeds.as_ref().map_or(UNKNOWN_AGE, FeedSet::age)
     }
 
+    fn poll_beginning(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Some(beginning) = &mut self.beginning {
+            self.feeds = ready!(beginning.poll_unpin(context));
+            self.beginning = None;
+        }
+        Poll::Ready(())
+    }
+
     fn poll_change(&mut self, context: &mut Context<'_>) -> Poll<Result<FeedChange, Error>> {
+        ready!(self.poll_beginning(context));
         let feeds = self.feeds.as_mut().map_err(|error| error.clone())?;
         loop {
             if let Some(change) = feeds.pop() {
@@ -81,6 +98,28 @@ impl DetailedWatch {
             }
             ready!(feeds.poll_step(context))?;
         }
+    }
+}
+
+/// Waits until each key has a position. With ranges, that takes several steps.
+async fn begin(feeds: &mut FeedSet) -> Result<(), Error> {
+    while !feeds.has_begun() {
+        poll_fn(|context| feeds.poll_step(context)).await?;
+    }
+    Ok(())
+}
+
+/// Begins the feeds in a task. Outside of a runtime, the first poll starts this task.
+fn begin_in_background(feeds: Result<FeedSet, Error>) -> BoxFuture<'static, Result<FeedSet, Error>> {
+    let beginning = Box::pin(async move {
+        let mut feeds = feeds?;
+        begin(&mut feeds).await?;
+        Ok(feeds)
+    });
+    if Handle::try_current().is_ok() {
+        in_background(beginning).boxed()
+    } else {
+        async move { in_background(beginning).await }.boxed()
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, future::BoxFuture};
 use kv_api::{
     cause::texts,
     kv::Revision,
@@ -22,19 +22,24 @@ use kv_api::{
 use crate::{Client, Error, Scan, StorePosition, watch::detailed::DetailedWatch, watch::feed::ChangeFeed};
 
 /// Changes of a range, in order of their revisions: see [`Client::watch`]. The stream ends after the first error.
-#[must_use = "a watch begins when it is polled"]
+///
+/// `.await` returns the watch once it has begun, or the error for which it cannot begin.
+#[must_use = "a watch returns its changes only when it is polled"]
 pub struct Watch(DetailedWatch);
 
 impl Client {
     /// Returns each put and delete in a range once, in order, also while nodes fail. They begin after the revision `after`;
-    /// with `None`, when the watch is first polled. To get the present keys, too, use [`mirror`](Client::mirror).
+    /// with `None`, now. To get the present keys, too, use [`mirror`](Client::mirror).
+    ///
+    /// A watch from now on needs one round trip to begin, and this call starts it. `.await` waits for it, so that the watch
+    /// returns each write that comes after that line.
     ///
     /// Puts have their values only with [`Scan::value_bytes_max`], which may be up to 1 MiB. [`Scan::limit`] ends the stream.
     ///
     /// ```no_run
     /// # use futures::TryStreamExt;
     /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
-    /// let mut changes = client.watch(kv_client::Scan::prefix("orders/"), None);
+    /// let mut changes = client.watch(kv_client::Scan::prefix("orders/"), None).await?;
     /// while let Some(change) = changes.try_next().await? {
     ///     println!("{:?} was {}", change.key, if change.put.is_some() { "written" } else { "deleted" });
     /// }
@@ -84,7 +89,7 @@ impl Watch {
         Self(DetailedWatch::with_details(client, range, after, false))
     }
 
-    /// Returns the position up to which all changes were returned. Begins the watch if it has not begun.
+    /// Returns the position up to which all changes were returned. Waits until the watch has begun.
     ///
     /// # Errors
     /// Those of the stream, if the watch cannot begin. [`Error::Invalid`] if its range has several [units](crate#ranges):
@@ -119,6 +124,18 @@ impl Stream for Watch {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.0.poll_next_unpin(context).map_ok(|detailed| detailed.change)
+    }
+}
+
+impl IntoFuture for Watch {
+    type Output = Result<Self, Error>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move {
+            self.store_position().await?;
+            Ok(self)
+        })
     }
 }
 

@@ -108,11 +108,13 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
-    /// let was_moved = client
+    /// let is_booked = client
     ///     .transaction(async |t| {
-    ///         let Some(draft) = t.get("drafts/7").await? else { return Ok(false) };
-    ///         t.put("articles/7", draft.bytes);
-    ///         t.delete("drafts/7");
+    ///         if t.get("seats/7").await?.is_some() {
+    ///             return Ok(false);
+    ///         }
+    ///         t.put("seats/7", "ann");
+    ///         t.add("seats-sold", 1).await?;
     ///         Ok(true)
     ///     })
     ///     .await?;
@@ -198,7 +200,9 @@ impl Transaction {
         }
         let deletes = self.log.lock().writes_in(&scan).filter(|(_, written)| written.is_none()).count();
         let wanted = limit.saturating_add(deletes as u64).min(u64::from(RANGE_KEYS_MAX) + 1);
-        let mut stored: Vec<Item> = self.client.scan(scan.clone().limit(wanted)).try_collect().await?;
+        // A long value is no error if the transaction has replaced it, or if it lies beyond the limit.
+        let mut stored: Vec<Item> =
+            self.client.scan(scan.clone().limit(wanted).omit_long_values()).try_collect().await?;
         // After the scan, which fetches the map if it touches a rule. No node verifies a transaction with one read.
         self.client.router.update_rules(&scan.from, self.client.until()).await?;
         self.client.router.check_one_unit(&scan.span())?;
@@ -238,6 +242,7 @@ impl Transaction {
             items.reverse();
         }
         items.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+        items.iter().try_for_each(|item| scan.check_value(item))?;
         Ok(items)
     }
 

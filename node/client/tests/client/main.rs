@@ -11,3 +11,4 @@ mod objects;
 mod once;
 mod scans;
 mod strangers;
+mod watches;

@@ -195,7 +195,7 @@ async fn an_object_is_listed_as_one_item() {
         client.put(&key, "x").await.unwrap();
     }
     let list = async |scan: Scan| {
-        let items: Vec<_> = client.list(scan).try_collect().await.unwrap();
+        let items: Vec<_> = client.list(scan.omit_long_values()).try_collect().await.unwrap();
         items.iter().map(|item| (item.key.to_vec(), item.value_bytes)).collect::<Vec<_>>()
     };
     let mut expected = [("a", 1), ("b", 3500), ("c", 1), ("d", 1)].map(|(key, bytes)| (key.into(), bytes));
@@ -215,7 +215,8 @@ async fn object_as_long_as_its_header_is_listed_without_it() {
     let plan = Plan { total_bytes: 40, part_bytes: 1000, parts: 1 };
     client.put(part_key(b"key", 7, 0), content(40)).await.unwrap();
     client.put("key", Header { upload: 7, plan, content_crc: 0 }.encode()).await.unwrap();
-    let items: Vec<_> = client.list(Scan::all()).try_collect().await.unwrap();
+    assert!(matches!(client.list(Scan::all()).try_collect::<Vec<_>>().await, Err(Error::Invalid(_))));
+    let items: Vec<_> = client.list(Scan::all().omit_long_values()).try_collect().await.unwrap();
     assert_eq!((items.len(), items[0].value_bytes, &items[0].value), (1, 40, &None));
 }
 

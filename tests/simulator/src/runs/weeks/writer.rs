@@ -116,7 +116,7 @@ impl SteadyWriter {
     /// Checks that the cluster has exactly the keys and values of the model.
     pub async fn assert_contents(&self) {
         let mut expected = self.model.lock().await.values.clone();
-        let mut items = self.client.scan(Scan::all());
+        let mut items = self.client.scan(Scan::all().omit_long_values());
         while let Some(item) = items.try_next().await.expect("a scan") {
             let value = match item.value {
                 Some(value) => value,
