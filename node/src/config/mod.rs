@@ -22,6 +22,8 @@ use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
+use kv_vfs::{RealVfs, Vfs as _};
+
 pub use address::{
     Address, AddressError, Addresses, Cluster, ClusterError, ConfiguredMember, WebHosts, WebOrigins,
 };
@@ -120,26 +122,38 @@ fn merge_layers(
     assignments.extend(args.assignments());
     let (mut settings, mut origins) = (Settings::default(), Origins::default());
     let mut missing_units = BTreeMap::new();
-    let mut overridden = None;
+    let mut former_dirs = Vec::new();
     for assignment in assignments {
         missing_units.insert(assignment.spec.key, assignment.missing_unit());
         let former_origin = origins.of("data_dir").clone();
         let former_dir = settings.data_dir.clone();
         assignment.apply(&mut settings, &mut origins)?;
         if former_dir != settings.data_dir {
-            overridden =
-                override_warning(&former_origin, &former_dir, origins.of("data_dir"), &settings.data_dir);
+            former_dirs.push((former_origin, former_dir));
         }
     }
     settings.apply_defaults_of_value_disks(&|key| *origins.of(key) == Origin::Default);
     // Remove quotes and blanks around the path, and replace `~`, unless the path as typed holds a store.
-    let resolved = user_text::directory(&settings.data_dir, home.as_deref(), user_text::holds_store);
-    let (data_dir, warning) = resolved.map_err(|why| ConfigError::Value {
-        key: "data_dir",
-        at: origins.of("data_dir").clone(),
-        why,
-    })?;
-    let warning = warning.or_else(|| user_text::several_disks(&data_dir));
+    let resolve = |typed: &Path| user_text::directory(typed, home.as_deref(), user_text::holds_store);
+    let origin = origins.of("data_dir");
+    let invalid = |why| ConfigError::Value { key: "data_dir", at: origin.clone(), why };
+    let (data_dir, warning) = resolve(&settings.data_dir).map_err(invalid)?;
+    let is_new = !user_text::holds_store(&data_dir);
+    let warning = match user_text::several_disks(&data_dir) {
+        Some(why) if is_new => return Err(invalid(why)),
+        several => warning.or(several),
+    };
+    let mut overridden = None;
+    for (former_origin, typed) in former_dirs {
+        let former = resolve(&typed).map_or(typed, |(former, _)| former);
+        if former == data_dir {
+            continue;
+        }
+        if is_new {
+            check_nothing_is_hidden(&former_origin, &former, origin, &data_dir).map_err(invalid)?;
+        }
+        overridden = override_warning(&former_origin, &former, origin, &data_dir).or(overridden);
+    }
     settings.data_dir = data_dir;
     let s3 = &mut settings.s3;
     let secrets: [(_, _, &mut dyn SettingValue); 3] = [
@@ -170,6 +184,28 @@ fn merge_layers(
         .flatten()
         .reduce(|first, second| format!("{first}. {second}"));
     Ok(Loaded { settings, origins, warning })
+}
+
+/// Fails if the variable for `data_dir` leads to a new store in `dir`, although the data is or belongs in `former`.
+fn check_nothing_is_hidden(
+    former_origin: &Origin,
+    former: &Path,
+    origin: &Origin,
+    dir: &Path,
+) -> Result<(), String> {
+    let (name, unwanted) = match (former_origin, origin) {
+        // An empty directory is probably the volume for the data, and `dir` is lost with the container.
+        (Origin::File { .. }, Origin::Environment(name)) if RealVfs.exists(former).unwrap_or(true) => {
+            (name, "data_dir from the file")
+        }
+        (Origin::Environment(name), Origin::Flag(_)) if user_text::holds_store(former) => (name, "the flag"),
+        _ => return Ok(()),
+    };
+    let (dir, former) = (dir.display(), former.display());
+    Err(format!(
+        "{dir} has no store, and would hide {former} from {former_origin}: remove {unwanted}, and set {name} to the \
+         directory that you mean. The container image sets this variable"
+    ))
 }
 
 /// Returns a warning if the variable for `data_dir` disagrees with a file or a flag. The container image sets it unseen.

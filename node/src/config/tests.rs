@@ -206,7 +206,7 @@ fn size_that_seems_to_lack_its_unit_gets_a_warning() {
 #[test]
 fn long_time_and_pattern_of_disks_are_explained() {
     assert!(file_error("engine.keep_age_ms = '30d'").ends_with("milliseconds, so at most 7days"));
-    assert!(loaded("data_dir = 'disk{1...2}'", &[], &[]).warning.unwrap().contains("is one folder"));
+    assert!(file_error("data_dir = 'disk{1...2}'").contains("is one folder"));
     assert_eq!(loaded("data_dir = '{data}'", &[], &[]).warning, None);
 }
 

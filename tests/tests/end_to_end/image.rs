@@ -74,6 +74,36 @@ fn another_data_directory_than_that_of_the_image_works_with_a_warning() {
     ProcessResult::from(check.output().unwrap()).expect_code(0);
 }
 
+/// Catches: a new, open store beside the real one, or beside the volume that was meant for it.
+#[test]
+fn variable_of_the_image_hides_no_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, empty, new] = ["data", "empty", "new"].map(|name| dir.path().join(name));
+    Node::start(&data).terminate().expect_code(0);
+    files::make_dir(&empty, 0o700);
+    let settings = dir.path().join("kvnode.toml");
+    let check = |of_file: Option<&Path>, of_variable: &Path, of_flag: Option<&Path>| {
+        files::write(
+            &settings,
+            of_file.map(|dir| format!("data_dir = {dir:?}")).unwrap_or_default().as_bytes(),
+        );
+        let mut check = Command::new(&programs().kvnode);
+        check.arg("--check-config").arg("--config").arg(&settings).env("KVNODE_DATA_DIR", of_variable);
+        check.args(of_flag.map(|dir| format!("--data-dir={}", dir.display())));
+        ProcessResult::from(check.output().unwrap())
+    };
+    for former in [&data, &empty] {
+        check(Some(former), &new, None)
+            .fails_with_code(2, &["remove data_dir from the file, and set KVNODE_DATA_DIR"]);
+    }
+    check(None, &data, Some(&new)).fails_with_code(2, &["remove the flag, and set KVNODE_DATA_DIR"]);
+    check(None, &dir.path().join("disk{1...4}"), None).fails_with_code(2, &["value_dirs"]);
+    for meant in [&data, &new] {
+        check(None, meant, None).expect_code(0);
+    }
+    check(Some(&empty), &data, None).expect_code(0);
+}
+
 /// Prepares a program for the user of the image, who may be unable to follow its whole path.
 fn command_as_user(program: &Path, line: &str) -> Command {
     let mut command = Command::new("setpriv");
