@@ -44,10 +44,11 @@ const UNMEASURED_MAX: u64 = 16 << 20;
 
 /// Maximum time for which a put waits for free space.
 const PUT_WAIT_MAX: Duration = Duration::from_secs(3);
-/// The same while files move to object storage. Most clients have a shorter deadline.
-const MOVES_WAIT_MAX: Duration = Duration::from_secs(60);
-/// The same for space on other nodes, which may be moving files. Shorter than the default deadline of a client.
-const OTHERS_WAIT_MAX: Duration = Duration::from_secs(8);
+/// The same while files move, here or on other nodes. With [`PACE_WAIT_MAX`], it is shorter than the default deadline of a
+/// client, which otherwise could not tell that the put has not happened.
+const MOVES_WAIT_MAX: Duration = Duration::from_secs(6);
+/// Time without an admitted put after which puts no longer wait for moves. An entry that cannot be purged may prevent them.
+const MOVES_PATIENCE: Duration = Duration::from_secs(60);
 /// While moves make space on a nearly full disk, puts may use the remaining space in this time. So their rate falls
 /// until it is that of the moves.
 const PACE_TIME: Duration = Duration::from_secs(4);
@@ -436,12 +437,13 @@ impl DiskGuard {
             let first_refused = self.record_refused_put();
             let may_become_free = store.frees_disk_space() || first_refused.elapsed() < PUT_WAIT_MAX;
             let moves_may_help = match self.check_put() {
-                Err(_) if store.cold_frees_disk_space() => begun.elapsed() < MOVES_WAIT_MAX,
+                Err(_) if store.cold_frees_disk_space() => first_refused.elapsed() < MOVES_PATIENCE,
                 // The value disks have space, and the next files may move after a flush and a purge.
-                Err(_) => self.margin() > Some(0) && first_refused.elapsed() < OTHERS_WAIT_MAX,
-                Ok(()) => self.0.can_move_files.load(Ordering::Relaxed) && begun.elapsed() < OTHERS_WAIT_MAX,
+                Err(_) => self.margin() > Some(0) && first_refused.elapsed() < MOVES_WAIT_MAX,
+                Ok(()) => self.0.can_move_files.load(Ordering::Relaxed),
             };
-            if !moves_may_help && (!may_become_free || begun.elapsed() >= PUT_WAIT_MAX) {
+            let waits_for_moves = moves_may_help && begun.elapsed() < MOVES_WAIT_MAX;
+            if !waits_for_moves && (!may_become_free || begun.elapsed() >= PUT_WAIT_MAX) {
                 return Err(refused);
             }
             sleep(PUT_WAIT_STEP).await;

@@ -2,7 +2,7 @@
 
 use kv_client::{Cause, Error};
 use kv_simulator::{SimulatedCluster, simulate};
-use kv_tests::{LongValue, noise, wait};
+use kv_tests::{IDS, LongValue, next_node, noise, wait};
 
 use crate::s3::node_with_bucket;
 
@@ -83,5 +83,47 @@ fn disk_with_space_stays_healthy_and_names_the_cause_of_a_refusal() {
         // Time for some measurements of the disk.
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         assert_eq!(node.client().admin().cluster_health().await.unwrap().problems, []);
+    });
+}
+
+/// Catches: a spare log whose files can never move; puts that wait for such moves until their outcome is unknown.
+#[test]
+fn cluster_with_value_disks_refuses_puts_in_time() {
+    simulate(async |world| {
+        let sizes = ["engine.segment_bytes_min", "engine.segment_bytes_max", "engine.log_flush_bytes"];
+        let nodes = sizes.into_iter().fold(world.nodes(3), |nodes, name| nodes.setting(name, "128KiB"));
+        let mut cluster = nodes.value_disks(1).start().await;
+        let client = cluster.client();
+        let away = next_node(cluster.leader().await);
+        for number in 0..60 {
+            // The log that the others keep for this node cannot move.
+            if number == 30 {
+                cluster.kill(away);
+            }
+            client.put(format!("key{number}"), noise(number, 20_000)).await.unwrap();
+        }
+        for id in IDS.filter(|id| *id != away) {
+            cluster.disk(id).fill(20 * MIB);
+        }
+        for id in IDS.filter(|id| *id != away) {
+            wait().until(async || cluster.store(id).cold_status().files, |files| *files > 0).await;
+        }
+        let refused = client.put("short", "1").await.unwrap_err();
+        assert_eq!(refused.cause(), Some(Cause::DiskFull), "{refused}");
+    });
+}
+
+/// Catches: a value disk without inodes whose free bytes count as space for puts.
+#[test]
+fn value_disk_without_inodes_is_full() {
+    simulate(async |world| {
+        let node = world.nodes(1).value_disks(1).start().await;
+        let listed = async || node.disks_of(1).list().await.disks.remove(0);
+        wait().until(listed, |disk| disk.free_bytes > Some(0)).await;
+        node.shelf(1).set_free_files(0, 0);
+        let full = wait().until(listed, |disk| disk.free_bytes == Some(0)).await;
+        assert!(full.note.unwrap().contains("inodes"));
+        node.shelf(1).set_free_files(0, 100);
+        wait().until(listed, |disk| disk.free_bytes > Some(0) && disk.note.is_none()).await;
     });
 }

@@ -228,7 +228,8 @@ impl AttachPlan {
         }
         access.read_device()?;
         attached.device = vfs.device(home_dir)?;
-        attached.space = Some(vfs.space(home_dir)?);
+        let (space, lacks_inodes) = access.measure()?;
+        (attached.space, attached.lacks_inodes) = (Some(space), lacks_inodes);
         attached.is_retiring = self.is_retiring;
         attached.is_listing_due = true;
         // If the disk is not attached, it is dropped outside the lock of the facts.

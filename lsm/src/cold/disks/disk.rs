@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_vfs::{AlignedBuf, BLOCK, Clock, Histogram, IoMode, Vfs, WorkerHandle, is_exhausted, is_full};
+use kv_vfs::{AlignedBuf, BLOCK, Clock, Histogram, IoMode, Space, Vfs, WorkerHandle, is_exhausted, is_full};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::facts::{AttachedDisk, DiskFacts};
@@ -18,6 +18,8 @@ use crate::Environment;
 pub(super) const LOCK: &str = kv_manifest::names::LOCK;
 /// Empty file in a home: the disk takes no objects.
 pub(super) const RETIRED: &str = "RETIRED";
+/// Free inodes below which a disk counts as full. Running uploads and holds need some.
+const FREE_FILES_MIN: u64 = 16;
 
 /// Counter of the changes of a set, and the workers that wait for them.
 #[derive(Default)]
@@ -273,9 +275,17 @@ impl DiskAccess {
 
     pub(super) fn refresh_space(&self) {
         // After an error, the last figures stay. The probe finds a disk that is gone.
-        if let Ok(space) = self.vfs().space(&self.disk.home_dir) {
-            self.with(|disk| disk.space = Some(space));
+        if let Ok((space, lacks_inodes)) = self.measure() {
+            self.with(|disk| (disk.space, disk.lacks_inodes) = (Some(space), lacks_inodes));
         }
+    }
+
+    /// Returns the space that objects can use, and true if there is none because inodes are lacking.
+    pub(super) fn measure(&self) -> io::Result<(Space, bool)> {
+        let space = self.vfs().space(&self.disk.home_dir)?;
+        let lacks_inodes =
+            self.vfs().free_files(&self.disk.home_dir)?.is_some_and(|free| free < FREE_FILES_MIN);
+        Ok((Space { available: if lacks_inodes { 0 } else { space.available }, ..space }, lacks_inodes))
     }
 
     /// Counts a failed read, and makes the keeper test the device. Returns false if the disk is gone.

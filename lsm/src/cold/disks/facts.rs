@@ -48,6 +48,8 @@ pub(super) struct AttachedDisk {
     pub lock: Option<(Box<dyn DirLock>, FileIdentity)>,
     pub device: Option<u64>,
     pub space: Option<Space>,
+    /// True if the file system can create no further objects. `space` then has no free bytes.
+    pub lacks_inodes: bool,
     pub is_retiring: bool,
     /// True if the disk was given up before it was added. It may have objects that the store has forgotten.
     pub is_reused: bool,
@@ -108,6 +110,9 @@ impl DiskFacts {
             format!("{} objects had unreadable sectors: see `kvadmin scrub status`", self.damaged_objects)
         });
         match self.state() {
+            DiskState::InUse if self.attached.as_ref().is_some_and(|disk| disk.lacks_inodes) => Some(
+                "it counts as full, because it has no free inodes (`df -i`): delete other files there".into(),
+            ),
             DiskState::InUse => self.obstacle.clone(),
             DiskState::Stalled => Some(format!("{NO_ANSWER}; see the log of the kernel")),
             DiskState::Absent => self.absence.clone(),

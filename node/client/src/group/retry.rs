@@ -94,6 +94,12 @@ pub(crate) async fn run<'a>(
     let mut silent = SilentAttempts::default();
     let mut is_preferred_next = true;
     loop {
+        // Only between two attempts: a running one could still take effect.
+        while let Some((endpoint, refusal)) = silent.refused.pop() {
+            if let Some(error) = history.on_late_refusal(&endpoint, refusal) {
+                return Err(error);
+            }
+        }
         let preferred = match route {
             Route::Preferring(address) if is_preferred_next => Some(endpoints.named(address)),
             _ => None,
@@ -131,7 +137,7 @@ pub(crate) async fn run<'a>(
             None => {
                 tracing::debug!(endpoint = endpoint.address, "silent node: another one is asked, too");
                 history.last = format!("{}: no answer", endpoint.address).into();
-                history.outcome_unknown |= repeat != Repeat::Read;
+                history.note_unknown();
                 // The silent attempt may still wait for a connection. So it does not prove that there is a
                 // node at this address: only an earlier answer does.
                 history.reached |= endpoint.is_kvnode.load(Ordering::Relaxed);
@@ -194,8 +200,8 @@ struct RetryState<'a> {
     unreachable_leaders: usize,
     /// True if any node was reached.
     reached: bool,
-    /// True if an attempt of a write was sent, and its outcome is unknown.
-    outcome_unknown: bool,
+    /// Number of attempts of a write that were sent, and whose outcome is unknown.
+    unknown_attempts: u32,
     /// Endpoints at which no further attempt can succeed, with the reason.
     hopeless: BTreeMap<String, Error>,
     /// Endpoints that could not be reached when they were last tried, with the reason. The final error names
@@ -218,7 +224,7 @@ impl<'a> RetryState<'a> {
             redirects: 0,
             unreachable_leaders: 0,
             reached: false,
-            outcome_unknown: false,
+            unknown_attempts: 0,
             hopeless: BTreeMap::new(),
             failures: BTreeMap::new(),
             last: "nothing was tried".into(),
@@ -242,12 +248,12 @@ impl<'a> RetryState<'a> {
             AttemptFailure::Answered(error) => self.on_error_answer(endpoint, error),
             AttemptFailure::Final(error) => self.end(error),
             AttemptFailure::Unreadable { endpoint, what } => {
-                self.outcome_unknown |= self.repeat != Repeat::Read;
+                self.note_unknown();
                 self.end(Error::Protocol { endpoint, what })
             }
             AttemptFailure::Late { sent } => {
-                self.outcome_unknown |= sent && self.repeat != Repeat::Read;
                 if sent {
+                    self.note_unknown();
                     // The next call must not wait for the same node. A leader that hangs, or is cut off from
                     // the other nodes, keeps its connections open.
                     self.endpoints.avoid(endpoint);
@@ -284,6 +290,19 @@ impl<'a> RetryState<'a> {
             KvError::Corrupt(what) => self.end(Error::Corrupt(what)),
             KvError::Compacted { oldest } => self.end(Error::Compacted { oldest }),
             KvError::SnapshotExpired => self.end(Error::SnapshotExpired),
+        }
+    }
+
+    fn note_unknown(&mut self) {
+        self.unknown_attempts += u32::from(self.repeat != Repeat::Read);
+    }
+
+    /// Records that a silent attempt was refused in the end. Returns the error of a write that no other attempt can have made.
+    fn on_late_refusal(&mut self, endpoint: &Arc<Endpoint>, refusal: AttemptFailure) -> Option<Error> {
+        self.unknown_attempts = self.unknown_attempts.checked_sub(1)?;
+        match self.on_failure(endpoint, refusal) {
+            RetryAction::End(error) if self.unknown_attempts == 0 => Some(error),
+            _ => None,
         }
     }
 
@@ -338,7 +357,7 @@ impl<'a> RetryState<'a> {
 
     fn lost(&mut self, endpoint: &Arc<Endpoint>, why: String) -> RetryAction {
         self.endpoints.avoid(endpoint);
-        self.outcome_unknown |= self.repeat != Repeat::Read;
+        self.note_unknown();
         if self.repeat == Repeat::WriteOnce {
             return RetryAction::End(Error::Unknown(why));
         }
@@ -391,7 +410,7 @@ impl<'a> RetryState<'a> {
 
     /// Ends the call with this error. If an earlier attempt may have taken effect, the error says so.
     fn end(&self, error: Error) -> RetryAction {
-        RetryAction::End(if self.outcome_unknown { error.after_unknown() } else { error })
+        RetryAction::End(if self.unknown_attempts > 0 { error.after_unknown() } else { error })
     }
 
     /// Returns the error of a call whose deadline has passed.
@@ -399,8 +418,8 @@ impl<'a> RetryState<'a> {
         let other_failures = self.failures.values().chain(&self.unavailable).filter(|why| **why != self.last);
         let last = other_failures.fold(self.last.to_string(), |last, why| format!("{last}; {why}"));
         // After an unknown outcome the error must say so, even if no node can be reached any more.
-        if self.reached || self.outcome_unknown {
-            return Error::Deadline { may_have_happened: self.outcome_unknown, last };
+        if self.reached || self.unknown_attempts > 0 {
+            return Error::Deadline { may_have_happened: self.unknown_attempts > 0, last };
         }
         let endpoints = match self.route {
             Route::Only(address) => vec![address.clone()],
@@ -412,19 +431,23 @@ impl<'a> RetryState<'a> {
 
 /// Attempts at nodes that do not answer.
 #[derive(Default)]
-struct SilentAttempts<'a>(Vec<(Arc<Endpoint>, RunningAttempt<'a>)>);
+struct SilentAttempts<'a> {
+    running: Vec<(Arc<Endpoint>, RunningAttempt<'a>)>,
+    /// Those that have ended with a final refusal, such as that of a leader which has waited for disk space.
+    refused: Vec<(Arc<Endpoint>, AttemptFailure)>,
+}
 
 impl<'a> SilentAttempts<'a> {
     fn push(&mut self, endpoint: Arc<Endpoint>, attempt: RunningAttempt<'a>) {
-        self.0.push((endpoint, attempt));
+        self.running.push((endpoint, attempt));
     }
 
     fn count(&self) -> usize {
-        self.0.len()
+        self.running.len()
     }
 
     fn has(&self, endpoint: &Arc<Endpoint>) -> bool {
-        self.0.iter().any(|(silent, _)| Arc::ptr_eq(silent, endpoint))
+        self.running.iter().any(|(silent, _)| Arc::ptr_eq(silent, endpoint))
     }
 
     /// Returns the endpoint for the next attempt: one without a silent attempt, if there is one. `endpoints`
@@ -441,13 +464,17 @@ impl<'a> SilentAttempts<'a> {
         picked
     }
 
-    /// Waits for the first success, forever if there is none. Failures are ignored: the attempts at other nodes
-    /// decide the result then.
+    /// Waits for the first success, forever if there is none. Keeps final refusals. After other failures, the attempts
+    /// at other nodes decide the result.
     async fn success(&mut self) {
         poll_fn(|context| {
             let mut has_succeeded = false;
-            self.0.retain_mut(|(_, attempt)| match attempt.as_mut().poll(context) {
+            self.running.retain_mut(|(endpoint, attempt)| match attempt.as_mut().poll(context) {
                 Poll::Pending => true,
+                Poll::Ready(Err(refusal @ AttemptFailure::Answered(KvError::Failed(_)))) => {
+                    self.refused.push((Arc::clone(endpoint), refusal));
+                    false
+                }
                 Poll::Ready(result) => {
                     has_succeeded |= result.is_ok();
                     false
@@ -474,7 +501,7 @@ mod tests {
         let (endpoints, route) = (Endpoints::new(vec!["a:1".into()], BULK_CONNECTIONS), Route::Leader);
         let mut history = RetryState::new(&endpoints, &route, Repeat::WriteAgain);
         assert!(!history.expired().may_have_happened());
-        history.outcome_unknown = true;
+        history.note_unknown();
         assert!(history.expired().may_have_happened());
     }
 

@@ -57,10 +57,12 @@ impl LogLimit {
     fn last_purgeable(&mut self, store: &Store, disk: &DiskGuard, first_needed: u64) -> Option<Position> {
         let is_disk_low = disk.gives_up(Keeps::LogForMembers);
         let bytes_max = self.retained_bytes.min(if is_disk_low { self.spare_bytes } else { u64::MAX });
-        // Followers have the entries before `first_needed`. Keep some of them nevertheless.
+        // Followers have the entries before `first_needed`. Keep some of them nevertheless, unless puts are about to be
+        // refused: their files can neither move nor be collected.
         let local_share = store.local_live_bytes() / SPARE_DIVISOR;
-        let not_needed =
-            store.purge_candidate_below(first_needed, self.spare_bytes.max(local_share).min(bytes_max));
+        let is_disk_full = disk.gives_up(Keeps::PastRevisions);
+        let spare_bytes = if is_disk_full { 0 } else { self.spare_bytes.max(local_share).min(bytes_max) };
+        let not_needed = store.purge_candidate_below(first_needed, spare_bytes);
         let too_long = store.purge_candidate(bytes_max);
         if too_long <= not_needed || is_disk_low || self.limits_length {
             return not_needed.max(too_long);

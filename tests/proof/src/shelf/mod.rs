@@ -199,6 +199,11 @@ impl DiskShelf {
         self.disk(bay).set_space(free_bytes);
     }
 
+    /// Leaves only so many inodes free on a disk.
+    pub fn set_free_files(&self, bay: usize, free_files: u64) {
+        self.disk(bay).set_free_files(free_files);
+    }
+
     /// Mounts and repairs all disks, and frees space on them.
     pub fn mend(&self) {
         for bay in self.bays() {
