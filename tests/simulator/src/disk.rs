@@ -138,11 +138,16 @@ impl Disk {
     }
 
     /// Flips a bit in the first block of the newest table.
-    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
     pub fn damage_newest_table(&self) {
+        self.damage_newest_table_at(20);
+    }
+
+    /// Flips a bit in this byte of the newest table.
+    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
+    pub fn damage_newest_table_at(&self, offset: u64) {
         let tables =
             self.disk.files().into_iter().filter(|path| path.extension().is_some_and(|kind| kind == "sst"));
-        self.disk.corrupt(&tables.max().expect("there is a table"), 20, 1).expect("it has a block");
+        self.disk.corrupt(&tables.max().expect("there is a table"), offset, 1).expect("it has a block");
     }
 
     /// Cancels faults that have not happened yet, and frees disk space.

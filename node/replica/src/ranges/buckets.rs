@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit, split_key};
+use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit, prefix_of, split_key};
 use kv_api::cause::texts;
 use kv_api::erased::join_all;
 use kv_api::kv::Revision;
@@ -208,7 +208,7 @@ pub(crate) struct BucketSharing {
     links: Arc<GroupLinks>,
     /// Bytes of this group in the buckets with a quota.
     own_bytes: Mutex<BucketBytes>,
-    /// The same for all other groups together.
+    /// The same for all other groups together, as last known. Only a leader keeps them.
     other_bytes: Mutex<BucketBytes>,
 }
 
@@ -511,18 +511,19 @@ impl BucketSharing {
 
     /// Publishes the bytes of this group in the buckets with a quota.
     pub(crate) fn publish_bytes(&self, own: BucketBytes) {
+        self.other_bytes.lock().retain(|name, _| own.contains_key(name));
         *self.own_bytes.lock() = own;
     }
 
-    /// Returns the bytes of all other groups in a bucket with a quota.
-    pub(crate) fn other_bytes(&self, bucket: &str) -> u64 {
-        self.other_bytes.lock().get(bucket).copied().unwrap_or(0)
+    /// Returns the bytes of all other groups in a bucket with a quota; `None` if they are not known yet.
+    pub(crate) fn other_bytes(&self, bucket: &str) -> Option<u64> {
+        self.other_bytes.lock().get(bucket).copied()
     }
 
     /// Answers the round of the first group.
     pub(super) async fn report(&self, others: BucketBytes) -> Result<BucketReport, KvError> {
         self.group.leading().await?;
-        *self.other_bytes.lock() = others;
+        self.other_bytes.lock().extend(others);
         let head = self.head_bytes().await?;
         Ok(BucketReport { head, bytes: self.own_bytes.lock().clone() })
     }
@@ -547,9 +548,15 @@ impl BucketSharing {
         let mut groups = self.other_groups();
         reported.retain(|id, _| groups.contains_key(id));
         reported.insert(FIRST_GROUP, self.own_bytes.lock().clone());
+        let mut owners = BTreeMap::<GroupId, Vec<KeySpan>>::new();
+        for (range, id) in self.group.state().map(|state| state.record().map.placement()).unwrap_or_default()
+        {
+            owners.entry(id).or_default().push(range);
+        }
+        owners.retain(|id, _| groups.contains_key(id));
         let asking =
             groups.iter().map(|(id, group)| {
-                let others = sum_without(reported, *id);
+                let others = sum_without(reported, &owners, *id);
                 async move {
                     (*id, self.links.call(group, REPORT_TIME, group_call!(report_buckets(others))).await)
                 }
@@ -563,7 +570,7 @@ impl BucketSharing {
         }
         let has_quota = self.own_bytes.lock().clone();
         reported.values_mut().for_each(|bytes| bytes.retain(|name, _| has_quota.contains_key(name)));
-        *self.other_bytes.lock() = sum_without(reported, FIRST_GROUP);
+        self.other_bytes.lock().extend(sum_without(reported, &owners, FIRST_GROUP));
         groups.retain(|id, _| behind.contains(id));
         self.share_with(groups).await
     }
@@ -606,11 +613,21 @@ fn has_versions(store: &Arc<Store>, ranges: &[ScanRange]) -> Result<bool, StoreE
     Ok(false)
 }
 
-fn sum_without(reported: &BTreeMap<GroupId, BucketBytes>, left_out: GroupId) -> BucketBytes {
-    let mut sums = BucketBytes::new();
-    for (name, bytes) in reported.iter().filter(|(id, _)| **id != left_out).flat_map(|(_, bytes)| bytes) {
-        let sum = sums.entry(name.clone()).or_default();
-        *sum = sum.saturating_add(*bytes);
-    }
-    sums
+/// Returns the sums of all groups but one, for the buckets that the first group has counted. Omits a bucket while one of the
+/// other `owners` has a share of it, and has not reported it.
+fn sum_without(
+    reported: &BTreeMap<GroupId, BucketBytes>,
+    owners: &BTreeMap<GroupId, Vec<KeySpan>>,
+    left_out: GroupId,
+) -> BucketBytes {
+    let sum_of = |name: &String| {
+        let figure = |id: &GroupId| reported.get(id)?.get(name).copied();
+        // The figure of a bucket's keys has the slash in its name.
+        let bucket = KeySpan::prefix(&prefix_of(name.trim_end_matches('/')));
+        let mut silent = owners.iter().filter(|(id, _)| **id != left_out && figure(id).is_none());
+        let is_known = silent.all(|(_, ranges)| ranges.iter().all(|range| range.overlap(&bucket).is_none()));
+        let figures = reported.keys().filter(|id| **id != left_out).filter_map(figure);
+        is_known.then(|| (name.clone(), figures.fold(0, u64::saturating_add)))
+    };
+    reported.get(&FIRST_GROUP).into_iter().flat_map(BucketBytes::keys).filter_map(sum_of).collect()
 }

@@ -111,11 +111,11 @@ fn move_does_not_change_the_use_of_a_quota() {
     });
 }
 
-/// Catches: a quota that holds for each group alone.
+/// Catches: a quota that holds for each group alone, also only after a start.
 #[test]
 fn quota_counts_the_bytes_of_all_groups() {
     simulate(async |world| {
-        let store = divided_shop(&world, 1, "86400000").await;
+        let mut store = divided_shop(&world, 1, "86400000").await;
         change(&store.client(), BucketChange::Quota(Some(10_000))).await;
         for key in ["shop/near", "shop/far/a"] {
             store.client().put(key, noise(1, 5_000)).await.unwrap();
@@ -124,6 +124,9 @@ fn quota_counts_the_bytes_of_all_groups() {
             let cluster = store.group(group);
             let used = async || cluster.metric(cluster.ids()[0], "kvnode_bucket_used_bytes{bucket=\"shop\"}");
             wait().until(used, |bytes| *bytes == 10_000.0).await;
+            store.s3(1).send(&format!("PUT /{key}"), &[], "1").await.fails(507, "InsufficientStorage");
+            store.cluster(group).kill_all();
+            store.cluster(group).launch_all().await;
             store.s3(1).send(&format!("PUT /{key}"), &[], "1").await.fails(507, "InsufficientStorage");
         }
     });

@@ -3,9 +3,10 @@
 use futures::future::join_all;
 use kv_api::buckets::BucketChange;
 use kv_client::{Batch, BucketCalls, Cause, UserRole};
-use kv_simulator::simulate;
+use kv_simulator::{SlowPool, simulate};
 use kv_tests::s3::begin;
-use kv_tests::{next_node, noise};
+use kv_tests::{next_node, noise, wait};
+use kvnode::WorkStage;
 
 use super::{change, read_policy};
 use crate::s3::node_with_bucket;
@@ -149,5 +150,49 @@ fn tenant_sees_only_the_figures_and_notices_of_its_own_buckets() {
             let notices = format!("{:?}", client.admin().notices().await.unwrap());
             assert_eq!(notices.contains("shop"), sees, "{notices}");
         }
+    });
+}
+
+/// Catches: a full bucket that takes puts after each start, until it is counted; a count that blocks what adds nothing.
+#[test]
+fn bucket_does_not_grow_while_it_is_counted() {
+    simulate(async |world| {
+        let (mut node, s3) = node_with_bucket(world.nodes(1)).await;
+        change(&node.client(), BucketChange::Quota(Some(100))).await;
+        node.client().put("shop/a", noise(1, 100)).await.unwrap();
+        node.terminate(1).await;
+        let held = SlowPool::hold("BucketUses::step", WorkStage::Queued);
+        node.launch(1).await;
+        held.reached().await;
+        node.client().put("shop/b", "1").await.unwrap_err();
+        node.client().put("shop/a", noise(2, 90)).await.unwrap();
+        drop(held);
+        s3.send("PUT /shop/c", &[], noise(3, 11)).await.fails(507, "InsufficientStorage");
+        s3.send("PUT /shop/c", &[], noise(3, 10)).await.ok();
+    });
+}
+
+/// Catches: a damaged table that opens a quota, or that no report connects with it.
+#[test]
+fn failed_count_is_reported_and_keeps_the_quota_closed() {
+    simulate(async |world| {
+        let (mut node, _) = node_with_bucket(world.nodes(1)).await;
+        change(&node.client(), BucketChange::Quota(Some(50_000))).await;
+        node.client().admin().flush().await.unwrap();
+        // So many that a block in the middle has only keys of the bucket.
+        let put = |batch: Batch, number| batch.put(format!("shop/a{number}"), noise(number, 100));
+        node.client().commit((0..500).fold(Batch::new(), put)).await.unwrap();
+        node.client().admin().flush().await.unwrap();
+        node.terminate(1).await;
+        node.disk(1).damage_newest_table_at(25_000);
+        node.launch(1).await;
+        let client = node.client();
+        let refused = client.put("shop/b", "1").await.unwrap_err();
+        assert!(refused.to_string().contains("cannot be counted"), "{refused}");
+        let notices = async || format!("{:?}", client.admin().notices().await.unwrap());
+        assert!(notices().await.contains("kvadmin bucket set shop --no-quota"));
+        change(&client, BucketChange::Quota(None)).await;
+        client.put("shop/b", "1").await.unwrap();
+        wait().until(notices, |notices| !notices.contains("quota")).await;
     });
 }

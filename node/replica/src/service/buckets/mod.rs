@@ -196,7 +196,7 @@ impl Buckets {
         futures::join!(refresh, Box::pin(mend), Box::pin(count), Box::pin(buckets.lifecycle.run(&call)));
     }
 
-    /// Returns what an operator should know: lost settings, public buckets, paused or idle rules, and quotas that are used up.
+    /// Returns what an operator should know: lost settings, public buckets, paused or idle rules, and quotas that are used up or uncounted.
     /// Names only the buckets whose settings the caller may read.
     pub(super) async fn notices(&self, call: &ClientCall) -> Vec<Problem> {
         let table = self.current(call).await.unwrap_or_else(|_| self.recent());
@@ -240,7 +240,15 @@ impl Buckets {
                     ),
                 );
             }
-            if let Some(what) = settings.quota_bytes.and_then(|quota| self.quotas.used_up(name, quota)) {
+            if settings.quota_bytes.is_some() && self.uses.has_failed(name) {
+                let message = format!(
+                    "node {} cannot count the bucket {name}, so deletes free none of its quota, and puts may fail: its log has \
+                     the cause. Mend that, or run `kvadmin bucket set {name} --no-quota`",
+                    call.raft.id()
+                );
+                add("quota-uncounted", message);
+            } else if let Some(what) = settings.quota_bytes.and_then(|quota| self.quotas.used_up(name, quota))
+            {
                 add("quota", format!("the bucket {name} has reached {what}, so puts are refused"));
             }
         }

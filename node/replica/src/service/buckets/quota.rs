@@ -3,6 +3,8 @@
 //! An admitted put counts in full until the sum shows its effect. So that use is too high after overwrites and deletes, and
 //! a put that does not fit first has the sum catch up. If it still does not fit, it counts only by what it adds.
 //!
+//! A leader admits no growth until it knows the use: it has had a whole sum in its term, and the figures of the other groups.
+//!
 //! Keys and attributes have an allowance of their own, so that the quota keeps meaning the length of the values.
 
 use std::collections::BTreeMap;
@@ -14,6 +16,7 @@ use kv_api::KvError;
 use kv_api::buckets::prefix_of;
 use kv_api::cause::texts;
 use kv_api::once::AtomicWrite;
+use kv_api::ranges::KeySpan;
 use tokio::time::timeout;
 
 use super::BucketTable;
@@ -42,10 +45,22 @@ fn name_of_keys(bucket: &str) -> String {
     format!("{bucket}/")
 }
 
-/// Returns the bytes that a bucket has in the other groups.
-fn other_bytes(shared: &Shared, name: &str) -> QuotaBytes {
+/// Returns the bytes that a bucket has in the other groups; `None` until those with a share of it have reported.
+fn other_bytes(shared: &Shared, name: &str) -> Option<QuotaBytes> {
     let sharing = shared.ranges.buckets();
-    QuotaBytes { values: sharing.other_bytes(name), keys: sharing.other_bytes(&name_of_keys(name)) }
+    let reported = sharing.other_bytes(name).zip(sharing.other_bytes(&name_of_keys(name)));
+    reported.map(|(values, keys)| QuotaBytes { values, keys }).or_else(|| {
+        let all = KeySpan::prefix(&prefix_of(name));
+        shared.ranges.gate().state().is_none_or(|state| state.owned().covers(&all)).then(QuotaBytes::default)
+    })
+}
+
+/// Returns the error for a write that a failed count keeps out.
+fn uncountable(name: &str) -> KvError {
+    KvError::Failed(format!(
+        "the bucket {name} has a quota, but its keys cannot be counted, so it takes no further bytes: see `kvadmin cluster \
+         health`"
+    ))
 }
 
 /// Returns the error for a write that does not fit. Its figures would tell a user of a part of the bucket what others store.
@@ -102,26 +117,42 @@ impl Quotas {
         let core = call.raft.core();
         let term = core.leading_term().ok_or_else(|| core.not_leading())?;
         let bucket = call.buckets.uses.of(call, name);
-        let other_bytes = other_bytes(call, name);
-        let admit = |bytes| bucket.admit(bytes, max - other_bytes);
-        if !bucket.has_caught_up_in(term) {
-            // Waits for the entries of earlier leaders, whose puts this node has not admitted.
-            call.raft.log_time().await?;
-        } else if let Ok(admitted) = admit(bytes) {
+        let known_other_bytes = || other_bytes(call, name).filter(|_| bucket.has_caught_up_in(term));
+        let admit_all = || bucket.admit(bytes, max - known_other_bytes()?).ok();
+        if let Some(admitted) = admit_all() {
             return Ok(admitted);
         }
-        _ = timeout(CATCH_UP_TIME_MAX, call.buckets.uses.catch_up(call, &bucket)).await;
-        if !bucket.has_caught_up_in(term) {
-            bucket.caught_up_in(term);
-            self.exchange(call);
+        if bucket.has_caught_up_in(term) {
+            _ = timeout(CATCH_UP_TIME_MAX, call.buckets.uses.catch_up(call, &bucket)).await;
+        } else {
+            // Waits for the entries of earlier leaders, whose puts this node has not admitted.
+            call.raft.log_time().await?;
+            if timeout(CATCH_UP_TIME_MAX, call.buckets.uses.count(call, &bucket)).await == Ok(true) {
+                bucket.caught_up_in(term);
+                self.exchange(call);
+            }
         }
-        if let Ok(admitted) = admit(bytes) {
+        if let Some(admitted) = admit_all() {
             return Ok(admitted);
         }
         let growth = bytes - part.replaced_bytes(call).await?;
-        admit(growth).map_err(|own_bytes| {
+        let other_bytes = match known_other_bytes() {
+            Some(other_bytes) => other_bytes,
+            None if growth == QuotaBytes::default() => QuotaBytes::default(),
+            None if bucket.has_failed() => return Err(uncountable(name)),
+            None => {
+                return Err(KvError::Unavailable(format!(
+                    "the bucket {name} has a quota, and is still being counted in one of its groups: try again"
+                )));
+            }
+        };
+        bucket.admit(growth, max - other_bytes).map_err(|own_bytes| {
             self.refused_writes.fetch_add(1, Relaxed);
-            refusal(call, name, own_bytes + other_bytes, growth, max)
+            if bucket.has_failed() {
+                uncountable(name)
+            } else {
+                refusal(call, name, own_bytes + other_bytes, growth, max)
+            }
         })
     }
 
@@ -167,7 +198,7 @@ impl Quotas {
             used.iter().flat_map(|(name, own)| [(name.clone(), own.values), (name_of_keys(name), own.keys)]);
         shared.ranges.buckets().publish_bytes(BucketBytes::from_iter(figures));
         for (name, bytes) in &mut used {
-            *bytes += other_bytes(shared, name);
+            *bytes += other_bytes(shared, name).unwrap_or_default();
         }
         *self.used.lock() = used;
     }

@@ -54,8 +54,9 @@ struct ShownUse {
     /// Number of times that changes were taken, and of those that are applied.
     takes: u64,
     applied_takes: u64,
+    /// End of the pause after a failed step. It stays until the sum is whole again.
     paused_until: Option<Instant>,
-    /// Last term in which this node, as the leader, has applied the changes of earlier leaders.
+    /// Last term in which this node, as the leader, has had a whole sum with the changes of earlier leaders.
     caught_up_term: Option<u64>,
 }
 
@@ -188,6 +189,11 @@ impl BucketUse {
         self.shown.lock().applied_takes > takes
     }
 
+    /// Returns true if a step has failed since the sum was last whole.
+    pub(in crate::service::buckets) fn has_failed(&self) -> bool {
+        self.shown.lock().paused_until.is_some()
+    }
+
     pub(super) fn pause_until(&self, until: Instant) {
         self.shown.lock().paused_until = Some(until);
     }
@@ -217,6 +223,7 @@ impl BucketUse {
             Ok(SumProgress::Whole) => {
                 (shown.is_whole, shown.whole_bytes) = (true, Some(bytes));
                 shown.partial_bytes = QuotaBytes::default();
+                shown.paused_until = None;
                 shown.included_bytes = stepping.ended_bytes;
                 shown.settled = Some(stepping.inputs.clone());
             }

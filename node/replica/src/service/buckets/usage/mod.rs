@@ -32,7 +32,7 @@ pub(super) use self::figures::QuotaBytes;
 use self::sum::SumProgress;
 use super::BucketTable;
 use crate::metrics::Metrics;
-use crate::service::call::ClientCall;
+use crate::service::call::{ClientCall, Threads};
 use crate::service::shared::Shared;
 
 const LOG: &str = "kvnode::service::buckets::usage";
@@ -125,6 +125,24 @@ impl BucketUses {
         }
     }
 
+    /// Applies the changes of one bucket up to now, and ends its count. Returns false if the bucket cannot be read.
+    pub(super) async fn count(&self, call: &ClientCall, bucket: &Arc<BucketUse>) -> bool {
+        loop {
+            self.catch_up(call, bucket).await;
+            if bucket.has_failed() {
+                return false;
+            }
+            if bucket.size().is_some() {
+                return true;
+            }
+        }
+    }
+
+    /// See [`BucketUse::has_failed`].
+    pub(super) fn has_failed(&self, name: &str) -> bool {
+        self.by_name.lock().get(name).is_some_and(|followed| followed.usage.has_failed())
+    }
+
     /// Returns `None` if there is nothing to do, or the bucket cannot be read. The caller has the turn of the bucket.
     async fn step(&self, call: &ClientCall, bucket: &Arc<BucketUse>) -> Option<SumProgress> {
         if !bucket.needs_step(call) {
@@ -132,11 +150,13 @@ impl BucketUses {
         }
         let slots_max = (EXPIRY_SLOTS_MAX / self.expiring_buckets.load(Relaxed).max(1)).min(BUCKET_SLOTS_MAX);
         let stepped = bucket.clone();
-        let progress = call.blocking(move |shared| stepped.step(shared, slots_max)).await;
+        let progress = call.read(Threads::Blocking, move |shared, _| stepped.step(shared, slots_max)).await;
         self.steps.fetch_add(1, Relaxed);
         self.count_pages.fetch_add(matches!(progress, Ok(SumProgress::Counting)).into(), Relaxed);
         let failed = |error: &KvError| {
-            tracing::debug!(target: LOG, bucket = bucket.name(), %error, "cannot count a bucket");
+            if !bucket.has_failed() {
+                tracing::warn!(target: LOG, bucket = bucket.name(), %error, "cannot count a bucket; trying again");
+            }
             bucket.pause_until(Instant::now() + ERROR_PAUSE);
         };
         progress.inspect_err(failed).ok()
