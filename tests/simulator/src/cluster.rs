@@ -217,9 +217,7 @@ impl Cluster {
 
     /// Makes a node with an empty disk join, if a machine is free and the cluster is below its maximum size.
     ///
-    /// Does nothing while a node of the first member list is absent. With one more member, the cluster could
-    /// lose the disk of a listed node. This node and the absent one would be a majority of the list, and
-    /// could bootstrap another cluster.
+    /// Does nothing while a node of the first member list is absent, because the bootstrap waits for it.
     pub async fn grow(&mut self) {
         if self.absent.is_some() || self.nodes.len() >= *SIZES.end() {
             return;

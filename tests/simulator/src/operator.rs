@@ -58,7 +58,11 @@ pub async fn bring_back_nodes(cluster: &mut Cluster, rng: &Rng) {
 
 /// Empties all disks and starts the nodes again: the documented way out if a disk was lost while the cluster
 /// was bootstrapped, and no write was acknowledged. Panics if the nodes accept no writes for another reason.
-pub async fn begin_again(cluster: &mut Cluster) {
+pub async fn begin_again(cluster: &mut Cluster, rng: &Rng) {
+    if !cluster.watch().is_bootstrapped() && !cluster.dismissed().is_empty() {
+        // The bootstrap only waits for these nodes.
+        return bring_back_nodes(cluster, rng).await;
+    }
     let views = cluster.watch().views();
     assert!(
         cluster.watch().disks_replaced() > 0 && cluster.watch().is_half_bootstrapped(),

@@ -178,7 +178,7 @@ fn replaced_node_refuses_s3_at_once_until_it_has_caught_up() {
         let caught_up = format!("node {new} has caught up with the cluster");
         wait().until(async || world.log()[earlier_log..].contains(&caught_up), |is_logged| *is_logged).await;
         assert_eq!(statuses().await, [200; 6]);
-        assert!(!world.log()[earlier_log..].contains("has not recorded the data directories"));
+        assert!(!world.log()[earlier_log..].contains("the new cluster records"));
     });
 }
 

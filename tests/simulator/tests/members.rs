@@ -67,14 +67,66 @@ fn member_that_is_paused_at_the_first_write_has_a_vote() {
     });
 }
 
+/// Checks that the running nodes elect a leader, but serve nothing, and name the node that they wait for.
+async fn assert_waits_for(cluster: &SimulatedCluster, missing: u64) {
+    let leader = cluster.leader().await;
+    let client = cluster.client_of(leader);
+    let named = format!("waits for nodes [{missing}]");
+    let health = async || format!("{:?}", client.admin().cluster_health().await);
+    wait().until(health, |health| health.contains(&named)).await;
+    let refusal = client.get("first0").await.unwrap_err().to_string();
+    assert!(refusal.contains(&named), "{refusal}");
+    client.put("first0", "other").await.unwrap_err();
+    assert_eq!(cluster.metric(leader, "kvnode_ready"), 0.0);
+}
+
+/// Catches: an empty cluster of two emptied nodes, which denies the keys of the third, and accepts writes beside them.
+#[test]
+fn emptied_majority_waits_for_the_node_with_the_data() {
+    simulate(async |world| {
+        let mut cluster = world.nodes(3).start().await;
+        put(&cluster.client(), "first").await;
+        check(&cluster.client_of(3), &["first"]).await;
+        cluster.kill_all();
+        for id in [1, 2] {
+            cluster.empty_disk(id);
+            cluster.launch(id).await;
+        }
+        assert_waits_for(&cluster, 3).await;
+    });
+}
+
+/// Catches: a node that keeps its committed entries of earlier elections, in place of the cluster's at the same indexes.
+#[test]
+fn log_from_before_the_first_write_replaces_no_later_entries() {
+    simulate(async |world| {
+        let mut cluster = world.nodes(3);
+        for _ in 0..2 {
+            cluster.launch(2).await;
+            cluster.launch(3).await;
+            assert_waits_for(&cluster, 1).await;
+            cluster.kill_all();
+        }
+        cluster.empty_disk(2);
+        cluster.launch(1).await;
+        cluster.launch(2).await;
+        assert_waits_for(&cluster, 3).await;
+        // The operator starts node 3, and does what its message says.
+        cluster.strike(&[]).await;
+        put(&cluster.client(), "first").await;
+        cluster.stop().await;
+    });
+}
+
 #[test]
 fn late_member_and_new_addresses_need_no_command() {
     simulate(async |world| {
         let mut cluster = world.nodes(3);
         cluster.launch(3).await;
         cluster.launch(1).await;
-        put(&cluster.client(), "first").await;
+        assert_waits_for(&cluster, 2).await;
         cluster.launch(2).await;
+        put(&cluster.client(), "first").await;
         wait_until_healthy(&cluster).await;
         cluster.kill(1);
         put(&cluster.client(), "second").await;

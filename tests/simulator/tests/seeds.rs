@@ -239,12 +239,11 @@ fn lock_lasts_as_long_as_it_should_whatever_the_clocks_do() {
 /// The *bootstrap* is the log entry that identifies a cluster and records the data directories of its first
 /// members.
 ///
-/// Catches: a write that is accepted before each of these directories has stored the bootstrap; a late member
-/// that is recorded before it has caught up; two clusters, bootstrapped from the same list, that send entries to
-/// each other.
+/// Catches: a bootstrap that waits for ever for a member which has answered; a second cluster of two nodes without the
+/// first write; a client that remembers a bootstrap without writes.
 #[test]
 fn first_write_survives_if_a_member_misses_the_bootstrap() {
-    for flag in ["--first-member-misses-bootstrap", "--late-member-misses-bootstrap", "--bootstrap-twice"] {
+    for flag in ["--first-member-misses-bootstrap", "--bootstrap-twice"] {
         let output = simulate(&["1", flag]);
         assert!(output.status.success(), "{flag}: {}", String::from_utf8_lossy(&output.stderr));
     }

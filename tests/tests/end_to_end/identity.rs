@@ -203,49 +203,6 @@ async fn older_copy_votes_again_after_it_has_caught_up() {
     cluster.terminate();
 }
 
-/// Node 3 has a longer log than the others, because of elections before the first write.
-///
-/// Catches: a node that has writes, but follows node 3 as leader; a node 3 that keeps its old committed
-/// entries instead of the cluster's entries at the same indexes.
-#[tokio::test(flavor = "multi_thread")]
-async fn log_from_before_the_first_write_replaces_no_later_entries() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(dir.path(), &programs().kvnode);
-    for _ in 0..2 {
-        cluster.launch_all([2, 3]);
-        cluster.leader().await;
-        cluster.terminate();
-    }
-    // Node 2 loses its log. So nodes 1 and 2 know nothing of the elections when they accept the first write.
-    files::remove_dir(&cluster.data_dir(2));
-    cluster.launch_all([1, 2]);
-    put(&client(&cluster), "first").await;
-    cluster.kill(1);
-    let mut late = cluster.spawn(3);
-    cluster.launch(1);
-    check(&client(&cluster), &["first"]).await;
-    let admin = client(&cluster).admin();
-    let problems =
-        async || if late.is_running() { admin.cluster_health().await.unwrap().problems } else { Vec::new() };
-    wait().until(problems, Vec::is_empty).await;
-    // Node 3 can replace its entries, except those that it knows to be committed. If it has such entries, its
-    // directory must be emptied.
-    let ended = if late.is_running() { late.terminate() } else { late.wait() };
-    if ended.code != Some(0) {
-        assert_eq!(ended.code, Some(1), "{}", ended.stderr);
-        let advice = "empty the data directory, and start the node again";
-        assert!(ended.stderr.contains(advice), "{}", ended.stderr);
-        files::remove_dir(&cluster.data_dir(3));
-    }
-    cluster.launch(3);
-    wait_until_healthy(&cluster).await;
-    cluster.kill(1);
-    put(&client(&cluster), "second").await;
-    check(&client(&cluster), &["first", "second"]).await;
-    cluster.launch(1);
-    cluster.terminate();
-}
-
 /// Catches: a node that silently ignores the member list, while the others bootstrap a second, empty cluster.
 #[test]
 fn node_that_ran_alone_does_not_become_one_of_three() {

@@ -11,6 +11,7 @@ const FILL_CRASHES: &str = "transfer::staged::a_power_loss_during_the_fill_keeps
 const KEPT_POINTER: &str = "transfer::taken_pointers::pointer_in_the_memtable_survives_a_compaction_and_gc";
 const DISK_CRASHES: &str = "disks::crash::no_crash_loses_an_object_or_a_hold";
 const DISK_ERRORS: &str = "disks::faults::failed_write_or_sync_fails_only_its_disk";
+const ADMISSIONS: &str = "identity::tests::decisions_match_the_recorded_ones_in_admit_txt";
 const PARTS_LIVE: &str = "engine::long_values::parts_live_exactly_as_long_as_their_value";
 
 /// Each bug, with the tests that must find it.
@@ -126,13 +127,9 @@ pub const BUGS: &[(&str, &[Finder])] = &[
 
     // Members and their data directories.
     ("bootstrap not confirmed before the first write",
-        &[Simulation(1..=1, &["--first-member-misses-bootstrap"], "an acknowledged write is lost")]),
-    ("late member recorded before it has caught up",
-        &[Simulation(1..=4, &["--late-member-misses-bootstrap"], "an acknowledged write is lost")]),
-    ("any data directory counts",
-        &[Simulation(1..=8, &["--late-member-misses-bootstrap"], "a directory that is not recorded")]),
-    ("leader without the bootstrap is followed",
-        &[Simulation(1..=1, &["--bootstrap-twice"], "not all are recorded voters")]),
+        &[Simulation(1..=1, &["--first-member-misses-bootstrap"], "not all are recorded voters")]),
+    ("any data directory counts", &[Node(ADMISSIONS)]),
+    ("leader without the bootstrap is followed", &[Node(ADMISSIONS)]),
     ("clients learn a bootstrap before the first write",
         &[Simulation(2..=2, &["--bootstrap-twice"], "belongs to another cluster")]),
     ("snapshots count only from the own bootstrap",

@@ -5,11 +5,11 @@
 //! makes this decision. `docs/dev/design.md` lists the rules, and the loss that each of them prevents.
 //!
 //! A cluster begins as a list of members. Before the first client write, a log entry records the directories
-//! of the members that answer. This entry is the bootstrap. A random number in it distinguishes two bootstraps
+//! of all members. This entry is the bootstrap. A random number in it distinguishes two bootstraps
 //! of the same list.
 //!
 //! ```text
-//! listed --all members answer, or first write--> bootstrapped, with the directories of members that answer
+//! listed --all members answer, and none has data--> bootstrapped, with their directories
 //! bootstrapped --a further member has caught up--> its directory is recorded, too
 //! ```
 //! The oldest supported version recorded no directories, so the first leader after the upgrade records them.
@@ -26,6 +26,7 @@
 //! 2. A membership change that records a directory is committed only when a majority of the directories
 //!    recorded before have stored it.
 //! 3. Two bootstraps never exchange entries or votes.
+//! 4. No second bootstrap begins while a member of the list has client writes.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -333,9 +333,39 @@ impl Admission {
         self.view().directories.get(&self.0.node) == Some(&Directory::Is(self.0.directory))
     }
 
-    /// Returns true if this node runs alone and has no data, but nodes of a cluster with data take it for their member. Its
-    /// directory was probably emptied, or another disk is mounted. It stops soon, and must not accept a write before.
-    pub(super) fn is_claimed(&self) -> bool {
+    /// Fails until the cluster is bootstrapped, and while this node is claimed. An empty directory says nothing about the
+    /// keys then: another node may have them.
+    pub(super) fn check_founded(&self) -> Result<(), String> {
+        // Saves each read of a cluster the locks below.
+        if self.0.is_committed.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let membership = self.membership();
+        if self.stage(&membership) != Stage::Listed {
+            return self.check_unclaimed();
+        }
+        let (view, messages) = (self.view(), self.0.messages.lock());
+        let answers = |message: &Message| {
+            message.received.elapsed() < STRANGER_AGE_MAX
+                && message.their_refusal.is_none()
+                && view.admit(&message.from).is_ok()
+        };
+        let others = membership.membership().nodes().map(|(id, _)| *id).filter(|id| *id != self.0.node);
+        Err(waits_for(&Vec::from_iter(others.filter(|id| !messages.get(id).is_some_and(answers)))))
+    }
+
+    /// Fails if this node runs alone and has no data, but nodes of a cluster with data take it for their member. Its
+    /// directory was probably emptied, or another disk is mounted. It stops soon, and must serve no client before.
+    pub(super) fn check_unclaimed(&self) -> Result<(), String> {
+        if self.is_claimed() {
+            return Err(
+                "nodes of a cluster with data take this empty node for their member: see its log".into()
+            );
+        }
+        Ok(())
+    }
+
+    fn is_claimed(&self) -> bool {
         if self.0.has_data.load(Ordering::Relaxed) {
             return false;
         }
@@ -393,6 +423,17 @@ impl Admission {
         let view = self.view();
         reason_to_stop(&view, recent.map(|message| (&message.from, message.their_refusal)))
     }
+}
+
+/// Returns the reason why a cluster is not bootstrapped. `missing`: the members that do not answer.
+pub(super) fn waits_for(missing: &[u64]) -> String {
+    if missing.is_empty() {
+        return "the new cluster records the data directories of its nodes".into();
+    }
+    format!(
+        "a new cluster needs all nodes of --initial-cluster, and waits for nodes {missing:?}: start them, and check their \
+         lists. If the cluster had data, mount the right disks, or see `kvadmin recover`"
+    )
 }
 
 /// Returns the reason why this node must stop, if these messages give one. Each message has its sender, and

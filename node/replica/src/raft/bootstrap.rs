@@ -2,8 +2,8 @@
 //! these records is the bootstrap of the cluster.
 //!
 //! ```text
-//! all members answer, or the first client write arrives
-//!     -> bootstrap_cluster(): records the directories of the members that answer
+//! all members answer, and none has data
+//!     -> bootstrap_cluster(): records their directories
 //!     -> open(), first call: waits until each of them has stored the bootstrap
 //!     -> open(), second call: waits until each of them has stored that the bootstrap is committed
 //!     -> client writes are accepted
@@ -21,6 +21,7 @@ use kv_vfs::planted_bug;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::admission::waits_for;
 use super::core::Core;
 use super::joint::JointChange;
 use super::peer::{ReportedBy, peer_call};
@@ -71,12 +72,9 @@ impl Bootstrap {
         Self { core, lock: Mutex::default() }
     }
 
-    /// Gate for [`Core::write`]. The first client write bootstraps the cluster.
+    /// Gate for [`Core::write`]. The first client write waits for the bootstrap.
     pub(crate) async fn gate(self: &Arc<Self>) -> Result<(), KvError> {
-        if self.core.admission().is_claimed() {
-            let why = "nodes of a cluster with data take this empty node for their member: see its log";
-            return Err(KvError::Unavailable(why.into()));
-        }
+        self.core.admission().check_unclaimed().map_err(KvError::Unavailable)?;
         self.open_for_writes().await
     }
 
@@ -129,9 +127,7 @@ impl Bootstrap {
         }
     }
 
-    /// Bootstraps the cluster as soon as all members answer, or completes a bootstrap that has begun. If the
-    /// bootstrap waited for the first write, a member that is down then would not be recorded. If another
-    /// member then lost its disk, the remaining recorded directories might be no majority.
+    /// Bootstraps the cluster as soon as all members answer, or completes a bootstrap that has begun.
     async fn bootstrap_when_all_answer(self: &Arc<Self>, membership: &StoredRaftMembership, stage: Stage) {
         let members = membership.membership().nodes().count();
         if stage == Stage::Listed && self.answering().await.len() < members {
@@ -142,10 +138,11 @@ impl Bootstrap {
         }
     }
 
-    /// Bootstraps the cluster: records the directories of the members that answer. They must be a majority of the
-    /// list.
+    /// Bootstraps the cluster: records the directories of all members. A majority is not enough: its directories may
+    /// have been emptied, while the member that does not answer still has the data.
     async fn bootstrap_cluster(&self, membership: &StoredRaftMembership) -> Result<(), String> {
         let mut first_members = BTreeMap::from([(self.core.id(), self.own_member_status().directory)]);
+        let mut missing = Vec::new();
         for (id, answer) in self.member_statuses(ANSWER_DEADLINE).await {
             match answer {
                 Ok(theirs) if theirs.holds_writes => {
@@ -154,25 +151,24 @@ impl Bootstrap {
                 Ok(theirs) => {
                     first_members.insert(id, theirs.directory);
                 }
-                Err(why) => tracing::debug!(target: LOG, id, why, "not there for the first write"),
+                Err(why) => {
+                    tracing::debug!(target: LOG, id, why, "not there for the bootstrap");
+                    missing.push(id);
+                }
             }
         }
         if let Some(why) = self.core.admission().reason_to_stop() {
             return Err(format!("another member holds data already and refuses this node: {why}"));
         }
-        let members = || membership.membership().nodes();
-        if 2 * first_members.len() <= members().count() {
-            return Err(format!(
-                "only nodes {:?} answer, and the first write needs a majority",
-                first_members.keys()
-            ));
+        if !missing.is_empty() {
+            return Err(waits_for(&missing));
         }
         let bootstrap = Some(new_bootstrap(self.core.cluster_id()));
         let record = |(id, member): (&u64, &RaftMember)| {
             let directory = first_members.get(id).map_or(Directory::Awaited, |number| Directory::Is(*number));
             (*id, RaftMember { directory, bootstrap, phase: BootstrapPhase::Begun, ..member.clone() })
         };
-        let nodes = members().map(record).collect();
+        let nodes = membership.membership().nodes().map(record).collect();
         let voters: BTreeSet<u64> = first_members.keys().copied().collect();
         tracing::info!(target: LOG, "bootstrapping the cluster with the directories of nodes {voters:?}");
         self.change(membership, vec![Step::SetNodes(nodes), Step::ReplaceAllVoters(voters)]).await
@@ -466,8 +462,7 @@ impl DirectoryRecorder {
             let member = members.get_node(&id)?;
             let set_node = |member: RaftMember| Step::SetNodes([(id, member)].into());
             let has_features = id == self.core.id() || self.facts.missing_in_member(id).is_none();
-            let has_caught_up = theirs.holds_writes && theirs.durable_next >= earlier_end
-                || planted_bug::is("late member recorded before it has caught up");
+            let has_caught_up = theirs.holds_writes && theirs.durable_next >= earlier_end;
             let is_recorded = matches!(member.directory, Directory::Is(_));
             let directory = Directory::Is(theirs.directory);
             if !is_recorded && !is_alone && has_caught_up && has_features {

@@ -188,10 +188,12 @@ impl Core {
         KvError::NotLeader { leader: leader.and_then(member) }
     }
 
-    /// Returns the leader if a majority of the voters has acknowledged it recently, and if Raft works on this node.
+    /// Returns the leader if a majority of the voters has acknowledged it recently, if Raft works on this node, and if the
+    /// cluster is bootstrapped.
     pub(crate) fn ready(&self) -> Result<u64, String> {
         self.health.watchdog().check()?;
-        self.quorum()
+        let leader = self.quorum()?;
+        self.admission().check_founded().map(|()| leader)
     }
 
     /// Returns the leader if a majority of the voters has acknowledged it recently; else the reason.
@@ -399,6 +401,7 @@ impl Core {
         let confirmed = self.health.watchdog().answer(self.raft.get_read_log_id(confirmation)).await;
         match confirmed.map_err(KvError::Unavailable)? {
             Ok((id, _)) => {
+                self.admission().check_founded().map_err(KvError::Unavailable)?;
                 // Only after the call above: before it, the metrics may still show this node as a follower,
                 // and then log time would not advance.
                 self.advance_log_time().await;

@@ -10,6 +10,7 @@ use kv_api::admin::Problem;
 use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep};
 
+use super::admission::waits_for;
 use super::core::Core;
 use super::health::problem_of;
 use super::restored::{DIFFERS, Difference};
@@ -278,11 +279,7 @@ impl Directories {
                 "node {} has a new data directory, and waits for the other nodes",
                 self.core.id()
             )),
-            _ => Some(
-                "the cluster has not recorded the data directories of its nodes yet: it does once all have \
-                 answered, or a client writes"
-                    .into(),
-            ),
+            _ => Some(self.core.admission().check_founded().err().unwrap_or_else(|| waits_for(&[]))),
         };
         let of_cluster = |message| Problem { node: None, kind: "joining".into(), message, command: None };
         let view = self.core.admission().view();

@@ -1,10 +1,8 @@
 //! Scenarios with faults during the bootstrap: the log entry that records the data directories of the first
-//! members. It is part of the first write, and takes only a few milliseconds, so random faults hardly ever
+//! members. It precedes the first write, and takes only a few milliseconds, so random faults hardly ever
 //! hit it.
 //!
-//! In each scenario, one member misses the bootstrap, and another one loses its disk. While these two cannot
-//! reach the third member, they know of no cluster, and may bootstrap another one. Acknowledged writes must not
-//! be lost.
+//! A member that misses a part of the bootstrap must not make the cluster lose an acknowledged write.
 //!
 //! [`lose_the_entry_that_adds_a_node`] is about a node that joins later.
 
@@ -37,53 +35,28 @@ const WRITES_UNTIL_PURGE: u64 = 100;
 const LONG_BYTES: usize = 30_000;
 /// Time in which a disk that is not slow stores the end of the log.
 const STORED_AFTER: Duration = Duration::from_millis(100);
-/// Number of elections before the bootstrap. They give the first leader a higher term than the second cluster
-/// has. So its log would replace that of the second cluster if the nodes followed it.
+/// Number of elections before the bootstrap, each of which ends with a kill.
 const TERMS: u64 = 4;
-
-/// Member that does not store the bootstrap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Straggler {
-    /// A member that runs during the first write.
-    FirstMember,
-    /// A member that starts after the first write.
-    Late,
-}
 
 /// Cuts the power of one member, `behind`, after the others have recorded it, but before it has stored the
 /// bootstrap. Then empties the leader's disk, if the other recorded members can continue without it.
-pub async fn miss_the_bootstrap(seed: u64, straggler: Straggler) {
+pub async fn miss_the_bootstrap(seed: u64) {
     let mut scene = Scene::new(seed);
-    let late = 3;
-    if straggler == Straggler::Late {
-        scene.cluster.absent = Some(late);
-    }
     scene.cluster.start_all().await;
     let leader = scene.leader().await;
-    let behind = if straggler == Straggler::Late { late } else { other_than(&[leader]) };
+    let behind = other_than(&[leader]);
     let down = other_than(&[leader, behind]);
-    // The bootstrap is part of the first write. A first member misses it during the write, a late member
-    // afterwards.
-    let first_write = if straggler == Straggler::Late {
-        scene.put("first").await;
-        scene.cluster.absent = None;
-        scene.cluster.start_again(late).await;
-        None
-    } else {
-        let client = scene.client.clone();
-        Some(tokio::spawn(async move { client.put("first", "first").await }))
-    };
+    let client = scene.client.clone();
+    let first_write = tokio::spawn(async move { client.put("first", "first").await });
     scene.cluster.set_step_time(behind, SLOW_MS..=SLOW_MS);
     while !scene.cluster.watch().is_recorded(behind) {
         sleep(Duration::from_millis(1)).await;
     }
     scene.lose_power(behind);
-    if let Some(first_write) = first_write {
-        // The member without power may have received this write, so that its outcome is unknown. Two of three
-        // nodes run, so another write must succeed.
-        if !matches!(first_write.await, Ok(Ok(_))) {
-            scene.put("first").await;
-        }
+    // The member without power may have received this write, so that its outcome is unknown. Two of three nodes run, so
+    // another write must succeed.
+    if !matches!(first_write.await, Ok(Ok(_))) {
+        scene.put("first").await;
     }
 
     scene.cluster.watch().look_at_all(scene.cluster.running());
@@ -93,8 +66,11 @@ pub async fn miss_the_bootstrap(seed: u64, straggler: Straggler) {
         scene.cluster.empty_disk(leader);
         scene.cluster.start_again(leader).await;
         scene.cluster.start_again(behind).await;
-        // If these two bootstrap another cluster, it accepts this write, and the first write is lost.
-        drop(timeout(SECOND_BOOTSTRAP, scene.client.put("second", "second")).await);
+        let second = timeout(SECOND_BOOTSTRAP, scene.client.put("second", "second")).await;
+        assert!(
+            !matches!(second, Ok(Ok(_))),
+            "two nodes without the first write have bootstrapped another cluster"
+        );
     } else {
         note!("the disk of node {leader} is needed");
     }
@@ -103,9 +79,8 @@ pub async fn miss_the_bootstrap(seed: u64, straggler: Straggler) {
 
 /// Bootstraps two clusters from the same member list.
 ///
-/// The first leader bootstraps a cluster, but is cut off before it acknowledges a write. The other first member
-/// loses its disk, bootstraps another cluster with the third member, and accepts a write. Then the first leader
-/// can reach them again.
+/// The first leader bootstraps a cluster, but is cut off before it acknowledges a write. The operator then empties all
+/// disks.
 pub async fn bootstrap_twice(seed: u64) {
     let mut scene = Scene::new(seed);
     let late = 3;
@@ -117,29 +92,25 @@ pub async fn bootstrap_twice(seed: u64) {
         scene.cluster.start_all().await;
     }
     let leader = scene.leader().await;
-    let emptied = other_than(&[leader, late]);
-    let client = scene.client.clone();
-    let begun = tokio::spawn(async move { client.put("begun", "begun").await });
-    let is_committed = seed.is_multiple_of(2);
-    scene.wait_until_recorded(leader, emptied, is_committed).await;
+    scene.cluster.absent = None;
+    scene.cluster.start_again(late).await;
+    let is_committed = true;
+    scene.wait_until_recorded(leader, late, is_committed).await;
     for node in NODES {
         scene.net.cut(leader, node);
         scene.net.cut(node, leader);
     }
-    assert!(!begun.is_finished(), "the first write ended before the leader was cut off");
-    begun.abort();
     // This client meets the first leader only. It must not remember the bootstrap of this leader, because it reads
     // the acknowledged write at the end.
     let early = start_client(seed, &scene.net, CLIENT_HOSTS.start + 1);
     drop(timeout(EARLY_READ, early.get("first")).await);
-    scene.lose_power(emptied);
-    scene.cluster.empty_disk(emptied);
-    scene.cluster.absent = None;
-    scene.cluster.start_again(emptied).await;
-    scene.cluster.start_again(late).await;
-    // The only write that is acknowledged.
-    scene.put("first").await;
+    for node in NODES {
+        scene.cluster.empty_disk(node);
+    }
+    scene.cluster.watch().begin_again();
     scene.net.heal();
+    scene.cluster.start_all().await;
+    scene.put("first").await;
     scene.client = early;
     scene.end("first").await;
 }
@@ -166,6 +137,12 @@ pub async fn lose_the_first_bootstrap(seed: u64) {
     scene.cluster.kill(leader);
     scene.net.heal();
     others.for_each(|id| scene.cluster.repair_disk(id));
+    // The second bootstrap needs an answer of the first leader, whose disk is too slow to store it.
+    let successor = scene.leader().await;
+    scene.cluster.start_again(leader).await;
+    scene.cluster.set_step_time(leader, SLOW_MS..=SLOW_MS);
+    scene.wait_until_recorded(successor, leader, is_committed).await;
+    scene.lose_power(leader);
     scene.put("first").await;
     for _ in 0..WRITES_UNTIL_PURGE {
         assert!(scene.client.put("second", vec![7; LONG_BYTES]).await.is_ok(), "two of three nodes run");

@@ -24,7 +24,6 @@ use std::process::ExitCode;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 
-use self::bootstrap::Straggler;
 use crate::simulation::{Simulation, cargo};
 use crate::{check, clocks, settings, trace};
 
@@ -32,7 +31,7 @@ use crate::{check, clocks, settings, trace};
 type Run = fn(u64) -> LocalBoxFuture<'static, ()>;
 
 /// Flags that choose another scenario than [`random_faults`].
-const RUNS: [(&str, Run); 23] = [
+const RUNS: [(&str, Run); 22] = [
     ("--kill-leader", |seed| compare_after_kill(seed).boxed_local()),
     ("--cut-off-leader", |seed| lease::cut_off_a_leader(seed).boxed_local()),
     ("--hold-lock", |seed| clocks::hold_a_lock(seed).boxed_local()),
@@ -42,12 +41,7 @@ const RUNS: [(&str, Run); 23] = [
             .map(|differed| println!("diverged={}", u8::from(differed)))
             .boxed_local()
     }),
-    ("--first-member-misses-bootstrap", |seed| {
-        bootstrap::miss_the_bootstrap(seed, Straggler::FirstMember).boxed_local()
-    }),
-    ("--late-member-misses-bootstrap", |seed| {
-        bootstrap::miss_the_bootstrap(seed, Straggler::Late).boxed_local()
-    }),
+    ("--first-member-misses-bootstrap", |seed| bootstrap::miss_the_bootstrap(seed).boxed_local()),
     ("--bootstrap-twice", |seed| bootstrap::bootstrap_twice(seed).boxed_local()),
     ("--lose-first-bootstrap", |seed| bootstrap::lose_the_first_bootstrap(seed).boxed_local()),
     ("--lose-new-member", |seed| bootstrap::lose_the_entry_that_adds_a_node(seed).boxed_local()),

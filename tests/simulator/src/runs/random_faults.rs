@@ -13,8 +13,6 @@ use crate::{check, clocks, faults, operator};
 
 /// Number of rounds of faults in a run.
 const ROUNDS: u64 = 6;
-/// Round from which an absent node may start. In some runs, one node is absent at first.
-const LATE_ROUND: u64 = 3;
 
 pub async fn run(seed: u64) {
     let net = Net::new(Rng::new(seed, "net"));
@@ -23,7 +21,7 @@ pub async fn run(seed: u64) {
     let alone = rng.one_in(4);
     match rng.pick(&NODES) {
         Some(id) if alone => cluster.begin_alone(id),
-        // This node starts only after several rounds.
+        // This node starts only after the first faults. The others wait for it.
         Some(id) if rng.one_in(4) => cluster.absent = Some(id),
         _ => {}
     }
@@ -32,9 +30,6 @@ pub async fn run(seed: u64) {
     let users = CLIENT_HOSTS.map(|host| Arc::new(User::new(seed, &net, host, history.clone())));
     let users: Vec<_> = users.collect();
     for (number, round) in (0..).zip(faults::plan(&rng, ROUNDS, alone)) {
-        if number == LATE_ROUND {
-            cluster.absent = None;
-        }
         let stop = CancellationToken::new();
         let working: Vec<_> =
             users.iter().map(|user| tokio::spawn(user.clone().work(stop.clone()))).collect();
@@ -46,13 +41,14 @@ pub async fn run(seed: u64) {
         faults::strike(&mut cluster, &rng, &round).await;
         stop.cancel();
         futures::future::join_all(working).await;
+        cluster.absent = None;
         cluster.start_all().await;
         if let Some(user) = users.first() {
             // Writes may stay impossible only if a disk was lost while the cluster was bootstrapped. At that time,
             // no write is acknowledged yet.
             while !user.write_until_acknowledged().await {
                 assert_eq!(history.lock().acknowledged, 0, "all nodes run, but nothing can be written");
-                operator::begin_again(&mut cluster).await;
+                operator::begin_again(&mut cluster, &rng).await;
             }
             operator::bring_back_nodes(&mut cluster, &rng).await;
             user.read_all().await;

@@ -96,14 +96,16 @@ impl<const N: usize> State<N> {
         }
     }
 
-    /// Returns the members of a new bootstrap, with the directories that have answered. `None` if fewer than a
-    /// majority have answered, or if a directory that has answered has data.
+    /// Returns the members of a new bootstrap, with their directories. `None` if a member has not answered, or
+    /// has data.
     fn first_members(&self, leader: usize, answers: &Answers<N>) -> Option<[Member; N]> {
         if answers.iter().flatten().any(|answer| answer.holds_writes) {
             return None;
         }
         let first_members: [_; N] = from_fn(|node| self.introduced(leader, node, answers));
-        let enough = 2 * first_members.iter().flatten().count() > N;
+        let answered = first_members.iter().flatten().count();
+        let needs_all = self.model.has(Rule::AllAnswer) && !self.model.by_majority;
+        let enough = if needs_all { answered == N } else { 2 * answered > N };
         enough.then(|| first_members.map(|member| member.map_or(Member::AWAITED, Member::recorded)))
     }
 

@@ -86,7 +86,7 @@ fn check<const N: usize>(name: &str, model: Model, time: Duration) -> bool {
 fn check_rules_are_needed() -> bool {
     let limits = Limits { states: STATES_MAX, time: Duration::MAX };
     let small = Model { term_max: 2, log_max: 5, lost_max: 1, ..Model::default() };
-    let all = explore::<3>(small, limits);
+    let all = explore::<3>(Model { lost_max: 2, ..small }, limits);
     println!("with all rules: {all}");
     let all_needed = thread::scope(|scope| {
         let threads = Rule::ALL.map(|rule| scope.spawn(move || is_needed(rule, small, limits)));
@@ -98,11 +98,19 @@ fn check_rules_are_needed() -> bool {
 /// Returns true if a write is lost without the rule, or if no write is possible.
 fn is_needed(rule: Rule, small: Model, limits: Limits) -> bool {
     // Some losses need more terms, entries or events than the small model has.
+    let large = Model { term_max: 5, log_max: LOG_MAX as u8, lost_max: 2, can_put_back: true, ..small };
     let model = match rule {
-        Rule::Contradicts => return is_needed_in_random_walks(rule),
-        Rule::Joint | Rule::CaughtUp => Model { log_max: 6, ..small },
-        Rule::Committed => Model { term_max: 3, ..small },
-        Rule::Known => Model { term_max: 3, restarts: true, ..small },
+        Rule::Bootstraps => {
+            return is_needed_in_random_walks(rule, Model { start: Start::Upgrade, lost_max: 3, ..large });
+        }
+        Rule::Contradicts => {
+            return is_needed_in_random_walks(rule, Model { start: Start::Upgrade, ..large });
+        }
+        Rule::AllAnswer | Rule::CaughtUp | Rule::Committed => {
+            return is_needed_in_random_walks(rule, Model { late: true, restarts: true, ..large });
+        }
+        Rule::Joint => Model { by_majority: true, log_max: 6, ..small },
+        Rule::Known => Model { by_majority: true, term_max: 3, restarts: true, ..small },
         Rule::Copies => Model { lost_max: 0, can_put_back: true, ..small },
         _ => small,
     };
@@ -114,11 +122,8 @@ fn is_needed(rule: Rule, small: Model, limits: Limits) -> bool {
 
 /// Returns true if random walks find a lost write without the rule. Used if the loss needs too many steps for
 /// a complete search. The walks are the same in each run.
-fn is_needed_in_random_walks(rule: Rule) -> bool {
-    let (start, without, log_max) = (Start::Upgrade, Some(rule), LOG_MAX as u8);
-    let model =
-        Model { start, without, term_max: 5, log_max, lost_max: 2, can_put_back: true, ..Model::default() };
-    let (steps, fault) = wander::<3>(model, Duration::from_secs(60));
+fn is_needed_in_random_walks(rule: Rule, model: Model) -> bool {
+    let (steps, fault) = wander::<3>(Model { without: Some(rule), ..model }, Duration::from_secs(60));
     println!("without {rule:?}: {steps} random steps{}", fault_suffix(&fault));
     fault.is_some()
 }

@@ -10,6 +10,8 @@ pub enum Rule {
     Recorded,
     /// Before the bootstrap, all directories of the first member list (`--initial-cluster`) count.
     Listed,
+    /// The bootstrap waits until all members of that list have answered, and none has data.
+    AllAnswer,
     /// Nodes with different committed bootstraps exchange neither entries nor votes.
     Bootstraps,
     /// A change of the membership must be stored by a majority of the new members, and also of the previous
@@ -34,9 +36,10 @@ pub enum Rule {
 }
 
 impl Rule {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Recorded,
         Self::Listed,
+        Self::AllAnswer,
         Self::Bootstraps,
         Self::Joint,
         Self::Held,
@@ -64,6 +67,9 @@ pub struct Model {
     pub start: Start,
     /// Disabled rule, if any.
     pub without: Option<Rule>,
+    /// True if a majority may bootstrap, as in the versions whose directories are still in use. A member is then
+    /// awaited after fewer entries.
+    pub by_majority: bool,
     pub term_max: u8,
     pub log_max: u8,
     /// Maximum number of directories that are emptied or exchanged.

@@ -1,5 +1,5 @@
 //! Invariants. Acknowledged writes stay while a majority of the recorded directories keeps its disks. No
-//! directory loses an acknowledged write that it has stored.
+//! directory loses an acknowledged write that it has stored. While one member keeps the writes, no second cluster begins.
 
 use std::fmt;
 
@@ -23,6 +23,8 @@ pub enum Broken {
     Forgotten,
     /// Nodes that lack an acknowledged write have acknowledged another one.
     Overwritten,
+    /// A second cluster has acknowledged a write, although a member still has the writes of the first.
+    Hidden,
     /// A directory has lost an acknowledged write.
     Dropped,
     /// A member and its leader have different writes at the same term and index, so replication does not
@@ -35,6 +37,7 @@ impl fmt::Display for Broken {
         f.write_str(match self {
             Self::Forgotten => "a majority follows a leader that lacks an acknowledged write",
             Self::Overwritten => "a write was acknowledged by nodes that lack an earlier acknowledged write",
+            Self::Hidden => "a second cluster accepts writes beside a member with those of the first",
             Self::Dropped => "a directory has lost an acknowledged write",
             Self::Differ => "a member and its leader hold different writes at the same index",
         })
@@ -62,7 +65,12 @@ impl<const N: usize> State<N> {
         let Some(last) = committed.iter().rposition(|entry| entry.is_write()) else { return };
         let promised = self.promise.log.entries();
         if differ(committed, promised) {
-            self.broken = self.broken.or(self.promise.is_owed.then_some(Broken::Overwritten));
+            // A disk that is put back may have been away while the second cluster began.
+            let is_hidden = !self.was_put_back
+                && !self.model.by_majority
+                && self.disks.iter().any(|disk| self.is_kept_by(disk));
+            let broken = self.promise.is_owed.then_some(Broken::Overwritten);
+            self.broken = self.broken.or(broken).or(is_hidden.then_some(Broken::Hidden));
         } else if last >= promised.len() && (self.promise.is_owed || promised.is_empty()) {
             // `is_owed` is also false before the first write, which must be recorded.
             self.promise = Promise { log: *own, is_owed: true };
