@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::node::on_nodes;
+use super::verify::files_in_object_storage;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::Base64;
@@ -75,6 +76,9 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     });
     let json = ScrubJson { report: &report, keys: keys.as_ref().ok().map(keys_json) };
     context.out.result(&json, &lines.join("\n"))?;
+    if run && let Ok(files @ 1..) = files_in_object_storage(&context.chosen_node().await?.1).await {
+        message(&format!("note: skipped {}: `kvadmin verify --cold` reads them", count(files, "cold file")));
+    }
     if damages.is_empty() {
         return Ok(Exit::Ok);
     }

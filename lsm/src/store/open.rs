@@ -145,7 +145,7 @@ impl Store {
         let damages = std::mem::take(&mut recovered.damages);
         let torn = recovered.torn.clone();
         if let Some(torn) = &torn {
-            tracing::info!("cut a write that was never acknowledged: {torn}");
+            tracing::info!("cut the last write of the log, which is unfinished or damaged: {torn}");
         }
         let log = if is_read_only {
             let Environment { vfs, clock, executor } = environment.clone();

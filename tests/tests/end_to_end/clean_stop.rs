@@ -152,7 +152,7 @@ async fn torn_write_after_a_kill_is_cut_off_and_reported() {
         for (key, fill) in [("first", 1), ("last", 2)] {
             assert_eq!(node.client().get(key).await.unwrap().unwrap().bytes, mark(fill));
         }
-        let note = format!("never acknowledged: {name}, offset {offset}");
+        let note = format!("unfinished or damaged: {name}, offset {offset}");
         let stderr = node.kill().stderr;
         // Only the first start reports the torn write, because it records the cut.
         assert_eq!(stderr.contains(&note), earlier_starts == 0, "{note:?}: {stderr}");
