@@ -4,8 +4,8 @@
 use kv_vfs::Space;
 
 use super::decide::{
-    Candidate, GcOptions, IneligibleReason, Priority, SpaceLimits, decide, garbage_ratio, has_enough_garbage,
-    priority,
+    Candidate, EMERGENCY_RATIO_MIN, GcOptions, IneligibleReason, Priority, SpaceLimits, decide,
+    garbage_ratio, has_enough_garbage, priority,
 };
 use super::disk_usage::{DiskUsage, headroom_bytes, options_for_size, options_when_idle};
 use super::usage::usage_of;
@@ -53,13 +53,19 @@ pub(crate) struct ColdBacklog {
     files: Vec<Candidate>,
     /// True if the plan has found more files than the backlog holds.
     is_cut: bool,
-    /// Minimum share of garbage, if the store was idle.
-    idle_ratio_min: Option<f64>,
+    /// Lower minimum share of garbage, if the store was idle, or the plan was requested.
+    low_ratio_min: Option<f64>,
 }
 
 impl ColdBacklog {
     /// Looks at all cold files. `is_available` tells if a job could read a file, and would free its object.
-    pub(crate) fn plan(store: &StoreInner, space: &SetSpace, is_available: &dyn Fn(u64) -> bool) -> Self {
+    /// [`Priority::Emergency`] lowers the minimum share of garbage, but leaves puts their space.
+    pub(crate) fn plan(
+        store: &StoreInner,
+        space: &SetSpace,
+        is_available: &dyn Fn(u64) -> bool,
+        at_least: Priority,
+    ) -> Self {
         let parts = store.count_parts();
         let mut files = Vec::new();
         for chunk in store.cold.files.all().chunks(FILES_PER_LOCK) {
@@ -74,10 +80,13 @@ impl ColdBacklog {
         }
         let (mut options, priority) = thresholds(store, space.whole);
         let limits = job_limits(store, space, priority);
-        let mut idle_ratio_min = None;
-        if store.is_idle() {
+        let mut low_ratio_min = None;
+        if at_least == Priority::Emergency {
+            options.garbage_ratio_min = options.garbage_ratio_min.min(EMERGENCY_RATIO_MIN);
+            low_ratio_min = Some(options.garbage_ratio_min);
+        } else if store.is_idle() {
             let usage = DiskUsage::of(&files, &options, &limits);
-            idle_ratio_min = Some(options_when_idle(&store.tree.options.gc, &usage).garbage_ratio_min);
+            low_ratio_min = Some(options_when_idle(&store.tree.options.gc, &usage).garbage_ratio_min);
             options = options_when_idle(&options, &usage);
         }
         // Files without live values are dropped without a job.
@@ -94,7 +103,7 @@ impl ColdBacklog {
         if let Some(plan) = decide(&files, &options, &limits, priority).plan {
             store.gc_state.references.lock().cover(&plan.files, &files, &limits);
         }
-        Self { files, is_cut, idle_ratio_min }
+        Self { files, is_cut, low_ratio_min }
     }
 
     /// Returns the files of the next job. They stay in the backlog until they are collected, or cannot be.
@@ -106,7 +115,7 @@ impl ColdBacklog {
     ) -> Option<Vec<u64>> {
         self.files.retain(|file| can_take(store, file, is_available));
         let (mut options, priority) = thresholds(store, space.whole);
-        options.garbage_ratio_min = options.garbage_ratio_min.min(self.idle_ratio_min.unwrap_or(1.0));
+        options.garbage_ratio_min = options.garbage_ratio_min.min(self.low_ratio_min.unwrap_or(1.0));
         decide(&self.files, &options, &job_limits(store, space, priority), priority)
             .plan
             .map(|plan| plan.files)

@@ -21,7 +21,7 @@ const RETRIED_FILES_MAX: usize = 16;
 
 /// Minimum share of garbage in urgent mode. With less, GC would copy files again and again, and free almost
 /// nothing.
-const EMERGENCY_RATIO_MIN: f64 = 0.02;
+pub(super) const EMERGENCY_RATIO_MIN: f64 = 0.02;
 
 /// Minimum length of a file: header, one group and footer.
 const FIXED_BYTES: i64 = 3 * kv_vfs::BLOCK as i64;

@@ -234,7 +234,7 @@ impl Store {
             self.shared.log.wait_durable()?;
         }
         self.flush()?;
-        self.advance_replay_position()?;
+        self.advance_replay_position("repair")?;
         let last_index = |standing| match standing {
             Eligibility::AboveFloor { last_index } => Some(last_index),
             _ => None,

@@ -19,6 +19,7 @@ mod heal;
 pub(crate) mod job;
 mod losses;
 pub(crate) mod parts;
+pub(crate) mod reclaim;
 mod references;
 mod refill;
 pub(crate) mod repairs;
@@ -49,11 +50,16 @@ pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files};
 #[doc(hidden)]
 pub use parts::Live;
 #[doc(hidden)]
+pub use reclaim::{ReclaimObstacle, SpaceReclaim, release_space};
+#[doc(hidden)]
 pub use refill::{FetchOutcome, FileRefiller, RefillStep, are_most_missing};
 #[doc(hidden)]
 pub use single::collect_segment;
 #[doc(hidden)]
 pub use usage::{ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
+
+#[doc(hidden)]
+pub use crate::store::disk_map::ReclaimableBytes;
 
 #[doc(hidden)]
 pub use crate::old_names::gc::*;

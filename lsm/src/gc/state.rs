@@ -256,6 +256,10 @@ impl FileReservations {
         self.0.lock().awaiting_refill = files;
     }
 
+    pub(super) fn reserved(&self) -> BTreeSet<u64> {
+        self.0.lock().reserved.clone()
+    }
+
     pub(super) fn is_reserved(&self, file: u64) -> bool {
         self.0.lock().reserved.contains(&file)
     }

@@ -42,7 +42,7 @@ const SCARCE_FLUSHES: u64 = 16;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of GC jobs in a row that are cancelled because another job or a compaction changed the same
 /// files.
-const CANCELLED_MAX: u32 = 8;
+pub(crate) const CANCELLED_MAX: u32 = 8;
 
 /// Worker that runs value GC.
 pub(crate) struct Collector {
@@ -453,18 +453,26 @@ impl Store {
 
     /// Collects files with at least 2 % garbage, regardless of their age, until no job would free space. Also
     /// works while automatic GC is paused. Waits for running compactions whose new tables may point to the
-    /// files.
+    /// files. While the store is written, only the files that exist at the start are collected, so that the run ends.
     ///
     /// # Errors
     /// Those of [`Store::collect`]. Files that were collected before the error stay collected.
     pub fn gc_run(&self) -> Result<Vec<GcRun>, StoreError> {
         self.shared.check()?;
         let (mut runs, mut cancelled) = (Vec::new(), 0);
+        let StoreInner { tree, manifest, gc_state, .. } = &*self.shared;
+        let changed = tree.progress().changed;
+        let first_new = manifest.with_state(|state| state.next_file);
         loop {
             // Register the latch before the report: a compaction that ends in between then opens it.
             let latch = Arc::new(Latch::default());
             self.shared.waiters.lock().push(latch.clone());
-            let report = self.gc_report(Priority::Emergency)?;
+            let mut report = self.gc_report(Priority::Emergency)?;
+            let limits = tree.options.gc_limits(manifest.live_bytes(), tree.vfs.space(&tree.dir)?);
+            if tree.progress().changed != changed {
+                report.candidates.retain(|file| file.usage.file < first_new);
+                report.decision = decide(&report.candidates, &tree.options.gc, &limits, Priority::Emergency);
+            }
             let awaiting = report.awaiting_compaction();
             self.shared.gc_state.reservations.set_awaiting_compaction(awaiting.clone());
             let Some(plan) = report.decision.plan else {
@@ -478,8 +486,6 @@ impl Store {
                 self.shared.check()?;
                 continue;
             };
-            let StoreInner { tree, manifest, gc_state, .. } = &*self.shared;
-            let limits = tree.options.gc_limits(manifest.live_bytes(), tree.vfs.space(&tree.dir)?);
             gc_state.references.lock().cover(&plan.files, &report.candidates, &limits);
             match self.collect(&plan.files) {
                 Ok(done) => {
@@ -499,7 +505,7 @@ impl Store {
         }
     }
 
-    fn is_compacting(&self) -> bool {
+    pub(crate) fn is_compacting(&self) -> bool {
         !self.shared.is_stopping() && self.shared.compactions.lock().is_busy()
     }
 

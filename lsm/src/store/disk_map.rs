@@ -12,6 +12,7 @@ use super::entry::ViewAt;
 use super::{LsmTree, Store, visible_after};
 use crate::error::StoreError;
 use crate::gc::parts::CountedParts;
+use crate::gc::reclaim::EXPECTED_RATIO_MIN;
 use crate::gc::usage::file_usage_with;
 use crate::gc::{FileDecision, FileUsage, IneligibleReason, Priority, file_usage};
 use crate::keeping::plan::possible_keys;
@@ -19,6 +20,9 @@ use crate::keeping::{PartRepeats, VersionStamp, record_name};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::read::values::ScanRange;
 use crate::read::versions::{KeptVersion, VersionUse};
+
+/// [`FileParts::state`] of a cold file.
+const COLD: &str = "cold";
 
 /// Use of some bytes on the disk. The first one that fits counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,6 +85,18 @@ pub struct DiskParts {
     history: u64,
     /// Files of changes. They belong to no [`DiskPart`].
     changes: u64,
+    /// Garbage of one file. Zero in the sum of a directory.
+    garbage: ReclaimableBytes,
+}
+
+/// Disk space that a store could give back.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReclaimableBytes {
+    /// Garbage, retained log and recycled files.
+    pub bytes: u64,
+    /// The garbage to which tables still point, so that GC counts it as live.
+    pub uncompacted_bytes: u64,
 }
 
 impl DiskParts {
@@ -129,11 +145,48 @@ struct Counted {
     unflushed: u64,
 }
 
+/// Bytes of the values in a file that tables or memtables point to.
+struct FileValues {
+    live: u64,
+    versions: u64,
+    past: u64,
+    unseen: u64,
+    /// Overwritten, deleted or expired.
+    dead: u64,
+}
+
+impl FileValues {
+    /// Returns the garbage of a file of this length; none if GC would not copy the file for it.
+    fn garbage(&self, file_bytes: u64) -> ReclaimableBytes {
+        let bytes = file_bytes.saturating_sub(self.live + self.versions + self.past + self.unseen);
+        if (bytes as f64) < EXPECTED_RATIO_MIN * file_bytes as f64 {
+            return ReclaimableBytes::default();
+        }
+        ReclaimableBytes { bytes, uncompacted_bytes: self.dead.min(bytes) }
+    }
+}
+
 impl Census {
     /// Returns the number of existing keys, without those of the system.
     #[must_use]
     pub fn keys(&self) -> u64 {
         self.keys
+    }
+
+    /// Divides the values of a file by their use. `is_new`: the file has entries after the last flush.
+    fn values_in(&self, state: &ManifestState, usage: &FileUsage, is_new: bool) -> FileValues {
+        let counted = usage.segments.iter().filter_map(|segment| self.segments.get(segment));
+        let sum = |of: fn(&Counted) -> u64| counted.clone().map(of).sum::<u64>();
+        // Since the census, compactions may have removed values, and flushes added some.
+        let unflushed = sum(|counted| counted.unflushed);
+        let needed_max = usage.live_bytes + if is_new { unflushed } else { 0 };
+        let live = sum(|counted| counted.live).min(needed_max);
+        let versions = sum(|counted| counted.versions).min(needed_max - live);
+        let past = sum(|counted| counted.past).min(needed_max - live - versions);
+        let referenced: u64 = usage.segments.iter().map(|segment| state.references_to(*segment).bytes).sum();
+        let seen = sum(|counted| counted.referenced) + unflushed;
+        let unseen = referenced.saturating_sub(seen).min(needed_max - live - versions - past);
+        FileValues { live, versions, past, unseen, dead: needed_max - live - versions - past - unseen }
     }
 
     pub(crate) fn add(&mut self, tree: &LsmTree, version: &KeptVersion<'_>) {
@@ -220,11 +273,24 @@ impl DiskMap {
         let unknown = |_| OpenEnd { bytes: 0, last_index: None };
         for usage in file_usage(state) {
             match state.cold.object_of(usage.file) {
-                Some(_) => map.add_stub(&usage, 0),
+                Some(_) => map.add_stub(state, &usage, 0, &Census::default()),
                 None => _ = map.add_file(state, &usage, u64::MAX, &Census::default(), unknown),
             }
         }
         map
+    }
+
+    /// Returns the space that a compaction, a purge of the log and GC could give back together. Cold files count only if
+    /// they are on value disks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reclaimable(&self, has_value_disks: bool) -> ReclaimableBytes {
+        let mut sum = ReclaimableBytes { bytes: self.parts.get(DiskPart::Recycled), uncompacted_bytes: 0 };
+        for file in self.files.iter().filter(|file| has_value_disks || file.state != Some(COLD)) {
+            sum.bytes += file.parts.garbage.bytes;
+            sum.uncompacted_bytes += file.parts.garbage.uncompacted_bytes;
+        }
+        sum
     }
 
     /// Returns the map of a directory with these files.
@@ -262,7 +328,7 @@ impl DiskMap {
                     named
                         .get(&file)
                         .filter(|_| is_cold(file))
-                        .inspect(|usage| map.add_stub(usage, *disk_bytes));
+                        .inspect(|usage| map.add_stub(state, usage, *disk_bytes, census));
                     (DiskPart::Cold, 0)
                 }
                 Some(FileName::Warm(_)) => (DiskPart::ColdCache, 0),
@@ -276,10 +342,12 @@ impl DiskMap {
     }
 
     /// Lists a cold file, whose stub has this length.
-    fn add_stub(&mut self, usage: &FileUsage, disk_bytes: u64) {
-        let mut parts = DiskParts::default();
+    fn add_stub(&mut self, state: &ManifestState, usage: &FileUsage, disk_bytes: u64, census: &Census) {
+        let is_new = false;
+        let garbage = census.values_in(state, usage, is_new).garbage(usage.file_bytes);
+        let mut parts = DiskParts { garbage, ..DiskParts::default() };
         parts.add(DiskPart::Cold, disk_bytes);
-        self.files.push(FileParts { segment: usage.owner, file: usage.file, parts, state: Some("cold") });
+        self.files.push(FileParts { segment: usage.owner, file: usage.file, parts, state: Some(COLD) });
     }
 
     /// Adds a segment file. Returns its bytes in use, at most `disk_bytes`: a file system may compress.
@@ -304,18 +372,10 @@ impl DiskMap {
             Some(last) if state.purge_floor.is_none_or(|floor| last > floor.index) => DiskPart::Followers,
             _ => DiskPart::Garbage,
         };
-        let counted = usage.segments.iter().filter_map(|segment| census.segments.get(segment));
-        let sum = |of: fn(&Counted) -> u64| counted.clone().map(of).sum::<u64>();
-        // Since the census, compactions may have removed values, and flushes added some.
-        let unflushed = sum(|counted| counted.unflushed);
-        let needed_max = usage.live_bytes + if rest == DiskPart::New { unflushed } else { 0 };
-        let live = sum(|counted| counted.live).min(needed_max);
-        let versions = sum(|counted| counted.versions).min(needed_max - live);
-        let past = sum(|counted| counted.past).min(needed_max - live - versions);
-        let referenced: u64 = usage.segments.iter().map(|segment| state.references_to(*segment).bytes).sum();
-        let seen = sum(|counted| counted.referenced) + unflushed;
-        let unseen = referenced.saturating_sub(seen).min(needed_max - live - versions - past);
-        let (mut parts, all) = (DiskParts::default(), bytes.min(disk_bytes));
+        let values = census.values_in(state, usage, rest == DiskPart::New);
+        let FileValues { live, versions, past, unseen, .. } = values;
+        let all = bytes.min(disk_bytes);
+        let mut parts = DiskParts { garbage: values.garbage(all), ..DiskParts::default() };
         let mut left = all;
         for (part, bytes) in [
             (DiskPart::Live, live),

@@ -154,7 +154,7 @@ impl Store {
 
     /// Records that recovery need not read the segments before the first unflushed entry. A flush does that, too, but
     /// an idle store has nothing to flush.
-    pub(crate) fn advance_replay_position(&self) -> Result<(), StoreError> {
+    pub(crate) fn advance_replay_position(&self, cause: &str) -> Result<(), StoreError> {
         let StoreInner { tree, manifest, log, .. } = &*self.shared;
         // Without frozen memtables, no flush records another position meanwhile.
         let (_applier, _file_set) = (self.shared.applier.lock(), self.shared.file_set_lock.lock());
@@ -164,7 +164,7 @@ impl Store {
         if !is_later || !tree.view().frozen.is_empty() {
             return Ok(());
         }
-        let committed = manifest.commit("repair", vec![Edit::ReplayFrom { segment }]);
+        let committed = manifest.commit(cause, vec![Edit::ReplayFrom { segment }]);
         committed.map(drop).inspect_err(|error| self.shared.poison(error))
     }
 

@@ -8,7 +8,7 @@ use crate::{
     backups::{BackupEvent, BackupRecord},
     disks::{DiskChange, ListedHold},
     members::{Member, MemberChange, MembersChange},
-    overview::{KeyHistory, PrefixUsage},
+    overview::{KeyHistory, PartBytes, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
     users::{OwnUser, SecretKey, TokenHash, User, UserChange},
@@ -311,7 +311,8 @@ pub trait Admin {
     async fn flush() -> Result<(), KvError>;
     /// Returns the plan of value GC; with `any_garbage`, as if disk space were low.
     async fn gc_status(any_garbage: bool) -> Result<GcStatus, KvError>;
-    /// Runs garbage collections now, for files with any garbage, until another one would free nothing.
+    /// Runs garbage collections now, for files with any garbage, until another one would free nothing. Waits until
+    /// the disk has the space.
     async fn gc_run() -> Result<Vec<GcRun>, KvError>;
     /// Pauses or resumes automatic garbage collection. A restart of the node ends the pause.
     async fn gc_pause(paused: bool) -> Result<(), KvError>;
@@ -443,6 +444,25 @@ pub trait Admin {
     async fn change_disks(change: DiskChange) -> Result<(), KvError>;
     /// Returns the holds on the value disks of this node.
     async fn disk_holds() -> Result<Vec<ListedHold>, KvError>;
+    /// Frees the disk space of all that was deleted or overwritten before the call, and waits until the disk has it.
+    async fn reclaim() -> Result<ReclaimReport, KvError>;
+    /// Returns the number of voters of the cluster at this address, which may become a group.
+    async fn voters_at(address: String) -> Result<u64, KvError>;
+}
+
+/// Result of a request to free disk space. Sizes cover the data directory and the value disks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReclaimReport {
+    /// Number of the node.
+    pub node_id: u64,
+    /// Disk usage at the start.
+    pub before_bytes: u64,
+    /// Disk usage at the end: the sum of `parts`.
+    pub after_bytes: u64,
+    /// Use of these bytes.
+    pub parts: PartBytes,
+    /// One line for each reason why garbage stays. Empty: all was done.
+    pub obstacles: Vec<String>,
 }
 
 /// Keys that a node cannot read, as far as the caller may see them.

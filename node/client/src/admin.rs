@@ -11,7 +11,7 @@ use kv_api::{
     admin::{
         AdminRequest, AdminResponse, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus,
         CompactReport, ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem,
-        RecallReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
+        RecallReport, ReclaimReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
     backups::{BackupEvent, BackupRecord},
     disks::{DiskChange, ListedHold},
@@ -189,6 +189,16 @@ impl Admin {
     pub async fn change_ranges(&self, command: RangeCommand) -> Result<(), Error> {
         let request = || AdminRequest::ChangeRanges { command: command.clone() };
         self.ask_first_group(Repeat::WriteAgain, &request, reply!(ChangeRanges)).await
+    }
+
+    /// Returns the number of voters of the cluster at this address, which may become a group.
+    ///
+    /// # Errors
+    /// See [`Admin::change_ranges`].
+    #[doc(hidden)]
+    pub async fn voters_at(&self, address: &str) -> Result<u64, Error> {
+        let request = || AdminRequest::VotersAt { address: address.to_owned() };
+        self.ask_first_group(Repeat::Read, &request, reply!(VotersAt)).await
     }
 
     /// Runs [`RangeCommand::Attach`], and returns the keys that are lost.
@@ -560,6 +570,15 @@ impl Admin {
     /// See [`Error`].
     pub async fn gc_run(&self) -> Result<Vec<GcRun>, Error> {
         self.call(&|| AdminRequest::GcRun {}, reply!(GcRun)).await
+    }
+
+    /// Frees the node's disk space of all that was deleted or overwritten before the call, and waits until the disk has it.
+    /// This takes long: see [`Client::with_deadline`].
+    ///
+    /// # Errors
+    /// See [`Error`]. Garbage that must stay is no error: the report names it.
+    pub async fn reclaim(&self) -> Result<ReclaimReport, Error> {
+        self.call(&|| AdminRequest::Reclaim {}, reply!(Reclaim)).await
     }
 
     /// Collects the file that has the values of a segment, whatever its garbage is.

@@ -32,6 +32,7 @@ mod once;
 mod questions;
 mod ranges;
 mod raw_writes;
+mod reclaim;
 mod refill;
 mod s3;
 mod s3_programs;

@@ -115,6 +115,16 @@ impl State {
                 };
                 Response::GcRun(Ok(vec![GcRun { plan: gc_plan(), done }]))
             }
+            Request::Reclaim {} => Response::Reclaim(Ok(ReclaimReport {
+                node_id: 1,
+                before_bytes: 900 << 20,
+                after_bytes: 300 << 20,
+                parts: [("live".into(), 260 << 20), ("reserved".into(), 40 << 20)].into(),
+                obstacles: Vec::from_iter(
+                    (self.backups.0 > self.backups.1).then(|| "5 MiB: a backup".into()),
+                ),
+            })),
+            Request::VotersAt { .. } => Response::VotersAt(Ok(1)),
             Request::GcPause { paused } => {
                 self.gc_paused = paused;
                 Response::GcPause(Ok(()))

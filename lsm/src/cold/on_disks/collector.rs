@@ -5,17 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv_vfs::{Patience, Step, Worker};
+use kv_vfs::{Latch, Patience, Step, Worker};
 
 use super::{SetSpace, WorkerPause, pause_for, rest};
 use crate::cold::access::waiting;
 use crate::cold::worker::note_damage;
 use crate::cold::{DiskSet, Presence};
 use crate::error::StoreError;
+use crate::gc::Priority;
 use crate::gc::cold_backlog::{ColdBacklog, Shortage};
 use crate::gc::job::GcJob;
 use crate::gc::repairs::is_lost;
-use crate::store::StoreInner;
+use crate::gc::worker::CANCELLED_MAX;
+use crate::store::{Store, StoreInner};
 
 /// Bytes that one step copies.
 const STEP_BYTES: u64 = 4 << 20;
@@ -127,14 +129,7 @@ impl DiskCollector {
     fn next_files(&mut self, space: &SetSpace, now: Duration) -> Option<Vec<u64>> {
         let store = &*self.store;
         let cold = &store.cold;
-        // While its object must stay, the copy of a file would only take more space.
-        let is_available = |number: u64| {
-            cold.files.get(number).is_some_and(|file| {
-                file.is_readable()
-                    && cold.disk_work.deletions.would_delete(file.object)
-                    && matches!(self.disks.presence(&file.object_name(cold.home)), Presence::Readable { .. })
-            })
-        };
+        let is_available = |number: u64| is_available(store, &self.disks, number);
         if let Some(files) = self.backlog.next_job(store, space, &is_available) {
             return Some(files);
         }
@@ -155,7 +150,7 @@ impl DiskCollector {
         if !is_due && !self.backlog.has_run_out() {
             return None;
         }
-        self.backlog = ColdBacklog::plan(store, space, &is_available);
+        self.backlog = ColdBacklog::plan(store, space, &is_available, Priority::Normal);
         self.last_plan = Some((inputs, now));
         self.suspects.retain(|file| cold.files.is_cold(*file));
         self.backlog.next_job(store, space, &is_available)
@@ -188,4 +183,54 @@ impl DiskCollector {
             _ => {}
         }
     }
+}
+
+/// Returns true if a job could read a cold file, and would free its object. While the object must stay, a copy would only take
+/// more space.
+fn is_available(store: &StoreInner, disks: &DiskSet, number: u64) -> bool {
+    let cold = &store.cold;
+    cold.files.get(number).is_some_and(|file| {
+        file.is_readable()
+            && cold.disk_work.deletions.would_delete(file.object)
+            && matches!(disks.presence(&file.object_name(cold.home)), Presence::Readable { .. })
+    })
+}
+
+/// Collects the files with at least 2 % garbage that are on value disks now, as far as the data directory has space for their
+/// live values. Also works while automatic GC is paused.
+pub(crate) fn collect_on_request(store: &Store) -> Result<(), StoreError> {
+    let shared = &*store.shared;
+    let Some(disks) = &shared.cold.files.disks else { return Ok(()) };
+    let first_new = shared.manifest.with_state(|state| state.next_file);
+    let is_available = |number: u64| number < first_new && is_available(shared, disks, number);
+    let mut backlog = ColdBacklog::default();
+    let mut cancelled = 0;
+    while cancelled < CANCELLED_MAX {
+        let space = SetSpace::of(shared, disks)?;
+        let next = backlog.next_job(shared, &space, &is_available).or_else(|| {
+            backlog = ColdBacklog::plan(shared, &space, &is_available, Priority::Emergency);
+            backlog.next_job(shared, &space, &is_available)
+        });
+        let Some(files) = next else { break };
+        // Before the job: a compaction that ends in between then opens the latch.
+        let latch = Arc::new(Latch::default());
+        shared.waiters.lock().push(latch.clone());
+        match waiting(Patience::Background, || store.collect(&files)) {
+            Ok(done) => {
+                cancelled = 0;
+                shared.cold.files.counters.lock().collected_files += done.files;
+                shared.cold.wake_worker();
+                shared.cold.disk_work.wake_workers();
+            }
+            // A compaction or another job uses one of the files, or has dropped it.
+            Err(StoreError::Cancelled(_) | StoreError::Invalid(_)) => {
+                cancelled += 1;
+                if store.is_compacting() {
+                    store.executor.wait(&latch);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }

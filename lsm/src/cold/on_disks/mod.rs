@@ -30,6 +30,7 @@ use std::time::Duration;
 use kv_vfs::{Executor, Step, WorkerHandle};
 
 pub(super) use adoption::copy_objects_on_disks;
+pub(crate) use collector::collect_on_request;
 pub(crate) use deleter::AnnouncedHold;
 pub(super) use deleter::DeletionRound;
 pub use missing::{MissingFiles, missing};

@@ -29,6 +29,12 @@ pub struct DiskOverview {
     pub keep: Option<String>,
     /// End of the last pass that told `live` and `past` apart, in ms since 1970.
     pub counted_ms: Option<u64>,
+    /// Space that `kvadmin reclaim` could free, value disks included. Only a running node knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reclaimable_bytes: Option<u64>,
+    /// Garbage among these bytes that no compaction has found yet, so that GC counts it as live.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uncompacted_bytes: Option<u64>,
 }
 
 impl DiskOverview {
@@ -43,7 +49,7 @@ impl DiskOverview {
             let others = short_size(total - free - bytes);
             summary = format!("Other files fill the disk ({others} of {}). {summary}", short_size(total));
         }
-        Self { bytes, free_bytes: space.map(|(free, _)| free), parts, summary, keep: None, counted_ms: None }
+        Self { bytes, free_bytes: space.map(|(free, _)| free), parts, summary, ..Self::default() }
     }
 }
 

@@ -114,7 +114,7 @@ replies!(AdminResponse, kind_of_error:
     CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
     ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup AttachGroups AddBypassingUser BypassingUsers
     RotateUser DamagedKeys CollectSegment RecordBackup AddObjectsOnlyUser ObjectsOnlyUsers ChangeUser
-    Disks ChangeDisks DiskHolds;
+    Disks ChangeDisks DiskHolds Reclaim VotersAt;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall

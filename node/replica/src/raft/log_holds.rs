@@ -60,7 +60,7 @@ impl LogHolds {
     }
 
     /// Returns the first entry that a hold keeps.
-    pub(super) fn first_needed(&self) -> Option<u64> {
+    pub(crate) fn first_needed(&self) -> Option<u64> {
         self.0.lock().by_member.values().map(|hold| hold.next).min()
     }
 }

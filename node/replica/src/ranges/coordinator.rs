@@ -40,6 +40,16 @@ const HOLD_SECONDS_MAX: u32 = 60;
 /// Time until the planner uses a source again whose move has not succeeded: the first time, and at most.
 const RETRY_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
+/// Converts the error of a call to a new group, so that the client does not repeat its request.
+fn unreachable(error: KvError) -> KvError {
+    match error {
+        KvError::Unavailable(why) => {
+            KvError::Failed(format!("the new group must run, and have a leader: {why}"))
+        }
+        other => other,
+    }
+}
+
 /// Decides for the whole store.
 pub(crate) struct Coordinator {
     group: Arc<OwnGroup>,
@@ -250,13 +260,13 @@ impl Coordinator {
         Ok(StoreReports::collect(&self.links, self.group.map(&state), detail).await)
     }
 
+    /// Returns the number of voters of a cluster that may become a group.
+    pub(crate) async fn voters_at(&self, address: String) -> Result<u64, KvError> {
+        let any = MappedGroup { addresses: vec![address], ..MappedGroup::default() };
+        Ok(self.links.call(&any, CALL_TIME, group_call!(describe())).await.map_err(unreachable)?.voters)
+    }
+
     async fn add_group(&self, id: GroupId, address: &str) -> Result<(), KvError> {
-        let unreachable = |error| match error {
-            KvError::Unavailable(why) => {
-                KvError::Failed(format!("the new group must run, and have a leader: {why}"))
-            }
-            other => other,
-        };
         let any = MappedGroup { addresses: vec![address.into()], ..MappedGroup::default() };
         let new = self.links.call(&any, CALL_TIME, group_call!(describe())).await.map_err(unreachable)?;
         let is_founded = self.group.state().is_some();

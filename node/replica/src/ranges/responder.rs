@@ -73,7 +73,9 @@ impl GroupPeer for GroupResponder {
             }
         };
         let member_of = state.map(|state| (state.record().map.store, state.record().group));
-        Ok(ClusterDescription { place: self.group.place(), terms: self.terms.current(), member_of, has_keys })
+        let (place, terms) = (self.group.place(), self.terms.current());
+        let voters = self.group.raft().core().voters().len() as u64;
+        Ok(ClusterDescription { place, terms, member_of, has_keys, voters })
     }
 
     async fn enroll(self, context: Context, group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError> {

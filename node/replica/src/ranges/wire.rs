@@ -131,6 +131,8 @@ pub(crate) struct ClusterDescription {
     pub member_of: Option<(u64, GroupId)>,
     /// True if it has keys, or owns a range.
     pub has_keys: bool,
+    /// Number of its members with a vote.
+    pub voters: u64,
 }
 
 /// Parts of a [`GroupReport`] that the caller needs.

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{
     Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport,
-    ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport, ScrubReport,
-    SegmentStatus, TablesReport, VerifyReport,
+    ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport,
+    ReclaimReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
 };
 use kv_api::backups::{BackupEvent, BackupRecord};
 use kv_api::disks::{DiskChange, ListedHold};
@@ -26,7 +26,7 @@ use super::maintenance::{self, WithoutLinks, run_job};
 use super::overview::OverviewViewer;
 use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
-use super::{access, backups, cold, damaged_keys, disks, inventory, scrub};
+use super::{access, backups, cold, damaged_keys, disks, inventory, reclaim, scrub};
 use crate::tenants::{withhold_from_problems, withhold_from_status};
 use crate::users::UserFlags;
 
@@ -107,18 +107,28 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {
-        let runs = self.0.into().blocking(|shared| shared.store.gc_run()).await?;
+        let call = self.0.into();
+        let runs = call.blocking(|shared| shared.store.gc_run()).await?;
+        Box::pin(reclaim::release(&call)).await?;
         Ok(runs.into_iter().map(|run| GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }).collect())
     }
 
     async fn collect_segment(self, _: Context, segment: u64) -> Result<GcRun, KvError> {
         let collect = move |shared: &Shared| kv_lsm::gc::collect_segment(&shared.store, segment);
-        match run_job(&self.0.into(), format!("request to collect segment {segment}"), collect).await? {
-            Ok(run) => Ok(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }),
+        let call = self.0.into();
+        match run_job(&call, format!("request to collect segment {segment}"), collect).await? {
+            Ok(run) => {
+                Box::pin(reclaim::release(&call)).await?;
+                Ok(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) })
+            }
             Err(reason) => {
                 Err(KvError::Failed(format!("segment {segment} cannot be collected now: {reason}")))
             }
         }
+    }
+
+    async fn reclaim(self, _: Context) -> Result<ReclaimReport, KvError> {
+        Box::pin(reclaim::run(&self.0.into())).await
     }
 
     async fn gc_pause(self, _: Context, paused: bool) -> Result<(), KvError> {
@@ -313,6 +323,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         let call = self.0.into();
         call.access.rules().check_accepts_peers()?;
         Box::pin(call.ranges.coordinator().command(command)).await
+    }
+
+    async fn voters_at(self, _: Context, address: String) -> Result<u64, KvError> {
+        let call = self.0.into();
+        call.access.rules().check_accepts_peers()?;
+        Box::pin(call.ranges.coordinator().voters_at(address)).await
     }
 
     async fn attach_groups(self, _: Context, command: RangeCommand) -> Result<SpanSet, KvError> {

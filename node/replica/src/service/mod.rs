@@ -26,6 +26,7 @@ mod overview;
 mod past;
 mod read_ahead;
 mod reading;
+mod reclaim;
 mod reports;
 mod scans;
 mod scrub;

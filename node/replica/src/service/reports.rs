@@ -113,13 +113,14 @@ pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreErro
 /// Returns what the store keeps besides its current data, and for whom.
 pub fn kept_data(store: &Store) -> Result<Vec<KeptData>, StoreError> {
     let report = store.gc_report(Priority::Normal)?;
-    let log = report
-        .candidates
-        .iter()
-        .filter(|candidate| matches!(candidate.usage.standing, Eligibility::AboveFloor { .. }));
+    let (first, flushed) = (store.log().state().purged, store.flushed());
+    // Tables do not point to the values of unflushed entries yet, so these would count as garbage.
+    let is_flushed = |index| flushed.is_some_and(|flushed| index <= flushed.index);
+    let log = report.candidates.iter().filter(|candidate| {
+        matches!(candidate.usage.standing, Eligibility::AboveFloor { last_index } if is_flushed(last_index))
+    });
     let log_bytes =
         log.map(|candidate| candidate.usage.file_bytes.saturating_sub(candidate.usage.live_bytes));
-    let (first, flushed) = (store.log().state().purged, store.flushed());
     let entries = flushed.map_or(0, |at| at.index).saturating_sub(first.map_or(0, |at| at.index));
     let log =
         KeptData { kept_for: "log for other nodes".into(), count: entries, bytes: Some(log_bytes.sum()) };

@@ -242,19 +242,22 @@ async fn collect_garbage(search: &SharedSearch, node: &Node) {
     let outcome = wait().until(collect, |outcome| outcome == "Ok").await;
     search.lock().tally.count(AdminRequest::GcRun {}.kinds(), &outcome);
     // GC can take the file that it has just written.
-    for file in node.client().admin().gc_status(false).await.unwrap().files {
-        let request = AdminRequest::CollectSegment { segment: file.owner };
+    let files = node.client().admin().gc_status(false).await.unwrap().files;
+    let requests = files.iter().map(|file| AdminRequest::CollectSegment { segment: file.owner });
+    for request in requests.chain([AdminRequest::VotersAt { address: node.listen.clone() }]) {
         let kinds = request.kinds();
         let outcome = outcome_of(&ask(&admin, request).await);
         search.lock().tally.count(kinds, &outcome);
     }
 }
 
-/// Makes the calls that succeed only on a node with value disks.
+/// Makes the calls that succeed only on a node with value disks, and the one that waits for absent members.
 async fn call_value_disks(search: &SharedSearch, learner: &Node, dir: &Path) {
     let admin: Channel<_, AdminResponse> = open(&TcpDialer, &learner.listen, Service::ADMIN, None).await;
     let change = DiskChange::Add { path: dir.join(VALUE_DISK).display().to_string() };
-    for request in [AdminRequest::ChangeDisks { change }, AdminRequest::DiskHolds {}] {
+    for request in
+        [AdminRequest::ChangeDisks { change }, AdminRequest::DiskHolds {}, AdminRequest::Reclaim {}]
+    {
         let kinds = request.kinds();
         let outcome = outcome_of(&ask(&admin, request).await);
         search.lock().tally.count(kinds, &outcome);

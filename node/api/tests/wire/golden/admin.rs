@@ -17,7 +17,19 @@ pub fn samples() -> Vec<Sample> {
         .chain(of_backup_records())
         .chain(super::rights::of_admin())
         .chain(of_value_disks())
+        .chain(of_space())
         .collect()
+}
+
+fn of_space() -> Vec<Sample> {
+    let (parts, obstacles) = ([("live".into(), 5)].into(), vec!["why".into()]);
+    let report = ReclaimReport { node_id: 1, before_bytes: 300, after_bytes: 5, parts, obstacles };
+    vec![
+        request_of("reclaim", &AdminRequest::Reclaim {}),
+        reply_of("reclaim", &AdminResponse::Reclaim(Ok(report))),
+        request_of("voters of a new group", &AdminRequest::VotersAt { address: "n:1".into() }),
+        reply_of("voters of a new group", &AdminResponse::VotersAt(Ok(3))),
+    ]
 }
 
 fn of_value_disks() -> Vec<Sample> {

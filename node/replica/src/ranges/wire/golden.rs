@@ -70,7 +70,7 @@ fn memberships() -> Vec<Sample> {
     };
     let terms = GroupTerms { limits, requires_tokens: true, cold_url: Some("s3://cold".into()) };
     let description =
-        ClusterDescription { place: place(), terms, member_of: Some((300, 2)), has_keys: false };
+        ClusterDescription { place: place(), terms, member_of: Some((300, 2)), has_keys: false, voters: 3 };
     let report = GroupReport {
         status: status(),
         place: place(),

@@ -269,6 +269,8 @@ methods! {
         Disks { } needs Read, Keys::All, "all keys";
         ChangeDisks { } needs Admin, Keys::All, "all keys";
         DiskHolds { } needs Read, Keys::All, "all keys";
+        Reclaim { } needs Admin, Keys::All, "all keys";
+        VotersAt { } needs Admin, Keys::All, "all keys";
     }
 }
 

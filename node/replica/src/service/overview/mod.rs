@@ -28,7 +28,7 @@ use crate::members::facts::{Figures, LoadCounts};
 use crate::raft::RaftNode;
 use crate::ranges::Ranges;
 use crate::tenants::{withhold_from_problems, withhold_keys};
-use crate::value_disks::used_bytes;
+use crate::value_disks::{set_of, used_bytes};
 
 const LOG: &str = "kvnode::service::overview";
 
@@ -251,6 +251,7 @@ impl Overviews {
         let (vfs, dir) = self.store.data_dir();
         let space = vfs.space(dir)?;
         let disk = DiskOverview::new(map.parts.by_name(), Some((space.available, space.total)));
+        let reclaimable = map.reclaimable(set_of(&self.store).is_some());
         let segment = |FileParts { segment, file, parts, state }| SegmentOverview {
             segment,
             file,
@@ -259,7 +260,13 @@ impl Overviews {
             files: None,
         };
         Ok(Overview {
-            disk: Some(DiskOverview { keep: keep_settings(&self.store), counted_ms, ..disk }),
+            disk: Some(DiskOverview {
+                keep: keep_settings(&self.store),
+                counted_ms,
+                reclaimable_bytes: Some(reclaimable.bytes),
+                uncompacted_bytes: Some(reclaimable.uncompacted_bytes),
+                ..disk
+            }),
             keys,
             levels: (0..).zip(&self.store.levels()).map(level).collect(),
             segments: SegmentOverview::merged(&map.files.into_iter().map(segment).collect::<Vec<_>>()),
