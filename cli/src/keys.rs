@@ -31,15 +31,6 @@ pub fn format(bytes: &[u8]) -> String {
     symbols(bytes).collect()
 }
 
-/// Returns a hint for a prefix that ends with `*`, to be appended to a message; otherwise an empty text.
-pub fn wildcard_hint(prefix: &[u8]) -> String {
-    match format(prefix).strip_suffix('*').map(|rest| rest.trim_end_matches('*')) {
-        None => String::new(),
-        Some("") => "; '*' is no wildcard: the empty prefix stands for all keys".into(),
-        Some(rest) => format!("; '*' is no wildcard: write the prefix alone, as in '{rest}'"),
-    }
-}
-
 /// Refuses a prefix that has selected nothing, if its `*` was probably meant as a wildcard.
 ///
 /// # Errors

@@ -214,7 +214,7 @@ async fn upload_has_one_writer_and_leaves_nothing() {
         node.kvadmin(["-o", "json", "uploads", "--abort", "--idle", "1h"]).expect_code(0).trim(),
         "[]"
     );
-    node.kvadmin(["uploads", "--abort"]).expect_code(0);
+    node.kvadmin(["uploads", "--abort", "--yes"]).expect_code(0);
     assert!(is_gone(join(aborted).await));
 
     let shorter = LongValue { seed: 1, bytes: 10_000 };

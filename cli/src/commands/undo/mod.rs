@@ -141,7 +141,8 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     let mut failures = KeyFailures::default();
     let mut text = format!("going back to {} changes {}", views::seconds(to), tally.text());
     if tally.changes() == 0 {
-        text = format!("nothing to undo since {}{}", views::seconds(to), keys::wildcard_hint(&undoer.prefix));
+        keys::check_prefix(&undoer.client, &undoer.prefix).await?;
+        text = format!("nothing to undo since {}", views::seconds(to));
     } else if !args.dry_run {
         message(&text);
         if !args.yes {

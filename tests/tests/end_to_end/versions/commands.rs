@@ -153,6 +153,7 @@ fn times_to_live_and_metadata_are_not_passed_over() {
     shop.run(keep).fails_with_code(5, &["1 value", "shop/a.txt", "touch KEY --no-ttl"]);
     shop.json("touch shop/a.txt --no-ttl");
     shop.json(keep);
+    shop.run(&format!("undo shop/* --to {}", finished_second())).fails_with_code(4, &["no wildcard"]);
 
     let import = "import {dir}/out --prefix shop/";
     assert!(shop.run(import).stderr.contains("replaced the metadata of 1 key, such as shop/b.txt"));

@@ -145,7 +145,7 @@ async fn restore_destroys_no_null_version() {
         "put shop/a only-copy",
         "bucket set shop --keep-versions 30d",
         "delete shop/a",
-        "bucket set shop --keep-versions off",
+        "bucket set shop --keep-versions off --yes",
         "restore {dir}/backups --prefix shop/",
     ] {
         shop.json(line);
