@@ -92,7 +92,7 @@ pub fn touch(world: &mut World, step: &mut Step) -> Option<()> {
     let original = site.model.contents.of(key).current().filter(|version| version.is_long())?.clone();
     site.journal.note(key);
     let answer = site.doors().http(&format!("PUT /{key}?touch&ttl=never"), &[], "");
-    check_write(site, answer, key, Version::new(original.content));
+    check_write(site, answer, key, Version { has_acl: original.has_acl, ..Version::new(original.content) });
     site.model.share_parts(key, original.id, site.model.contents.of(key).current()?.id);
     Some(())
 }
