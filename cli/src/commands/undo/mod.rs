@@ -167,7 +167,7 @@ pub async fn run(args: Undo, context: &mut Context) -> Result<Exit, Failure> {
     let has_gaps = incomplete > 0 && !args.accept_gaps;
     if has_gaps {
         message(&format!(
-            "{} cannot get the whole state of that time: `kvadmin restore URL --prefix KEY --overwrite` sets that of a backup. \
+            "{} cannot get the whole state of that time: check their values, tags and ACLs. \
              With --accept-gaps, a key whose version is missing gets an older one, or is deleted",
             views::count(incomplete, "key")
         ));
