@@ -366,7 +366,7 @@ fn host(text: &str) -> Result<String, String> {
 #[derive(Debug, Subcommand)]
 pub enum Backup {
     /// Copy the data of a running node. Copies only what the target does not have, so the same command
-    /// continues an interrupted backup.
+    /// continues an interrupted backup. Exit 6 if the node knows of damage.
     ///
     /// In a store with several groups, waits for running moves, and copies one node of each group.
     Create {
@@ -379,7 +379,7 @@ pub enum Backup {
         /// Create the first backup there. Creates all missing directories. Exit 1 if there is a backup already.
         ///
         /// Without this option, a missing directory is an error if its disk seems not to be mounted: if the directory
-        /// above is missing, or is empty and no mount point.
+        /// above is missing, or is empty and no mount point. So is an empty target to which the cluster has made a backup.
         #[arg(long)]
         init: bool,
         /// Tell the cluster to expect a backup there this often, such as 1d. After 1.5 times as long without one, it reports
@@ -387,9 +387,10 @@ pub enum Backup {
         #[arg(long, value_name = "TIME", value_parser = super::keys::positive_duration)]
         every: Option<std::time::Duration>,
     },
-    /// Do the work of a scheduled job: create a backup, verify its new files, and then prune if a --keep option is set.
+    /// Do the work of a scheduled job: create a backup, verify its new files and some old ones, and then prune if a --keep
+    /// option is set.
     ///
-    /// On damage, deletes nothing, and exits with 6.
+    /// Copies files again that have decayed in the target. If damage remains, deletes nothing, and exits with 6.
     Run(super::BackupJob),
     /// Remove the cluster's record of a target that was given up, and so end its alert. Deletes no backup.
     Forget {
@@ -408,6 +409,8 @@ pub enum Backup {
         at: Option<String>,
     },
     /// Delete old backups, and the files that no other backup needs.
+    ///
+    /// Keeps a backup if all newer ones have damage that it lacks, and reads their other files to find out. Exit 6 if it reads damage.
     #[command(override_usage = "kvadmin backup prune [OPTIONS] --keep[-daily|-weekly|-monthly] <N> <URL>")]
     Prune {
         /// Where the backups are.
@@ -452,12 +455,12 @@ pub struct Target {
 /// The option that names the keys of backups.
 #[derive(Debug, Args)]
 pub struct BackupKeyFile {
-    /// File from `kvadmin key new` whose keys encrypt and decrypt the backups. `list` and `prune` do not read it.
+    /// File from `kvadmin key new` whose keys encrypt and decrypt the backups. `list` and `prune` work without it.
     #[arg(
         long,
         env = "KVADMIN_KEY_FILE",
         value_name = "FILE",
-        // Unlike the default parser, this one accepts an empty variable, which means that there is no file.
+        // Unlike the default parser, this one accepts an empty name, so that the error can say what to do.
         value_parser = clap::builder::TypedValueParser::map(clap::builder::OsStringValueParser::new(), PathBuf::from)
     )]
     key_file: Option<PathBuf>,
@@ -476,10 +479,9 @@ impl Target {
 impl BackupKeyFile {
     /// See [`Target::keys`].
     pub(super) fn keys(&self) -> Result<Option<kv_objects::KeyRing>, crate::exit::Failure> {
-        let named = self.key_file.as_deref().filter(|path| !path.as_os_str().is_empty());
-        let is_variable_empty = std::env::var_os("KVADMIN_KEY_FILE").is_some_and(|value| value.is_empty());
+        let named = self.key_file.as_deref();
         // `--key-file "$UNSET"` in a script must not write a plain backup.
-        if self.key_file.is_some() && named.is_none() && !is_variable_empty {
+        if named.is_some_and(|path| path.as_os_str().is_empty()) {
             let why = "--key-file is empty: name a key file, or leave the option out for plain backups";
             return Err(crate::exit::Failure::new(crate::exit::Exit::Usage, why));
         }
