@@ -1,8 +1,8 @@
 // The views of a folder or a file as it was at a past time, from which it can be downloaded and restored.
 
-import { getJson, hasStatus, pathOf } from "./api.js";
+import { getJson, pathOf } from "./api.js";
 import { pagesOf } from "./bulk.js";
-import { bar, button, dateToSecond, element, errorBox, fill, headingIn, size } from "./dom.js";
+import { bar, button, dateToSecond, element, fill, headingIn, size } from "./dom.js";
 import { mayWrite, showFolder } from "./folder.js";
 import { folderOf, keyLink, keyOf, listLink, parentOf, pastLink, shown } from "./keys.js";
 import { showPreview } from "./preview.js";
@@ -77,14 +77,10 @@ async function showPastFolder(view, time, folder) {
     ...versions.filter(version => version.value_bytes > 0 || keyOf(version) !== folder).map(fileRow),
   ];
   const first = pathOf(folder, `versions&at=${time}&delimiter=/&limit=${FOLDER_PAGE_ENTRIES}`);
-  let empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
-  const table = await pagedTable([selection.head("Name"), "Size", "Written"], first, rowsOf, signal).catch(error => {
-    // The bucket does not know that time. The form for another one must stay.
-    if (!hasStatus(error, 400)) throw error;
-    empty = errorBox(error);
-  });
+  const table = await pagedTable([selection.head("Name"), "Size", "Written"], first, rowsOf, signal);
   const restoreAll = table && mayRestore && button("Restore this folder", () => restore([{ key: folder, isFolder: true }]));
   const tools = bar(timeForm(time, folder), restoreAll, button("Back to the present", () => (location.hash = listLink(folder))));
+  const empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
   const caveat = element("p", { className: "soft" }, "If the version of that time was removed, a file is missing here, or older.");
   fill(area, ...headingAt(time, folder), selection.tools(tools), status, table ?? empty, caveat);
 }
