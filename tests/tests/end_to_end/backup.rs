@@ -98,10 +98,10 @@ async fn a_backup_under_writes_continues_after_a_kill_and_has_one_revision() {
     assert_eq!(new.terminate().code, Some(0));
 }
 
-/// Catches: a backup that copies everything again; a flipped bit that is not found; a prune that deletes a
-/// file which the last backup needs, or that leaves files behind.
+/// Catches: a backup that copies everything again; a prune that deletes a file which the last backup needs, or that
+/// leaves files behind.
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_share_files_and_show_damage() {
+async fn backups_share_files_and_a_prune_keeps_the_needed_ones() {
     let dir = tempfile::tempdir().unwrap();
     let [data, backups, restored] = ["data", "backups", "restored"].map(|name| dir.path().join(name));
     files::make_dir(&backups, 0o755);
@@ -128,18 +128,6 @@ async fn backups_share_files_and_show_damage() {
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["backup"]), (1, &last["backup"]));
     kvadmin(NO_NODE, ["backup", "verify", target]).expect_code(0);
     restore(&backups, &restored);
-
-    let object = objects(&backups).into_iter().next().unwrap();
-    files::flip_bit(&object, 5);
-    let folder = object.parent().unwrap().file_name().unwrap().to_str().unwrap();
-    // The folder is named after the file, followed by `-` and other parts.
-    let file = folder.split('-').next().unwrap();
-    let found = kvadmin(NO_NODE, ["backup", "verify", target]).expect_code(6);
-    assert!(found.contains(&format!("damaged: {file}, offset 0: the checksum does not match")), "{found}");
-    let elsewhere = dir.path().join("elsewhere");
-    let args = ["restore", target, "--data-dir", elsewhere.to_str().unwrap()];
-    kvadmin(NO_NODE, args).fails_with_code(6, &[file, "checksum"]);
-    assert!(!elsewhere.exists());
     assert_eq!(node.terminate().code, Some(0));
 }
 

@@ -339,9 +339,9 @@ async fn checkpoints_and_copies_get_objects_of_their_own() {
     place.launch("late").run().fails_with_code(6, &["missing"]);
 }
 
-/// Catches: a snapshot, a comparison or a repair that cannot read cold values; a prune that deletes objects of a member.
+/// Catches: a snapshot or a comparison that cannot read cold values; a prune that deletes objects of a member.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_is_replaced_and_a_lost_object_is_healed() {
+async fn a_member_is_replaced_and_its_home_is_pruned() {
     let place = Place::new();
     let cluster = Cluster::new(place.0.path(), &programs().kvnode).setting("cold.url", place.text("store"));
     let mut cluster =
@@ -375,19 +375,6 @@ async fn a_member_is_replaced_and_a_lost_object_is_healed() {
     assert!(place.objects(old_home) > 0);
     prune(old_home, &["--unused-for=1ms", "--yes"]).expect_code(0);
     assert_eq!(place.objects(old_home), 0);
-
-    let other = next_node(replaced);
-    cluster.terminate_one(other);
-    let found = offline(&["find", "key09", "--data-dir", cluster.data_dir(other).to_str().unwrap()]);
-    cluster.launch(other);
-    files::remove(&place.path("store").join(found.json_with_code(0)["object"].as_str().unwrap()));
-    let node = &cluster.nodes[&other];
-    node.kvadmin(["verify", "--cold"]).expect_code(6);
-    check(&node.client().stale()).await;
-    node.kvadmin(["scrub", "run"]).expect_code(0);
-    for node in cluster.nodes.values() {
-        node.kvadmin(["verify", "--cold"]).expect_code(0);
-    }
     cluster.terminate();
 }
 

@@ -88,23 +88,6 @@ fn log_time_continues_without_manifest_and_clock() {
     assert_eq!(offsets, [Some(0), Some(0), None]);
 }
 
-/// Catches: "nothing is lost" for a directory on which no node starts, because the number of the node is lost.
-#[test]
-fn a_node_starts_after_a_repair_without_the_manifest() {
-    let dir = tempfile::tempdir().unwrap();
-    let [data, new] = ["data", "new"].map(|name| dir.path().join(name));
-    let node = Node::start(&data);
-    node.kvadmin(["put", "key", "value"]).expect_code(0);
-    node.terminate().expect_code(0);
-    for name in files::names(&data).into_iter().filter(|name| name.starts_with("MANIFEST")) {
-        files::remove(&data.join(name));
-    }
-    let report =
-        kvadmin(NO_NODE, ["repair", data.to_str().unwrap(), "--into", new.to_str().unwrap()]).expect_code(0);
-    assert_eq!(Node::start(&new).kvadmin(["get", "key"]).expect_code(0), "value");
-    assert!(report.contains("--node-id 1"), "{report}");
-}
-
 /// Catches: a report that shows lost settings only as a range of reserved keys; a `cluster health` without a word on them.
 #[test]
 fn buckets_whose_settings_are_lost_are_named() {

@@ -40,7 +40,9 @@ pub fn mend_values(scene: &mut Scene) {
         keys.into_iter().partition(|key| scene.saved.contents.of(key).current().is_some());
     // The quotas are full until the first value is given up.
     for key in saved {
-        let line = scrubbed.command("restore", &[("URL", &scene.backups), ("KEY", key)]);
+        let placeholders = [("URL", &*scene.backups), ("KEY", key)];
+        let line = scrubbed.command("restore", &placeholders);
+        assert_eq!(line, Advice::in_runbook("Damaged data").command("restore", &placeholders));
         ensure_success(&scene.follow(&line, &["--overwrite"]));
         scene.expect_rewrite(key);
         scene.world.site.check_prediction();
@@ -97,7 +99,7 @@ fn cure_absent_disks(scene: &Scene, member: usize, words: &str) {
 
 /// Repairs a single node that does not start. Nothing may be lost.
 pub fn repair_directory(scene: &mut Scene) {
-    refused_start(scene, DAMAGE).requires("kvadmin repair");
+    refused_start(scene).requires("kvadmin repair");
     repair_first_member(scene);
 }
 
@@ -176,19 +178,23 @@ pub fn give_up_last_write(scene: &mut Scene) {
 
 /// Starts a member whose log may end early, or replaces its directory if it exits.
 pub fn start_or_replace_directory(scene: &mut Scene) {
-    if scene.members_mut()[0].start().is_err() {
-        replace_directory(scene);
+    match scene.members_mut()[0].start() {
+        Ok(()) => start(scene),
+        Err(_) => replace_directory(scene),
     }
 }
 
 /// Empties the directories of a member that does not start, and lets it join again.
 pub fn replace_directory(scene: &mut Scene) {
-    refused_start(scene, DAMAGE);
+    refused_start(scene);
     Advice::in_runbook("Damaged data").line("| the node exits").requires("#replace-a-data-directory");
     let node = &scene.members()[0];
     node.disks.iter().chain([&node.dir]).for_each(|dir| empty(dir));
-    let line = refused_start(scene, 1).command("cluster replace-node", &[]);
-    ensure_success(&scene.follow(&line, &["--yes"]));
+    let id = node.id.to_string();
+    let example = [("2", &*id), ("10.0.0.2:7400", &node.address)];
+    let line = Advice::in_manual("cluster.md", "Replace a data directory").command("replace-node", &example);
+    let others = addresses(&scene.members()[1..]).join(",");
+    ensure_success(&scene.follow(&format!("{line} --endpoints {others}"), &["--yes"]));
     start(scene);
 }
 
@@ -230,10 +236,9 @@ pub fn renew_backup(scene: &mut Scene) {
     ensure!(Rule::ExitCode, !Path::new(&dir).exists(), "a failed restore has left its directory");
     let verify = with_target(refused.command("backup verify", &[("URL", &target)]), &target);
     let verified = scene.expect(DAMAGE, &verify);
-    if verified.0.contains("delete the listed objects") {
-        let objects = verified.0.split(['(', ')']).filter(|text| text.starts_with("files/"));
-        objects.for_each(|object| files::remove(&Path::new(&target).join(object)));
-    }
+    verified.requires("delete the listed objects");
+    let objects = verified.0.split(['(', ')']).filter(|text| text.starts_with("files/"));
+    objects.for_each(|object| files::remove(&Path::new(&target).join(object)));
     scene.must(&with_target(verified.command("backup create", &[("URL", &target)]), &target));
     scene.must(&verify);
     scene.saved = scene.world.site.model.clone();
@@ -297,11 +302,11 @@ fn start(scene: &mut Scene) {
     doors.call(doors.client.exists("any")).unwrap();
 }
 
-/// Starts the first member, which must exit with this code. Returns its message.
-fn refused_start(scene: &mut Scene, code: i32) -> Advice {
+/// Starts the first member, which must exit because of damage. Returns its message.
+fn refused_start(scene: &mut Scene) -> Advice {
     let ended = scene.members_mut()[0].start().err();
-    let has_refused = ended.as_ref().is_some_and(|ended| ended.code == Some(code));
-    ensure!(Rule::ExitCode, has_refused, "the node must exit with {code}: {ended:?}");
+    let has_refused = ended.as_ref().is_some_and(|ended| ended.code == Some(DAMAGE));
+    ensure!(Rule::ExitCode, has_refused, "the node must exit with {DAMAGE}: {ended:?}");
     let last_line = ended.unwrap().stderr.lines().last().unwrap().to_owned();
     scene.world.journal.note(format!("\n$ kvnode\n{last_line}"));
     Advice(last_line)

@@ -56,7 +56,7 @@ static TABLE: [Row; 10] = [
         name: "value",
         cause: causes::values,
         cures: [cures::mend_values, cures::scrub],
-        cells: [Long, Long, Long, Long, Long, Long],
+        cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "table-block",
@@ -68,7 +68,7 @@ static TABLE: [Row; 10] = [
         name: "manifest",
         cause: causes::manifest,
         cures: [cures::repair_directory, cures::replace_directory],
-        cells: [Long, Long, Long, Long, Long, Long],
+        cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "last-write",
@@ -86,31 +86,31 @@ static TABLE: [Row; 10] = [
         name: "cold-object",
         cause: causes::cold_object,
         cures: [cures::mend_values, cures::scrub],
-        cells: [NO_OBJECTS, Long, Long, NO_OBJECTS, Long, Long],
+        cells: [NO_OBJECTS, Long, Always, NO_OBJECTS, Long, Long],
     },
     Row {
         name: "node",
         cause: causes::node,
         cures: [cures::restore_store, cures::replace_machine],
-        cells: [Long, Long, Always, Long, Long, Long],
+        cells: [Long, Long, Long, Long, Long, Long],
     },
     Row {
         name: "value-everywhere",
         cause: causes::values_everywhere,
         cures: [cures::mend_everywhere; 2],
-        cells: [ONE_NODE, ONE_NODE, ONE_NODE, Long, Long, Long],
+        cells: [ONE_NODE, ONE_NODE, ONE_NODE, Long, Always, Long],
     },
     Row {
         name: "backup-file",
         cause: causes::backup_file,
         cures: [cures::renew_backup; 2],
-        cells: [Long, Long, Long, Long, Long, Long],
+        cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "checkpoint-disk",
         cause: causes::checkpoint_disks,
         cures: [cures::repair_checkpoint; 2],
-        cells: [NO_DISKS, Long, NO_DISKS, NO_DISKS, Long, NO_DISKS],
+        cells: [NO_DISKS, Always, NO_DISKS, NO_DISKS, Long, NO_DISKS],
     },
 ];
 
