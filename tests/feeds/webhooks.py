@@ -68,7 +68,7 @@ def kvnode_under_kills(setup: Setup) -> Iterator[Result]:
     with Receiver() as receiver, Nodes(setup, 3, receiver.url) as nodes, Nodes(setup, 1, receiver.url) as second:
         second.admin("delete", "--prefix", "bench/", "--yes")
         second.admin("delete", "ready")
-        until("the second group", nodes.admin, "group", "add", 2, second.address(), "--spread")
+        until("the second group", nodes.admin, "group", "add", 2, second.address(), "--spread", "--yes")
 
         def crash_as_leader(node: int) -> None:
             if nodes.leader() != node:

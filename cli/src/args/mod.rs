@@ -228,7 +228,15 @@ pub enum Command {
     #[command(hide = true)]
     Status,
     /// Show what fills the disk of a node, and its storage statistics.
-    Stats(Stats),
+    #[group(skip)]
+    Stats {
+        /// Figures.
+        #[command(flatten)]
+        figures: Stats,
+        /// Nodes.
+        #[command(flatten)]
+        nodes: Nodes,
+    },
     /// Flush the memtables of a node to disk.
     Flush(Nodes),
     /// Compact the tables of a node, all or those of a key range.
@@ -236,6 +244,11 @@ pub enum Command {
     /// Earlier versions store a long value under several keys. This command first makes each such value one key, with a
     /// new revision, in the whole cluster.
     Compact(Compact),
+    /// Give the disk space of deleted and overwritten values back now.
+    ///
+    /// Flushes, compacts, purges the log, collects garbage, and waits until the disk has the space, for up to a week
+    /// (--timeout). Clients may go on writing. Shows what stays, and why. Exit 1 if something has kept garbage.
+    Reclaim(Nodes),
     /// Create a copy of a node's data in a new directory on the node's machine.
     Checkpoint(Checkpoint),
     /// Copy the data of a node to a directory or to object storage, and manage these backups.

@@ -23,6 +23,9 @@ pub enum GroupAction {
         /// Also let all keys move, like `range allow --all`.
         #[arg(long)]
         spread: bool,
+        /// Do not ask if the group tolerates fewer failures than another one.
+        #[arg(long)]
+        yes: bool,
     },
     /// List the groups with their state, data and load.
     List,

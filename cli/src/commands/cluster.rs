@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::args::{Change, Cluster};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_with_advice};
+use crate::groups::redundancy::GroupVoters;
 use crate::keys;
 use crate::output::{Align, TextTable};
 use crate::progress::message;
@@ -194,6 +195,7 @@ async fn health(ignored_kinds: &[String], context: &mut Context) -> Result<Exit,
         && let Some(store) = client.admin().store_status().await?
     {
         health.problems.extend(store.problems.iter().cloned().chain(problems_of_other_groups(&store)));
+        notices.extend(GroupVoters::ask(&client, Some(&store)).await?.notices());
         if !notices.iter().any(is_about_feed) {
             notices.extend(notices_of_feeds(&client).await);
         }

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use kv_api::admin::{NodeStatus, Role};
 use kv_api::disks::{DiskChange, ListedDisk, NodeDisks, short_time, states};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Error};
@@ -11,8 +10,8 @@ use serde_json::json;
 use crate::args::{DiskAction, Nodes};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::groups::members::{StoreMember, member_name, report_failure};
 use crate::output::{Align, TextTable, wrap};
-use crate::progress::message;
 
 /// Runs the command.
 ///
@@ -34,30 +33,35 @@ async fn disks_of(node: &Admin) -> Result<NodeDisks, Failure> {
 }
 
 async fn list(nodes: Nodes, context: &mut Context) -> Result<Exit, Failure> {
-    let answers = if nodes.all_nodes {
-        ask_members(context).await?
+    let mut answers = Vec::new();
+    if nodes.all_nodes {
+        for StoreMember { group, id, address } in StoreMember::all(context).await? {
+            let listed = async { disks_of(&context.client()?.admin().on(address?)).await };
+            answers.push((group, id, listed.await));
+        }
     } else {
         let (id, node) = context.chosen_node().await?;
-        vec![(id, Ok(disks_of(&node).await?))]
-    };
+        answers.push((None, Some(id), Ok(disks_of(&node).await?)));
+    }
     let mut exit = Exit::Ok;
     let mut documents = Vec::new();
     let mut blocks = Vec::new();
-    for (id, answer) in answers {
-        match answer {
+    for (group, id, answer) in answers {
+        let mut document = match answer {
             Ok(listed) => {
                 let lines = disk_lines(&listed, context.out.width().unwrap_or(usize::MAX));
-                blocks.push(format!("node {id}\n{}", lines.join("\n")));
-                documents.push(json!(listed));
+                blocks.push(format!("{}\n{}", member_name(group, id), lines.join("\n")));
+                json!(listed)
             }
             Err(failure) => {
-                message(&format!("node {id}: {failure}"));
-                documents.push(
-                    json!({ "node_id": id, "error": failure.to_string(), "exit_code": failure.exit as u8 }),
-                );
                 exit = if exit == Exit::Ok { failure.exit } else { exit };
+                report_failure(group, id, &failure)
             }
+        };
+        if let Some((fields, group)) = document.as_object_mut().zip(group) {
+            fields.insert("group".into(), group.into());
         }
+        documents.push(document);
     }
     if context.out.is_json() {
         context.out.json(&json!({ "nodes": documents }))?;
@@ -65,21 +69,6 @@ async fn list(nodes: Nodes, context: &mut Context) -> Result<Exit, Failure> {
         context.out.line(&blocks.join("\n\n"))?;
     }
     Ok(exit)
-}
-
-async fn ask_members(context: &Context) -> Result<Vec<(u64, Result<NodeDisks, Failure>)>, Failure> {
-    let client = context.client()?;
-    let mut answers = Vec::new();
-    for NodeStatus { id, addr, role, .. } in client.admin().cluster_status().await?.nodes {
-        // Whatever answers at the address of such a member may belong to another cluster.
-        let answer = if role == Role::Down {
-            Err(Failure::new(Exit::Unreachable, "it is down, or refused: see `kvadmin cluster health`"))
-        } else {
-            disks_of(&client.admin().on(&addr)).await
-        };
-        answers.push((id, answer));
-    }
-    Ok(answers)
 }
 
 /// Returns the table of the disks, their notes, and the progress of the refill.

@@ -26,6 +26,7 @@ mod manifest;
 mod node;
 mod put;
 mod ranges;
+mod reclaim;
 mod recover;
 mod repair;
 mod report;
@@ -91,8 +92,9 @@ fn is_for_one_group(command: &Command) -> bool {
         | Command::Cold(_)
         | Command::Disk(args::DiskAction::List { .. })
         | Command::Flush(_)
+        | Command::Reclaim(_)
         | Command::Scrub(_)
-        | Command::Stats(_)
+        | Command::Stats { .. }
         | Command::Status
         | Command::SupportBundle(_)
         | Command::Top(_)
@@ -167,7 +169,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::User(command) => boxed(users::run(command, context)).await,
         Command::Bucket(command) => boxed(buckets::run(command, context)).await,
         Command::Status => boxed(cluster::run(&Cluster::Status, context)).await,
-        Command::Stats(args) => boxed(stats::run(&args, context)).await,
+        Command::Stats { figures, nodes } => boxed(stats::run(&figures, nodes, context)).await,
         Command::SupportBundle(args) => boxed(node::support_bundle(&args, context)).await,
         Command::Completions(args) => completions(&args, context),
         Command::Certs(command) => certs::run(&command, context),
@@ -175,6 +177,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::ManPages(args) => man_pages(&args),
         Command::Flush(nodes) => boxed(node::on_nodes(nodes, context, node::flush)).await,
         Command::Compact(args) => boxed(node::compact(args, context)).await,
+        Command::Reclaim(nodes) => boxed(node::on_nodes(nodes, context, reclaim::run)).await,
         Command::Checkpoint(args) => boxed(node::checkpoint(&args, context)).await,
         Command::Backup(args) => boxed(backup::run(args, context)).await,
         Command::Restore(args) if args.data_dir.is_none() => boxed(restore_keys::run(args, context)).await,

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
 use futures::future::LocalBoxFuture;
-use kv_api::admin::{CheckpointReport, CompactReport, NodeStatus, Role, TableSum};
+use kv_api::admin::{CheckpointReport, CompactReport, TableSum};
 use kv_api::overview::short_size;
 use kv_client::{Admin, Browse, Client, Error};
 use serde::Serialize;
@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use crate::args::{self, Key};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::groups::members::{StoreMember, report_failure};
 use crate::keys::{self, Range};
 use crate::local;
-use crate::progress::message;
 use crate::views::{self, count};
 
 /// Advice after an unknown outcome of a command that can safely be repeated.
@@ -34,7 +34,7 @@ pub async fn require_attributes(client: &Client, prefix: &[u8]) -> Result<(), Fa
     }
 }
 
-/// Runs a command on the first endpoint that answers, or on each member. The command gets the number of the node.
+/// Runs a command on the first endpoint that answers, or on each member of each group. The command gets the number of the node.
 ///
 /// # Errors
 /// No node answers, or the command fails on its only node. With several, the exit code is that of the first failure.
@@ -68,28 +68,30 @@ fn visit_nodes<'a>(
             let (id, _) = context.chosen_node().await?;
             return command.run(id, context).await;
         }
-        let (members, mut exit) = (context.client()?.admin().cluster_status().await?.nodes, Exit::Ok);
-        let is_json = context.out.is_json();
-        for (position, NodeStatus { id, addr, role, .. }) in members.into_iter().enumerate() {
+        let members = StoreMember::all(context).await?;
+        let (is_json, is_empty) = (context.out.is_json(), members.is_empty());
+        let mut exit = Exit::Ok;
+        for (position, StoreMember { group, id, address }) in members.into_iter().enumerate() {
             if is_json {
                 context.out.line(if position == 0 { "[" } else { "," })?;
             }
-            context.node = Some((id, addr));
-            // Whatever answers at the address of such a member may belong to another cluster.
-            let done = match role {
-                Role::Down => Err(Failure::new(
-                    Exit::Unreachable,
-                    "it is down, or refused: see `kvadmin cluster health`",
-                )),
-                _ => command.run(id, context).await,
+            if let Some(group) = group {
+                context.out.begin_group(group)?;
+            }
+            let done = match address {
+                Ok(address) => {
+                    let id = id.unwrap_or_default();
+                    context.global.endpoints = vec![address.clone()];
+                    context.node = Some((id, address));
+                    command.run(id, context).await
+                }
+                Err(failure) => Err(failure),
             };
             let ended = match done {
                 Ok(ended) => ended,
                 Err(failure) => {
-                    message(&format!("node {id}: {failure}"));
+                    let json = report_failure(group, id, &failure);
                     if is_json {
-                        let error = failure.to_string();
-                        let json = json!({ "node_id": id, "error": error, "exit_code": failure.exit as u8 });
                         context.out.json(&json)?;
                     }
                     failure.exit
@@ -99,7 +101,7 @@ fn visit_nodes<'a>(
             exit = if exit == Exit::Ok { ended } else { exit };
         }
         if is_json {
-            context.out.line(if context.node.is_some() { "]" } else { "[]" })?;
+            context.out.line(if is_empty { "[]" } else { "]" })?;
         }
         Ok(exit)
     })

@@ -5,6 +5,8 @@ use kv_api::overview::{DiskOverview, part_title, short_size};
 use kv_api::stats::{Level, Stats, Waits};
 use serde::Serialize;
 
+use super::node::on_nodes;
+use super::reclaim;
 use crate::args;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -14,8 +16,12 @@ use crate::output::{Align, Output, TextTable};
 ///
 /// # Errors
 /// No node answers.
-pub async fn run(args: &args::Stats, context: &mut Context) -> Result<Exit, Failure> {
-    let (_, node) = context.chosen_node().await?;
+pub async fn run(args: &args::Stats, nodes: args::Nodes, context: &mut Context) -> Result<Exit, Failure> {
+    on_nodes(nodes, context, async |_, context: &mut Context| show(args, nodes, context).await).await
+}
+
+async fn show(args: &args::Stats, nodes: args::Nodes, context: &mut Context) -> Result<Exit, Failure> {
+    let (id, node) = context.chosen_node().await?;
     let stats = node.stats().await?;
     // An older node does not have these calls.
     let (kept, recount) = (node.kept_data().await.ok(), true);
@@ -24,10 +30,16 @@ pub async fn run(args: &args::Stats, context: &mut Context) -> Result<Exit, Fail
         context.out.json(&StatsJson { stats: &stats, kept: kept.as_deref(), disk_use: disk_use.as_ref() })?;
         return Ok(Exit::Ok);
     }
+    if nodes.all_nodes {
+        context.out.line(&format!("node {id}"))?;
+    }
     if let Some(disk) = &disk_use {
         context.out.text(&format!("{}\n", disk.summary))?;
         parts(disk, stats.segments.held_bytes, &mut context.out)?;
         context.out.text("Sizes are after compression; `kvadmin du` counts values before it.")?;
+        if let Some(advice) = reclaim::advice(disk) {
+            context.out.text(&advice)?;
+        }
         context.out.line("")?;
     }
     levels(&stats.levels, &mut context.out)?;
@@ -40,6 +52,9 @@ pub async fn run(args: &args::Stats, context: &mut Context) -> Result<Exit, Fail
     if args.all && !stats.stalls.waits.is_empty() {
         context.out.line("")?;
         waits(&stats.stalls.waits, &mut context.out)?;
+    }
+    if nodes.all_nodes {
+        context.out.line("")?;
     }
     Ok(Exit::Ok)
 }
@@ -65,15 +80,12 @@ fn parts(disk: &DiskOverview, held_bytes: u64, out: &mut Output) -> Result<(), F
             ("live", _) => "delete keys: see kvadmin du, kvadmin uploads".into(),
             ("versions", _) => "kvadmin bucket prune: see kvadmin du".into(),
             ("past", Some(keep)) => format!("lower {keep}"),
-            ("followers", _) => "if it stays large: kvadmin cluster health".into(),
             ("recycled", _) if held_bytes > 0 => "end the readers that KEPT FOR lists".into(),
-            ("recycled", _) => "nothing: the log reuses them, and a low disk frees them".into(),
-            ("new", _) => "kvadmin flush shows what it is".into(),
             ("cold cache", _) => "lower cold.cache_bytes".into(),
             ("history", _) => "lower engine.manifest_history_days".into(),
             ("changes", _) => "lower engine.change_log_bytes".into(),
             ("foreign", _) => "move them away: kvadmin manifest check names them".into(),
-            ("garbage", _) => "kvadmin compact, then kvadmin vlog gc run".into(),
+            ("garbage" | "new" | "followers" | "recycled", _) => "kvadmin reclaim".into(),
             _ => String::new(),
         };
         table.row(out, vec![part_title(part).to_owned(), short_size(*bytes), remedy])?;
@@ -166,7 +178,7 @@ fn rows(stats: &Stats) -> Vec<(Detail, &'static str, String)> {
         size(Further, "obsolete files still read", segments.held_bytes),
         size(Further, "disk usage", disk.bytes),
         size(Further, "disk usage before a compaction, at least", disk.needed_bytes),
-        (Main, "space amplification", ratio(space)),
+        (Main, "space amplification, at least", ratio(space)),
         size(Further, "written by users", written.user_bytes),
         size(Further, "written to segments", written.segment_bytes),
         size(Further, "... of these by value GC", written.gc_bytes),
@@ -208,7 +220,8 @@ fn rows(stats: &Stats) -> Vec<(Detail, &'static str, String)> {
         number(Further, "value GC, files made obsolete", gc.files),
         number(Further, "value GC, values copied", gc.values),
         size(Further, "value GC, read", gc.read_bytes),
-        size(Main, "value GC, freed", gc.freed_bytes),
+        // Less the new files, as `vlog gc` counts it.
+        size(Main, "value GC, freed", gc.freed_bytes.saturating_sub(gc.written_bytes)),
     ]
 }
 

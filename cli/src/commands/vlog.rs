@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::verify::{self, exit_after_verification, note_skipped};
 use super::vlog_gc::GcFindings;
-use super::{cold, inspect, vlog_gc};
+use super::{cold, inspect, reclaim, vlog_gc};
 use crate::args::{ColdUrl, Vlog};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
@@ -40,8 +40,11 @@ struct Segments {
 struct SegmentRow {
     #[serde(flatten)]
     segment: SegmentStatus,
-    /// Live bytes of all segments in the file; null unless the segment owns a file.
+    /// The same as `live_bytes`; null unless the segment owns a file.
     file_live_bytes: Option<u64>,
+    /// Live bytes of a moved segment. The row of its file includes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moved_bytes: Option<u64>,
     garbage_bytes: u64,
     #[serde(skip)]
     garbage: FileGarbage,
@@ -57,7 +60,7 @@ struct SegmentRow {
 
 impl SegmentRow {
     /// `from_node`: the data comes from a running node, which also knows the readers.
-    fn of(segment: SegmentStatus, gc: &GcFindings, from_node: bool) -> Self {
+    fn of(mut segment: SegmentStatus, gc: &GcFindings, from_node: bool) -> Self {
         // A file that has values of several segments is counted only for the segment that owns it.
         let file = gc.status.files.iter().find(|file| file.file == segment.file && !segment.moved);
         let state = match (segment.free, segment.sealed, segment.moved) {
@@ -66,11 +69,16 @@ impl SegmentRow {
             (_, true, _) => "sealed",
             _ => "active",
         };
+        let moved_bytes = segment.moved.then(|| std::mem::take(&mut segment.live_bytes));
+        if let Some(file) = file {
+            segment.live_bytes = file.live_bytes;
+            // With the footer, as in the plan of GC, which does not know the length of the active file.
+            segment.bytes = segment.bytes.max(file.bytes);
+        }
         Self {
             file_live_bytes: file.map(|file| file.live_bytes),
-            garbage_bytes: segment
-                .bytes
-                .saturating_sub(file.map_or(segment.live_bytes, |file| file.live_bytes)),
+            moved_bytes,
+            garbage_bytes: segment.bytes.saturating_sub(segment.live_bytes),
             garbage: file.map(|file| gc.garbage_of(file)).unwrap_or_default(),
             state,
             age_ms: file.and_then(|file| file.age_ms),
@@ -99,6 +107,7 @@ impl SegmentRow {
         Self {
             segment,
             file_live_bytes: Some(0),
+            moved_bytes: None,
             garbage_bytes: *bytes,
             garbage: FileGarbage::Unreferenced,
             state: OBSOLETE,
@@ -142,6 +151,7 @@ pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure>
 /// Lists the segments of a directory or a file, or else those of the node.
 async fn list_at(path: Option<&Path>, context: &mut Context) -> Result<Exit, Failure> {
     let mut lost = BTreeSet::new();
+    let node = vlog_gc::node_unless(path, context).await?;
     let segments = match path {
         Some(path) => {
             let files = FileSet::open(path, None)?;
@@ -152,15 +162,15 @@ async fn list_at(path: Option<&Path>, context: &mut Context) -> Result<Exit, Fai
                 .report_lost_files(|name| matches!(name, FileName::Segment(_) | FileName::Stub(_)))?;
             segments_in(directory)?
         }
-        None => context.client()?.admin().segments().await?,
+        None => node.segments().await?,
     };
     let as_if_disk_space_were_low = false;
-    let gc = vlog_gc::findings(path, as_if_disk_space_were_low, context).await?;
+    let gc = vlog_gc::findings(path, as_if_disk_space_were_low, &node).await?;
     let from_node = path.is_none();
     let mut rows =
         Vec::from_iter(segments.into_iter().map(|segment| SegmentRow::of(segment, &gc, from_node)));
     let mut exit = if lost.is_empty() { Exit::Ok } else { Exit::Corruption };
-    let files = match cold::files_of(path, &context.client()?.admin()).await {
+    let files = match cold::files_of(path, &node).await {
         Err(failure) if !from_node && (failure.exit == Exit::Corruption || !lost.is_empty()) => {
             message(&format!("damaged: the objects of cold files are unknown: {failure}"));
             exit = Exit::Corruption;
@@ -176,6 +186,7 @@ async fn list_at(path: Option<&Path>, context: &mut Context) -> Result<Exit, Fai
     }
     rows.extend(gc.status.held.iter().map(SegmentRow::held));
     list(rows, context)?;
+    reclaim::advise(context).await?;
     Ok(exit)
 }
 
@@ -293,12 +304,12 @@ fn list(segments: Vec<SegmentRow>, context: &mut Context) -> Result<(), Failure>
 }
 
 fn row(segment: &SegmentRow) -> Vec<String> {
-    let SegmentRow { segment, file_live_bytes, garbage_bytes, garbage, state, age_ms, gc, pins, object } =
+    let SegmentRow { segment, moved_bytes, garbage_bytes, garbage, state, age_ms, gc, pins, object, .. } =
         segment;
     let SegmentStatus { segment, file, bytes, live_bytes, free, moved, first_index, last_index, .. } =
         segment;
     let mut cells = vec![if *free { "-".to_owned() } else { segment.to_string() }];
-    let live = vlog_gc::live_text(file_live_bytes.unwrap_or(*live_bytes), *garbage);
+    let live = vlog_gc::live_text(moved_bytes.unwrap_or(*live_bytes), *garbage);
     // The row of the file's owner includes the bytes of a moved segment.
     cells.extend([file.to_string(), short_size(*bytes), if *moved { format!("({live})") } else { live }]);
     if *moved || *garbage == FileGarbage::Unknown {

@@ -6,14 +6,15 @@ use std::path::Path;
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals};
 use kv_api::cold::ColdFileStatus;
 use kv_api::overview::short_size;
+use kv_client::Admin;
 use kv_lsm::Options;
 use kv_lsm::gc::{Candidate, FileDecision, FileGarbage, Plan, Priority};
 use kv_lsm::offline::gc_report;
 use serde::Serialize;
 use serde_json::json;
 
-use super::cold;
 use super::node::on_nodes;
+use super::{cold, reclaim};
 use crate::args::{Gc, NumberOrFile};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
@@ -49,15 +50,18 @@ impl GcFindings {
 pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
     match command {
         Gc::Plan { at, any_garbage } => {
-            let findings = findings(at.path(), *any_garbage, context).await?;
-            show_plan(&findings, context)
+            let node = node_unless(at.path(), context).await?;
+            show_plan(&findings(at.path(), *any_garbage, &node).await?, context)?;
+            reclaim::advise(context).await
         }
         Gc::Explain { segment, at } => {
             let data_dir = segment.directory(at);
             let as_if_disk_space_were_low = false;
-            let status = findings(data_dir, as_if_disk_space_were_low, context).await?.status;
-            let files = cold::files_of(data_dir, &context.client()?.admin()).await?;
-            explain(segment_number(segment, &status)?, &status, &files, context)
+            let node = node_unless(data_dir, context).await?;
+            let status = findings(data_dir, as_if_disk_space_were_low, &node).await?.status;
+            let files = cold::files_of(data_dir, &node).await?;
+            explain(segment_number(segment, &status)?, &status, &files, context)?;
+            reclaim::advise(context).await
         }
         Gc::Run { segment, nodes } => {
             on_nodes(*nodes, context, async |id, context: &mut Context| {
@@ -73,19 +77,24 @@ pub async fn run(command: &Gc, context: &mut Context) -> Result<Exit, Failure> {
     }
 }
 
+/// Chooses the node that answers all calls of a command, because each node has other files. A command on the data directory
+/// `dir` makes no call, and needs none.
+///
+/// # Errors
+/// No node answers.
+pub async fn node_unless(dir: Option<&Path>, context: &mut Context) -> Result<Admin, Failure> {
+    Ok(if dir.is_some() { context.client()?.admin() } else { context.chosen_node().await?.1 })
+}
+
 /// Returns the state and the plan of GC: those of a node, or computed from the data directory `dir`.
 /// `any_garbage`: also plans files with little garbage, as if disk space were low.
 ///
 /// # Errors
 /// No node answers, or the data directory cannot be read.
-pub async fn findings(
-    dir: Option<&Path>,
-    any_garbage: bool,
-    context: &Context,
-) -> Result<GcFindings, Failure> {
+pub async fn findings(dir: Option<&Path>, any_garbage: bool, node: &Admin) -> Result<GcFindings, Failure> {
     match dir {
         Some(dir) => offline(dir, any_garbage),
-        None => Ok(GcFindings::of_node(context.client()?.admin().gc_status(any_garbage).await?)),
+        None => Ok(GcFindings::of_node(node.gc_status(any_garbage).await?)),
     }
 }
 
@@ -129,11 +138,10 @@ fn plan(plan: Plan) -> GcPlan {
     GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes }
 }
 
-fn show_plan(findings: &GcFindings, context: &mut Context) -> Result<Exit, Failure> {
+fn show_plan(findings: &GcFindings, context: &mut Context) -> Result<(), Failure> {
     let status = &findings.status;
     if context.out.is_json() {
-        context.out.json(status)?;
-        return Ok(Exit::Ok);
+        return context.out.json(status);
     }
     context.out.text(&format!("{}\n", head(status).join("\n")))?;
     let mut columns =
@@ -143,8 +151,7 @@ fn show_plan(findings: &GcFindings, context: &mut Context) -> Result<Exit, Failu
     for file in &status.files {
         table.row(&mut context.out, row(file, findings.garbage_of(file)))?;
     }
-    table.end(&mut context.out)?;
-    Ok(Exit::Ok)
+    table.end(&mut context.out)
 }
 
 fn head(status: &GcStatus) -> Vec<String> {
@@ -279,7 +286,7 @@ fn explain(
     status: &GcStatus,
     cold_files: &BTreeMap<u64, ColdFileStatus>,
     context: &mut Context,
-) -> Result<Exit, Failure> {
+) -> Result<(), Failure> {
     let file = status.files.iter().find(|file| file.segments.contains(&segment));
     let held: Vec<&GcHeld> = status.held.iter().filter(|held| held.segments.contains(&segment)).collect();
     if file.is_none() && held.is_empty() {
@@ -300,8 +307,7 @@ fn explain(
         Some(object) => format!("object {object}: {why}"),
         None => format!("not in object storage: {why}"),
     }));
-    context.out.result(&json, &lines.join("\n"))?;
-    Ok(Exit::Ok)
+    context.out.result(&json, &lines.join("\n"))
 }
 
 fn explain_lines(segment: u64, file: Option<&GcFile>, held: &[&GcHeld], status: &GcStatus) -> Vec<String> {
@@ -368,7 +374,7 @@ async fn collect(id: u64, segment: Option<&NumberOrFile>, context: &mut Context)
     let text = if runs.is_empty() { "nothing to collect".to_owned() } else { done_text(&all) };
     let json = json!({ "node_id": id, "runs": runs.iter().map(run_json).collect::<Vec<_>>() });
     context.out.result(&json, &format!("node {id}: {text}"))?;
-    Ok(Exit::Ok)
+    reclaim::advise(context).await
 }
 
 /// JSON form of a GC run: the planned and the actual figures.

@@ -1,5 +1,7 @@
 //! Access to the groups of a store with ranges, for all commands.
 
+pub mod members;
+pub mod redundancy;
 pub mod waiting;
 
 use std::collections::BTreeMap;
@@ -93,13 +95,20 @@ pub async fn enter(group: GroupId, context: &mut Context) -> Result<(), Failure>
         None if group == FIRST_GROUP => {}
         None => return Err(no_such_group(group)),
         Some(status) if status.group == group => {}
-        Some(status) if answers(&status).any(|(own, answer)| own == status.group && !answer.is_attached) => {
-            let why = format!(
-                "this node is a restored copy, and knows only the original of group {group}: use --endpoints"
-            );
-            return Err(Failure::error(why));
+        Some(status) => {
+            refuse_restored_copy(&status, group)?;
+            context.global.endpoints = addresses_of(&client, &status, group).await?;
         }
-        Some(status) => context.global.endpoints = addresses_of(&client, &status, group).await?,
+    }
+    Ok(())
+}
+
+/// Keeps a command from reaching another group through a restored copy, whose map has the addresses of the originals.
+fn refuse_restored_copy(status: &StoreStatus, group: GroupId) -> Result<(), Failure> {
+    if answers(status).any(|(own, answer)| own == status.group && !answer.is_attached) {
+        return Err(Failure::error(format!(
+            "this node is a restored copy, and knows only the original of group {group}: use --endpoints"
+        )));
     }
     Ok(())
 }

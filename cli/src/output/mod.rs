@@ -5,6 +5,7 @@ mod table;
 use std::io::{BufWriter, ErrorKind, IsTerminal as _, Stdout, Write as _};
 
 use base64::Engine as _;
+use kv_api::ranges::GroupId;
 use serde::{Serialize, Serializer};
 
 pub use table::{Align, TextTable, wrap};
@@ -33,6 +34,8 @@ pub struct Output {
     width: Option<usize>,
     /// Results since [`Output::gather`].
     gathered: Option<Vec<serde_json::Value>>,
+    /// See [`Output::begin_group`].
+    group: Option<GroupId>,
 }
 
 /// Returns the columns and lines of the terminal that is the standard output.
@@ -59,6 +62,7 @@ impl Output {
             closed: false,
             begun: false,
             gathered: None,
+            group: None,
             width: columns_variable().or(terminal_size().map(|(columns, _)| columns)),
         }
     }
@@ -115,7 +119,20 @@ impl Output {
     pub fn json(&mut self, value: &impl Serialize) -> Result<(), Failure> {
         let text = serde_json::to_string_pretty(value)
             .map_err(|error| Failure::error(format!("cannot write the result as JSON: {error}")))?;
-        self.line(&text)
+        match self.group.zip(text.strip_prefix("{\n")) {
+            Some((group, fields)) => self.line(&format!("{{\n  \"group\": {group},\n{fields}")),
+            None => self.line(&text),
+        }
+    }
+
+    /// Marks the following results as those of a group, because the numbers of nodes repeat in each. Text gets a heading, and
+    /// each JSON object the field `group`.
+    ///
+    /// # Errors
+    /// As [`Self::bytes`].
+    pub fn begin_group(&mut self, group: GroupId) -> Result<(), Failure> {
+        let is_new = self.group.replace(group) != Some(group);
+        if is_new && !self.is_json() { self.line(&format!("group {group}")) } else { Ok(()) }
     }
 
     /// Writes a result: as JSON, or as text of one or more lines.

@@ -89,6 +89,12 @@ fn a_collected_directory_is_shown_and_explained() {
     let moved = segments.iter().find(|segment| segment["moved"] == true).unwrap();
     let owner = segments.iter().find(|s| s["file"] == moved["file"] && s["moved"] == false).unwrap();
     assert!(run_at(dir, "vlog list").stdout(0).contains("moved"));
+    // The row with the size of a file has its live bytes, and the same size as the plan.
+    let planned = json_at(dir, "vlog gc plan")["files"].take();
+    for file in planned.as_array().unwrap() {
+        let row = segments.iter().find(|row| row["segment"] == file["owner"]).unwrap();
+        assert_eq!((&row["bytes"], &row["live_bytes"]), (&file["bytes"], &file["live_bytes"]), "{row}");
+    }
     assert!(segments.iter().all(|segment| segment["pins"].is_null()), "readers are unknown without a node");
     // For a moved segment, the file that has its values now is shown.
     let inspected = json_at(dir, &format!("vlog inspect {}", moved["segment"]));

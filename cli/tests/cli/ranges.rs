@@ -126,3 +126,41 @@ fn backup_is_whole_or_fails() {
     assert_eq!((kept.as_array().unwrap().len(), &kept[0]["backup"]), (2, &whole["backup"]));
     backup(&[], "verify").stdout(0);
 }
+
+/// Catches: `--all-nodes` that visits one group, and exits with 0; success of `reclaim` although garbage stays.
+#[test]
+fn all_nodes_are_those_of_all_groups() {
+    let node = Node::start(Limits::default());
+    let idle = store(&node.address);
+    for command in ["reclaim", "stats", "compact", "vlog gc run", "scrub run", "disk list"] {
+        let results = run(&node, &[&idle], &format!("{command} --all-nodes -o json")).json(0);
+        let results = results.get("nodes").unwrap_or(&results).as_array().unwrap();
+        assert_eq!(Vec::from_iter(results.iter().map(|result| &result["group"])), [1, 2, 3], "{command}");
+    }
+    let text = run(&node, &[&idle], "flush --all-nodes --group 2").stdout(0);
+    assert_eq!(text.lines().count(), 1, "{text}");
+    node.state().backups = (1, 0);
+    let held = run(&node, &[&idle], "reclaim --all-nodes");
+    assert!(
+        held.stderr.contains("not freed: 5 MiB: a backup") && held.stdout(1).contains("group 3\nnode 1: ")
+    );
+}
+
+/// Catches: keys that move to a group with fewer copies, without a question and while health says nothing.
+#[test]
+fn small_group_needs_consent_and_is_noted() {
+    let node = Node::start(Limits::default());
+    // The first group gets a second voter. Each new group has one.
+    run(&node, &[], "cluster add-node 2 h:2 --wait").stdout(0);
+    let refusal = run(&node, &[], "group add 2 h:9").failure(5);
+    assert!(refusal.contains("group 2 has only 1 voter, while group 1 has 2"), "{refusal}");
+    assert!(node.state().range_commands.is_empty());
+    run(&node, &[], "group add 2 h:9 --yes").stdout(0);
+    assert_eq!(node.state().range_commands, [RangeCommand::AddGroup(2, "h:9".into())]);
+
+    let mut uneven = store(&node.address);
+    assert!(!run(&node, &[&uneven], "cluster health").stdout(0).contains("voter"));
+    // A group that does not answer counts with its one address.
+    uneven.groups.insert(3, Err("no leader".into()));
+    assert!(run(&node, &[&uneven], "cluster health").stdout(0).contains("note: group 3 has only 1 voter"));
+}

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kv_tests::{Launch, NO_NODE, Node, kvadmin, noise, wait};
+use kv_tests::{Launch, NO_NODE, Node, files, kvadmin, noise, wait};
 use serde_json::Value;
 
 const KEYS: u64 = 300;
@@ -45,6 +45,27 @@ async fn reports_of_a_node_and_of_its_directory_are_equal() {
     }
     node.terminate().expect_code(0);
     check_after_stop(&live, &history, &data);
+}
+
+/// Catches: "nothing to collect" beside the garbage that `stats` shows; advice that frees nothing; "freed" for space that
+/// recycled files keep.
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_of_gc_frees_deleted_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Launch::new(dir.path()).start();
+    let run = |line: &str| node.kvadmin(line.split(' ')).expect_code(0);
+    for key in ["deleted", "live"] {
+        node.client().put(key, noise(1, 3 << 20)).await.unwrap();
+    }
+    run("flush");
+    run("delete deleted");
+    // The node may need longer for its count than the command waits.
+    let said = wait().block_until(|| run("vlog gc run"), |said| said.contains("`kvadmin "));
+    run(said.split('`').nth(1).unwrap().strip_prefix("kvadmin ").unwrap());
+    let parts = online(&node, "stats")["disk_use"]["parts"].take();
+    let used = files::disk_bytes(dir.path()) - parts["reserved"].as_u64().unwrap();
+    assert!(used < 4 << 20, "{parts}");
+    assert!(!run("vlog gc plan").contains("reclaim"));
 }
 
 /// Returns the change-sets of a directory without the figures of their jobs, which a node records a moment later.

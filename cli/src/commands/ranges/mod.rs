@@ -6,15 +6,17 @@ mod moves;
 
 use bytes::Bytes;
 use kv_api::overview::short_size;
-use kv_api::ranges::{GroupId, RangeCommand, StoreSettings, UnitRule};
+use kv_api::ranges::{FIRST_GROUP, GroupId, RangeCommand, StoreSettings, UnitRule};
 use kv_client::Client;
 use serde_json::{Value, json};
 
 use crate::args::{GroupAction, Key, RangeAction};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
+use crate::groups::redundancy::GroupVoters;
 use crate::output::Base64;
 use crate::progress::message;
+use crate::question::confirm;
 use crate::{groups, keys};
 
 /// Said before each key becomes a unit.
@@ -39,7 +41,12 @@ pub async fn group(action: GroupAction, context: &mut Context) -> Result<Exit, F
             json!({ "group": number, "draining": false, "complete": false }),
             format!("group {number} takes keys again"),
         ),
-        GroupAction::Add { number, address, spread } => return add(number, address, spread, context).await,
+        GroupAction::Add { number, address, spread, yes } => {
+            if !yes {
+                confirm_if_small(number, &address, context).await?;
+            }
+            return add(number, address, spread, context).await;
+        }
         GroupAction::Remove { number } => {
             super::feeds::wait_until_past(number, context).await?;
             (
@@ -169,6 +176,22 @@ async fn refuse_without_effect(client: &Client, command: &RangeCommand) -> Resul
 
 async fn settings(client: &Client) -> Result<StoreSettings, Failure> {
     Ok(client.admin().store_status().await?.unwrap_or_default().map.settings)
+}
+
+/// Asks before keys may move to a new group that tolerates fewer failures than their present one.
+async fn confirm_if_small(number: GroupId, address: &str, context: &Context) -> Result<(), Failure> {
+    let client = context.client()?;
+    let store = client.admin().store_status().await?;
+    // The command then adds no group.
+    if number == FIRST_GROUP || store.as_ref().is_some_and(|store| store.groups.contains_key(&number)) {
+        return Ok(());
+    }
+    let voters = client.admin().voters_at(address).await?;
+    let Some(weakness) = GroupVoters::ask(&client, store.as_ref()).await?.weakness(number, voters) else {
+        return Ok(());
+    };
+    message(&weakness);
+    confirm("add this group nevertheless").await
 }
 
 async fn add(

@@ -97,6 +97,7 @@ const NODE: &[&str] = &[
     "flush",
     "flush --all-nodes",
     "compact",
+    "reclaim",
     "checkpoint /backup/1",
     "backup create backups",
     "backup list backups",
