@@ -128,7 +128,7 @@ impl Scene {
         versions.iter_mut().filter(|version| version.is_null).for_each(|version| version.id = NEW_ID);
     }
 
-    /// Writes a table block of other keys in front of each bucket, so that no block has both objects and the records of the system.
+    /// Fills a table block in front of each bucket, so that no block has both objects and records of the system.
     fn separate_blocks(&self) {
         let mut batch = kv_client::Batch::new();
         for (bucket, number) in BUCKETS.into_iter().flat_map(|bucket| (0..5).map(move |it| (bucket, it))) {
