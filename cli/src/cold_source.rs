@@ -9,7 +9,7 @@ use kv_lsm::cold::DiskSet;
 use kv_lsm::offline::{KnownDisks, Problem, StoppedDisks};
 use kv_vfs::{Objects, RealVfs};
 
-use crate::args::{ColdUrl, CopiedValues};
+use crate::args::{ColdPlaces, CopiedValues};
 use crate::cold_storage;
 use crate::exit::{Exit, Failure};
 use crate::offline::{directory_number, environment, failure};
@@ -37,8 +37,8 @@ impl ColdSource {
     ///
     /// # Errors
     /// The object storage cannot be opened, or the directory cannot be read.
-    pub fn of(dir: &Path, cold: &ColdUrl) -> Result<Self, Failure> {
-        let source = Self::on_demand(dir, cold, &[])?;
+    pub fn of(dir: &Path, cold: &ColdPlaces) -> Result<Self, Failure> {
+        let source = Self::on_demand(dir, cold)?;
         source.ask_disks()?;
         Ok(source)
     }
@@ -47,11 +47,11 @@ impl ColdSource {
     ///
     /// # Errors
     /// The object storage cannot be opened.
-    pub fn on_demand(dir: &Path, cold: &ColdUrl, named_disks: &[PathBuf]) -> Result<Self, Failure> {
-        if let Some(objects) = cold_storage::open(cold)? {
+    pub fn on_demand(dir: &Path, cold: &ColdPlaces) -> Result<Self, Failure> {
+        if let Some(objects) = cold_storage::open(&cold.storage)? {
             return Ok(Self::Storage(objects));
         }
-        let disks = value_disks(dir, normalized(named_disks)?);
+        let disks = value_disks(dir, normalized(&cold.value_dirs)?);
         Ok(disks.map_or(Self::Unknown, |(paths, known)| Self::on_disks(dir, paths, known)))
     }
 

@@ -9,7 +9,7 @@ use kv_manifest::names::{self, FileName};
 use kv_vfs::{RealVfs, Vfs};
 use kv_vlog::{SegmentDamage, SegmentDescriptor, SegmentInspector, UploadId};
 
-use crate::args::{ColdUrl, NamedFile, NumberOrFile, OptionalDataDir};
+use crate::args::{ColdPlaces, NamedFile, NumberOrFile, OptionalDataDir};
 use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
 use crate::local;
@@ -60,7 +60,7 @@ impl FileSet {
     ///
     /// # Errors
     /// There is no such directory or file, or the directory has no data, or cannot be read.
-    pub fn open(path: &Path, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
+    pub fn open(path: &Path, cold: Option<&ColdPlaces>) -> Result<Self, Failure> {
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         match kind_of(path) {
             _ if matches!(local::is_directory(path), Ok(true)) => Self::of_directory(path, cold),
@@ -89,7 +89,7 @@ impl FileSet {
         named: &NamedFile,
         at: &OptionalDataDir,
         name: fn(u64) -> String,
-        cold: Option<&ColdUrl>,
+        cold: Option<&ColdPlaces>,
     ) -> Result<(Self, Option<u64>), Failure> {
         let (path, number) = match named {
             NamedFile::Other(path) => (path.clone(), None),
@@ -119,7 +119,7 @@ impl FileSet {
         }
     }
 
-    fn of_directory(dir: &Path, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
+    fn of_directory(dir: &Path, cold: Option<&ColdPlaces>) -> Result<Self, Failure> {
         match OfflineDirectory::open_whole(dir) {
             Ok(directory) => Ok(Self::of(directory.with_cold_files(source_of(dir, cold)?)?)),
             Err(damage) if damage.exit == Exit::Corruption => {
@@ -130,14 +130,14 @@ impl FileSet {
         }
     }
 
-    fn without_manifest(dir: &Path, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
+    fn without_manifest(dir: &Path, cold: Option<&ColdPlaces>) -> Result<Self, Failure> {
         let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
         let cold = source_of(dir, cold)?;
         let vfs = kv_lsm::cold::readable(&vfs, dir, cold.objects()).map_err(failure)?;
         Ok(Self { vfs, dir: dir.into(), directory: None, cold, only: None, exit: Exit::Ok })
     }
 
-    fn of_file(dir: &Path, name: &str, cold: Option<&ColdUrl>) -> Result<Self, Failure> {
+    fn of_file(dir: &Path, name: &str, cold: Option<&ColdPlaces>) -> Result<Self, Failure> {
         let path = dir.join(name);
         let (what, number) = match names::parse(name) {
             Some(FileName::Table(number)) => ("table", number),
@@ -309,7 +309,7 @@ impl FileSet {
     }
 }
 
-fn source_of(dir: &Path, cold: Option<&ColdUrl>) -> Result<ColdSource, Failure> {
+fn source_of(dir: &Path, cold: Option<&ColdPlaces>) -> Result<ColdSource, Failure> {
     cold.map_or(Ok(ColdSource::Unknown), |cold| ColdSource::of(dir, cold))
 }
 

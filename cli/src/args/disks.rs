@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::cluster::Nodes;
+use super::cold::ColdUrl;
 
 /// Commands for the disks of a node.
 #[derive(Debug, Subcommand)]
@@ -30,9 +31,12 @@ pub enum DiskAction {
     },
 }
 
-/// Value disks that an offline command reads beside those that the data directory records.
+/// Places at which an offline command finds cold files, beside the value disks that the data directory records.
 #[derive(Clone, Debug, Default, Args)]
-pub struct NamedDisks {
+pub struct ColdPlaces {
+    /// Object storage.
+    #[command(flatten)]
+    pub storage: ColdUrl,
     /// Also read cold files from this value disk; repeat it for each disk. A checkpoint needs it for the disks that its node has
     /// got later.
     #[arg(long = "value-dir", value_name = "PATH", conflicts_with = "url")]

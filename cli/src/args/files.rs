@@ -7,8 +7,8 @@ use kv_manifest::names::{self, FileName};
 use kv_objects::StorageUrl;
 
 use super::cluster::Nodes;
-use super::cold::{ColdUrl, CopiedValues};
-use super::disks::{AcceptedLoss, NamedDisks};
+use super::cold::CopiedValues;
+use super::disks::{AcceptedLoss, ColdPlaces};
 use super::keys::{Key, key};
 use crate::file_set::kind_of;
 
@@ -157,6 +157,9 @@ pub enum Vlog {
         /// With --cold URL: the keys of encrypted cold files, the setting `cold.key_file` of the node.
         #[arg(long, value_name = "FILE", requires = "cold")]
         cold_key_file: Option<PathBuf>,
+        /// With a data directory: also read cold files from this value disk; repeat it for each disk.
+        #[arg(long = "value-dir", value_name = "PATH", conflicts_with = "cold")]
+        value_dirs: Vec<PathBuf>,
     },
     /// Show header, groups and records of a segment. Works while the node runs.
     ///
@@ -171,9 +174,9 @@ pub enum Vlog {
         /// Selection of records.
         #[command(flatten)]
         shown: Box<InspectFilter>,
-        /// Object storage.
+        /// Object storage and value disks.
         #[command(flatten)]
-        cold: ColdUrl,
+        cold: ColdPlaces,
     },
     /// Control garbage collection, which frees the disk space of overwritten, deleted and expired values.
     #[command(subcommand)]
@@ -331,12 +334,9 @@ pub struct Find {
     /// Write the value to this file instead of standard output. The file appears when it is complete.
     #[arg(long, value_name = "FILE", requires = "dump_value")]
     pub out: Option<PathBuf>,
-    /// Object storage.
+    /// Object storage and value disks.
     #[command(flatten)]
-    pub cold: ColdUrl,
-    /// Value disks.
-    #[command(flatten)]
-    pub disks: NamedDisks,
+    pub cold: ColdPlaces,
 }
 
 /// Options of `check`.
@@ -348,12 +348,9 @@ pub struct Check {
     /// Write all lost and doubtful keys to this file, one in each line. With -o json, each line is an object.
     #[arg(long, value_name = "FILE")]
     pub lost_keys: Option<PathBuf>,
-    /// Object storage.
+    /// Object storage and value disks.
     #[command(flatten)]
-    pub cold: ColdUrl,
-    /// Value disks.
-    #[command(flatten)]
-    pub disks: NamedDisks,
+    pub cold: ColdPlaces,
 }
 
 /// Options of `repair`.

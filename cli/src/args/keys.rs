@@ -10,8 +10,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use kv_api::units::{missing_unit, parse_size};
 use kv_client::{Attributes, ContentHeader};
 
-use super::cold::ColdUrl;
-use super::disks::NamedDisks;
+use super::disks::ColdPlaces;
 use crate::keys::{self, BadEscape};
 use crate::workload::CoreWorkload;
 use crate::workload::values::ValueSize;
@@ -78,12 +77,9 @@ pub struct StoppedDir {
     /// what it leaves out, and then exits with 6.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Object storage.
+    /// Object storage and value disks.
     #[command(flatten)]
-    pub cold: ColdUrl,
-    /// Value disks.
-    #[command(flatten)]
-    pub disks: NamedDisks,
+    pub cold: ColdPlaces,
 }
 
 /// Write a value.

@@ -30,7 +30,7 @@ pub use cluster::{
     ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, Verify,
 };
 pub use cold::{Cold, ColdLocation, ColdUrl, CopiedValues};
-pub use disks::DiskAction;
+pub use disks::{ColdPlaces, DiskAction};
 pub use encryption::KeyFileAction;
 pub use feeds::{FeedAction, RunFeed};
 pub use files::{

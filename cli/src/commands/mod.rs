@@ -107,7 +107,7 @@ fn is_for_one_group(command: &Command) -> bool {
 
 /// Opens the data directory that a command on keys reads in place of a node, if it names one.
 fn open_stopped(command: &Command, global: &args::Global) -> Result<Option<StoppedNode>, Failure> {
-    let (args::StoppedDir { data_dir, cold, disks }, out) = match command {
+    let (args::StoppedDir { data_dir, cold }, out) = match command {
         Command::Get(args) => (&args.stopped, args.out.as_deref().filter(|path| !get::is_stdout(path))),
         Command::Scan(args::Scan { stopped, .. })
         | Command::Du(args::Du { stopped, .. })
@@ -119,7 +119,7 @@ fn open_stopped(command: &Command, global: &args::Global) -> Result<Option<Stopp
         return Err(Failure::new(Exit::Usage, "a data directory has only one group: leave out --group"));
     }
     out.map(crate::offline::require_outside).transpose()?;
-    StoppedNode::open(dir, cold, &disks.value_dirs).map(Some)
+    StoppedNode::open(dir, cold).map(Some)
 }
 
 async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failure> {

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::verify::{self, exit_after_verification, note_skipped};
 use super::vlog_gc::GcFindings;
 use super::{cold, inspect, reclaim, vlog_gc};
-use crate::args::{ColdUrl, Vlog};
+use crate::args::{ColdPlaces, ColdUrl, Vlog};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::file_set::{FileSet, SegmentSource, kind_of};
@@ -126,13 +126,17 @@ impl SegmentRow {
 pub async fn run(command: &Vlog, context: &mut Context) -> Result<Exit, Failure> {
     match command {
         Vlog::List { at } => list_at(at.path(), context).await,
-        Vlog::Verify { at, cold, cold_key_file } => match (at.path(), cold) {
+        Vlog::Verify { at, cold, cold_key_file, value_dirs } => match (at.path(), cold) {
             (Some(_), Some(None)) => Err(Failure::new(Exit::Usage, "with --data-dir, --cold needs a URL")),
             (None, Some(url)) if url.is_some() || cold_key_file.is_some() => {
                 Err(Failure::new(Exit::Usage, "a node uses its own cold.url: write --cold alone"))
             }
+            (None, _) if !value_dirs.is_empty() => {
+                Err(Failure::new(Exit::Usage, "a node uses its own value_dirs: leave out --value-dir"))
+            }
             (Some(dir), _) => {
-                let cold = ColdUrl { url: cold.clone().flatten(), key_file: cold_key_file.clone() };
+                let storage = ColdUrl { url: cold.clone().flatten(), key_file: cold_key_file.clone() };
+                let cold = ColdPlaces { storage, value_dirs: value_dirs.clone() };
                 let files = FileSet::open(dir, Some(&cold))?;
                 files.note_unknown("whether files or their ends are missing");
                 let (report, exit_if_intact) = verify_files(&files, context.progress())?;

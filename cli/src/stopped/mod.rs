@@ -10,7 +10,7 @@ mod answers;
 mod omissions;
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use kv_api::admin::{AdminRequest, AdminResponse};
@@ -22,7 +22,7 @@ use kv_vfs::DirLock;
 use tarpc::ServerError;
 
 use self::answers::StoppedKeys;
-use crate::args::ColdUrl;
+use crate::args::ColdPlaces;
 use crate::cold_source::ColdSource;
 use crate::exit::{Exit, Failure};
 use crate::groups::span_text;
@@ -43,10 +43,10 @@ impl StoppedNode {
     ///
     /// # Errors
     /// The directory is in use, or has no manifest that can be read.
-    pub fn open(dir: &Path, cold: &ColdUrl, value_dirs: &[PathBuf]) -> Result<Self, Failure> {
+    pub fn open(dir: &Path, cold: &ColdPlaces) -> Result<Self, Failure> {
         require_existing(dir)?;
         let environment = environment();
-        let objects = ColdSource::on_demand(dir, cold, value_dirs)?.objects();
+        let objects = ColdSource::on_demand(dir, cold)?.objects();
         let has_objects = objects.is_some();
         // Unlike the other locks, this one writes no name into the file.
         let lock = environment.vfs.lock_shared(&dir.join(kv_manifest::names::LOCK), "kvadmin").map_err(

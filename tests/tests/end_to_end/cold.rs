@@ -231,6 +231,7 @@ async fn commands_know_cold_files_and_a_recall_brings_all_back() {
         }
     }
     assert!(node.kvadmin(["verify"]).stderr.contains("skipped"));
+    assert!(node.kvadmin(["scrub", "run"]).stderr.contains("`kvadmin verify --cold` reads them"));
     node.kvadmin(["verify", "--cold"]).expect_code(0);
     node.terminate().expect_code(0);
     for command in [&["check"][..], &["vlog", "verify"], &["manifest", "check"], &["recover", "collect"]] {

@@ -285,6 +285,8 @@ async fn values_on_an_unknown_disk_are_not_lost() {
             "check",
             "find shop/01",
             "get shop/01 --data-dir",
+            "vlog verify",
+            "vlog inspect --key shop/01",
             "repair --into @new",
             "recover apply --into @new",
         ] {
@@ -296,6 +298,9 @@ async fn values_on_an_unknown_disk_are_not_lost() {
         for line in ["get shop/01 --data-dir", "find shop/01 --dump-value"] {
             let ended = rack.offline(&format!("{line} @{name} {known} --value-dir @unmounted"));
             assert!(ended.is_success() && ended.stdout == value(1), "{line}: {}", ended.stderr);
+        }
+        for line in ["vlog verify", "vlog inspect --key shop/01"] {
+            rack.offline(&format!("{line} @{name} {known} --value-dir @unmounted")).expect_code(0);
         }
         for line in ["check".to_owned(), format!("repair --into @of-{name}")] {
             let ended = rack.offline(&format!("-o json {line} @{name} {known} --value-dir @unmounted"));

@@ -27,8 +27,7 @@ use crate::views::count;
 pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
     let vfs: Arc<dyn Vfs> = Arc::new(RealVfs);
     let dir = given_or_default(&args.at)?;
-    let cold = ColdSource::on_demand(dir, &args.cold, &args.disks.value_dirs)?;
-    cold.ask_disks()?;
+    let cold = ColdSource::of(dir, &args.cold)?;
     let _lock = lock_to_read(&*vfs, dir, "kvadmin check")?;
     let create_list = |path: &_| KeyListFile::create(path, dir, context.out.is_json());
     let mut key_list = args.lost_keys.as_deref().map(create_list).transpose()?;

@@ -39,7 +39,7 @@ pub fn run(args: &Find, context: &mut Context) -> Result<Exit, Failure> {
             _ => failure,
         },
     )?;
-    let cold = ColdSource::on_demand(&directory.path, &args.cold, &args.disks.value_dirs)?;
+    let cold = ColdSource::on_demand(&directory.path, &args.cold)?;
     let directory = directory.with_cold_files(cold)?;
     let (replayed, exit_of_log) = directory.replay_up_to_damage()?;
     let exit_of_omissions = report_omitted_writes(&directory, &replayed, &args.key.0);

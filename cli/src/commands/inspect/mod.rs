@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use self::listing::SegmentListing;
 use self::rows::{op_kind, payload_kind};
 use super::find::read_value_at;
-use crate::args::{ColdUrl, InspectFilter, Inspected, OptionalDataDir};
+use crate::args::{ColdPlaces, InspectFilter, Inspected, OptionalDataDir};
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::file_set::{FileSet, SegmentSource};
@@ -40,7 +40,7 @@ pub fn run(
     named: Option<&Inspected>,
     at: &OptionalDataDir,
     options: &InspectFilter,
-    cold: &ColdUrl,
+    cold: &ColdPlaces,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     let out = &mut context.out;
