@@ -242,7 +242,8 @@ fn run_script(node: &Node, dir: &Path, script: &[&str]) -> BTreeSet<String> {
         if args.contains("{segment}") {
             // A segment without live values may be deleted before the next command.
             let list = run(node, "vlog list");
-            let live = list["segments"].as_array().unwrap().iter().find(|segment| segment["live_bytes"] != 0);
+            let is_live = |row: &&Value| row.get("moved_bytes").unwrap_or(&row["live_bytes"]) != 0;
+            let live = list["segments"].as_array().unwrap().iter().find(is_live);
             args = args.replace("{segment}", &live.unwrap()["segment"].to_string());
         }
         if args.contains("{table}") {
