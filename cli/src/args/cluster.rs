@@ -126,7 +126,7 @@ pub struct Compact {
 /// Choice of the nodes for a command that concerns one node.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Nodes {
-    /// Run the command on each member in turn, not only on the first endpoint that answers.
+    /// Run the command on each member of each group in turn, not only on the first endpoint that answers.
     #[arg(long)]
     pub all_nodes: bool,
 }
