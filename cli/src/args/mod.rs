@@ -104,7 +104,7 @@ pub struct Global {
     pub json: bool,
 
     /// Deadline of one request, retries and a change of leader included: seconds, or a time such as 500ms or
-    /// 5m. [default: 10s, and 1s more for each MiB of a value; import and export: 60s; flush, compact,
+    /// 5m. [default: 10s, and 1s more for each MiB of a value; import and export: 60s; flush, compact, reclaim,
     /// checkpoint, du, verify, scrub run, cold recall, cluster compare, cluster rebuild-node, vlog verify and vlog gc run: a week]
     #[arg(
         long,

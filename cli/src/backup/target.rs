@@ -243,7 +243,7 @@ impl Target {
             Err(why) => why,
         };
         let why = format!(
-            "offset {}: {why} ({}); `kvadmin backup verify` lists all damage",
+            "offset {}: {why} ({}); `kvadmin backup verify URL` lists all damage",
             part.offset, part.object
         );
         Err(Failure::new(crate::exit::Exit::Corruption, why).of(name))

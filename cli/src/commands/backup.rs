@@ -243,7 +243,7 @@ pub(super) async fn prune(
     if damages.is_empty() {
         return Ok(Exit::Ok);
     }
-    message("backups that stay have damage: `kvadmin backup verify` lists all, and says what to do");
+    message("backups that stay have damage: `kvadmin backup verify URL` lists all, and says what to do");
     Ok(Exit::Corruption)
 }
 
@@ -660,18 +660,18 @@ pub(super) fn report(
     if !damaged_catalogues.is_empty() {
         message(
             "a backup cannot be restored without its catalogue, and deleting the catalogue deletes the backup: run \
-             `backup create` for a new one",
+             `kvadmin backup create URL` for a new one",
         );
     }
     if !findings.copied_damages.is_empty() {
         message(
-            "backups have copied damage from their node: run `kvadmin scrub run`, and then `backup create`; `restore` \
+            "backups have copied damage from their node: run `kvadmin scrub run`, and then `kvadmin backup create URL`; `restore` \
              still gives all intact data of such a backup",
         );
     }
     if !findings.damaged_objects.is_empty() {
         message(
-            "files of backups are damaged: delete the listed objects in `files`, and run `backup create`, which copies \
+            "files of backups are damaged: delete the listed objects in `files`, and run `kvadmin backup create URL`, which copies \
              them again if the node still has these files",
         );
     }

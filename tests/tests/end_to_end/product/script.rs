@@ -57,7 +57,7 @@ const STORIES: &[Story] = &[
     Story(ALL, &BUCKETS, "add-feed put|put-long relabel|delete kill|join|move|rebuild put|remove-latest|expire read-feed remove-feed|-"),
     Story(ALL, &BUCKETS, "add-feed put backup put restore-whole|restore-group|repair|recover put read-feed put|delete"),
     // Lost machines.
-    Story(ALL, &BUCKETS, "put-long|put compact|- backup|backup-encrypted put kill|restore-whole|restore-whole put-if"),
+    Story(ALL, &BUCKETS, "put-long|put compact|reclaim|- backup|backup-encrypted put kill|restore-whole|restore-whole put-if"),
     Story(&[Sharded], &BUCKETS, "put move backup|backup-encrypted move|put restore-group|restore-group|restore-whole"),
     Story(&[Sharded], VERSIONED, "put move put backup|backup-encrypted remove-latest|purge kill|move restore put-if"),
 ];

@@ -114,6 +114,7 @@ fn read_records(store: &Arc<Store>) -> Result<BTreeMap<String, PassRecord>, Stor
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::service::buckets::pass::PassStage;
 
     /// Catches: another layout, after which a pass continues at a wrong key.
     #[test]

@@ -234,20 +234,15 @@ pub fn renew_backup(scene: &mut Scene) {
     let (target, dir) = (scene.backups.clone(), scene.new_path("refused"));
     let refused = scene.expect(DAMAGE, &format!("restore {target} --data-dir {dir}"));
     ensure!(Rule::ExitCode, !Path::new(&dir).exists(), "a failed restore has left its directory");
-    let verify = with_target(refused.command("backup verify", &[("URL", &target)]), &target);
+    let verify = refused.command("backup verify", &[("URL", &target)]);
     let verified = scene.expect(DAMAGE, &verify);
     verified.requires("delete the listed objects");
     let objects = verified.0.split(['(', ')']).filter(|text| text.starts_with("files/"));
     objects.for_each(|object| files::remove(&Path::new(&target).join(object)));
-    scene.must(&with_target(verified.command("backup create", &[("URL", &target)]), &target));
+    scene.must(&verified.command("backup create", &[("URL", &target)]));
     scene.must(&verify);
     scene.saved = scene.world.site.model.clone();
     restore_store(scene);
-}
-
-/// Adds the target to a command whose advice has left it out.
-fn with_target(line: String, target: &str) -> String {
-    if line.contains(target) { line } else { format!("{line} {target}") }
 }
 
 /// Repairs a checkpoint whose values have moved to another disk: while the retired disks are mounted, and after their removal.

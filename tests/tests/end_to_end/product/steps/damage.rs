@@ -17,11 +17,19 @@ use crate::product::script::Step;
 use crate::product::site::Site;
 use crate::product::state::{Version, Versioning};
 use crate::product::world::World;
+use crate::product::writer::meanwhile;
 
 /// Flushes and compacts each node, and collects its garbage.
 pub fn compact(world: &mut World, step: &mut Step) -> Option<()> {
     let group = purge_log(world, step);
     collect_garbage(&world.site, group);
+    world.site.check_everything();
+    Some(())
+}
+
+/// Frees the disk space of each node of each group, and checks that no value has gone with it.
+pub fn reclaim(world: &mut World, step: &mut Step) -> Option<()> {
+    meanwhile(&mut world.site, step, &step.busy_key(), |site| site.must("reclaim --all-nodes"));
     world.site.check_everything();
     Some(())
 }

@@ -82,6 +82,7 @@ pub static KINDS: &[StepKind] = &[
     kind("restore-elsewhere", restore::elsewhere),
     kind("restore-and-undo", restore::and_undo),
     kind("compact", damage::compact),
+    kind("reclaim", damage::reclaim),
     kind("heal", damage::heal),
     kind("mend", damage::mend),
     kind("accept-loss", damage::accept_loss),
