@@ -422,6 +422,9 @@ pub enum Backup {
         /// Only show what would be deleted.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask if the backups that stay cannot be read, because their key is missing.
+        #[arg(long)]
+        yes: bool,
     },
 }
 

@@ -68,7 +68,8 @@ impl RecordedTarget {
         } else {
             return Ok(());
         };
-        let advice = "To begin there, run the command once with --init, or `kvadmin backup forget` for each former target";
+        let advice = "To begin there, run the command once with --init, or `kvadmin backup forget` for each former \
+                      target. If the name is wrong, forget this one";
         Err(Failure::error(format!("has no backup, but {why} {advice}")).of(&self.0))
     }
 

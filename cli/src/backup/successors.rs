@@ -2,7 +2,7 @@
 //!
 //! Invariant: a prune deletes a backup only if it has a *successor*: a newer backup of its cluster that stays, and has no
 //! damage that the older one lacks. A file that both have is damaged in both or in neither, so only the other files of the
-//! successor are read. Without their key, only [`Catalogue::has_damage`] counts.
+//! successor are read. If their key is missing, the user must consent.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::target::Target;
 use super::verification::BackupVerification;
 use super::{Catalogue, StoredFile};
 use crate::exit::Failure;
-use crate::progress::{Style, message};
+use crate::progress::Style;
 
 /// Rule that keeps a backup without a successor.
 const RULE: &str = "newer ones have damage";
@@ -26,14 +26,21 @@ pub struct SuccessorSearch<'a> {
     lacks_key: bool,
 }
 
+/// Result of a [`SuccessorSearch`].
+pub struct SuccessorFindings {
+    /// Descriptions of the damage that it has read.
+    pub damages: BTreeSet<String>,
+    /// True if it has accepted an encrypted successor that it could not read.
+    pub lacks_key: bool,
+}
+
 impl<'a> SuccessorSearch<'a> {
-    /// Begins a search. `verified`: a backup whose files need not be read.
-    pub fn new(target: &'a Target, verified: Option<&'a Catalogue>, progress: Style) -> Self {
-        let intact = verified.into_iter().flat_map(Catalogue::all_files).collect();
+    /// Begins a search. `intact`: files that this process has just verified. An earlier verification proves nothing.
+    pub fn new(target: &'a Target, intact: BTreeSet<&'a StoredFile>, progress: Style) -> Self {
         Self { target, progress, intact, damages: BTreeSet::new(), lacks_key: false }
     }
 
-    /// Adds a rule for each obsolete backup that has no successor. Returns the damage that it has read.
+    /// Adds a rule for each obsolete backup that has no successor.
     ///
     /// # Errors
     /// The target cannot be read.
@@ -41,7 +48,7 @@ impl<'a> SuccessorSearch<'a> {
         mut self,
         catalogues: &'a [Catalogue],
         rules: &mut RulesByBackup,
-    ) -> Result<BTreeSet<String>, Failure> {
+    ) -> Result<SuccessorFindings, Failure> {
         for cluster in retention::clusters(catalogues) {
             let mut newer = Vec::new();
             for backup in cluster.backups.into_iter().rev() {
@@ -55,12 +62,7 @@ impl<'a> SuccessorSearch<'a> {
                 newer.push(backup);
             }
         }
-        if self.lacks_key {
-            message(
-                "the encrypted backups that stay were not read: to check them, name their key in --key-file",
-            );
-        }
-        Ok(self.damages)
+        Ok(SuccessorFindings { damages: self.damages, lacks_key: self.lacks_key })
     }
 
     async fn has_successor(&mut self, old: &'a Catalogue, newer: &[&'a Catalogue]) -> Result<bool, Failure> {

@@ -24,7 +24,7 @@ use crate::backup::retention::{
     self, BackupRetention, RulesByBackup, clock_warnings, is_ahead, new_name, start_time,
 };
 use crate::backup::sources::BackupSource;
-use crate::backup::successors::SuccessorSearch;
+use crate::backup::successors::{SuccessorFindings, SuccessorSearch};
 use crate::backup::target::Target;
 use crate::backup::verification::{BackupFindings, BackupVerification};
 use crate::backup::{self, BACKUPS, Catalogue, GroupBackup, MissingPart, StoredFile, StoredParts};
@@ -32,6 +32,7 @@ use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::output::{Align, TextTable};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
+use crate::question::confirm;
 use crate::views::{self, count};
 
 type FilesBySource = Vec<Vec<StoredFile>>;
@@ -63,9 +64,9 @@ pub async fn run(command: Backup, context: &mut Context) -> Result<Exit, Failure
         Backup::Verify { target, at } => {
             verify(&Target::open(&target.url)?.with_keys(target.keys()?), at, context).await
         }
-        Backup::Prune { target, keep, dry_run } => {
+        Backup::Prune { target, keep, dry_run, yes } => {
             let target = Target::open(&target.url)?.with_keys(target.keys()?);
-            prune(&target, retention(&keep), None, dry_run, context).await
+            prune(&target, retention(&keep), BTreeSet::new(), dry_run, yes, context).await
         }
     }
 }
@@ -193,21 +194,32 @@ pub(super) fn retention(keep: &Keep) -> BackupRetention {
     BackupRetention { last, daily, weekly, monthly }
 }
 
-/// Deletes the backups that `retention` does not keep. `verified`: a backup that is known to be intact.
+/// Deletes the backups that `retention` does not keep. `intact`: files that were just verified. `is_confirmed`: the
+/// backups that stay need not be readable.
 pub(super) async fn prune(
     target: &Target,
     retention: BackupRetention,
-    verified: Option<&Catalogue>,
+    intact: BTreeSet<&StoredFile>,
     dry_run: bool,
+    is_confirmed: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
     let catalogues = all_catalogues(target).await?;
     let mut rules = retention::rules(&catalogues, retention);
     // This may take long, so it precedes the lease, for which new backups wait.
-    let search = SuccessorSearch::new(target, verified, context.progress());
-    let damages = Box::pin(search.keep_irreplaceable(&catalogues, &mut rules))
-        .await
-        .map_err(|failure| failure.and("; nothing was deleted"))?;
+    let search = SuccessorSearch::new(target, intact, context.progress());
+    let SuccessorFindings { damages, lacks_key } =
+        Box::pin(search.keep_irreplaceable(&catalogues, &mut rules))
+            .await
+            .map_err(|failure| failure.and("; nothing was deleted"))?;
+    if lacks_key && !is_confirmed {
+        message(
+            "the backups that stay are encrypted, and may be damaged: to check them, name their key in --key-file",
+        );
+        if !dry_run {
+            confirm("delete older backups without this check").await?;
+        }
+    }
     let staying = catalogues.iter().filter(|found| stays(&rules, found));
     clock_warnings(staying, now()?).iter().for_each(|warning| message(warning));
     drop(catalogues);

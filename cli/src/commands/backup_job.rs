@@ -103,7 +103,9 @@ async fn run_steps(job: &BackupJob, context: &mut Context) -> Result<Exit, Failu
     require_all_keys(&target).await?;
     let dry_run = false;
     let retention = retention(&Keep { keep, keep_daily, keep_weekly, keep_monthly });
-    prune(&target, retention, Some(&catalogue), dry_run, context).await
+    let is_confirmed = false;
+    let just_read = catalogue.all_files().filter(|file| !intact.contains(file)).collect();
+    prune(&target, retention, just_read, dry_run, is_confirmed, context).await
 }
 
 /// Verifies the files of a new backup that are not in `intact`, and of the others the parts whose turn it is.
@@ -132,7 +134,9 @@ async fn require_all_keys(target: &Target) -> Result<(), Failure> {
         if let Err(failure) = target.try_catalogue(&backup).await?
             && failure.exit != Exit::Corruption
         {
-            return Err(failure.and("; nothing was deleted: `kvadmin backup prune` needs no key"));
+            return Err(
+                failure.and("; nothing was deleted: `kvadmin backup prune URL --keep N --yes` needs no key")
+            );
         }
     }
     Ok(())

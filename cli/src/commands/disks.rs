@@ -32,6 +32,15 @@ async fn disks_of(node: &Admin) -> Result<NodeDisks, Failure> {
     disks.map_err(|error| Failure::error(format!("the list of the disks is unreadable: {error}")))
 }
 
+/// Returns the paths of the value disks of a node that are absent.
+///
+/// # Errors
+/// The node does not answer.
+pub(super) async fn absent_disks(node: &Admin) -> Result<Vec<String>, Failure> {
+    let disks = disks_of(node).await?.disks.into_iter();
+    Ok(disks.filter(|disk| disk.state == states::ABSENT).map(|disk| disk.path).collect())
+}
+
 async fn list(nodes: Nodes, context: &mut Context) -> Result<Exit, Failure> {
     let mut answers = Vec::new();
     if nodes.all_nodes {

@@ -10,6 +10,7 @@ use kv_vlog::UploadId;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::disks::absent_disks;
 use super::node::on_nodes;
 use super::verify::files_in_object_storage;
 use crate::context::Context;
@@ -81,6 +82,16 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     }
     if damages.is_empty() {
         return Ok(Exit::Ok);
+    }
+    // Its values are listed as damaged. The advice below would delete them.
+    if let Ok(absent) = absent_disks(&context.chosen_node().await?.1).await
+        && let Some(path) = absent.first()
+    {
+        message(&format!(
+            "the value disk {path} is absent, and may have these values: mount it, or give it up with `kvadmin disk retire \
+             PATH`. Then run `kvadmin scrub run`"
+        ));
+        return Ok(Exit::Corruption);
     }
     message(
         "the damage is not repaired: no other node has sent this data, the disk is full, or a scan still reads an \

@@ -131,6 +131,25 @@ fn job_copies_new_and_old_files_again_that_decay_in_the_target() {
     kvadmin(NO_NODE, ["backup", "verify", url]).expect_code(0);
 }
 
+/// Catches: a job whose prune trusts the verification of an earlier night, and deletes the only backup without a decayed file.
+#[test]
+fn job_keeps_the_backup_that_lacks_a_decayed_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let target = dir.path().join("backups");
+    let url = target.to_str().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    let job = || node.kvadmin(["backup", "run", url, "--keep=2", "--reread-runs", NO_REREAD.1]);
+    add_table(&node, "first");
+    job().expect_code(0);
+    let old = tables(&target);
+    add_table(&node, "second");
+    job().expect_code(0);
+    let intact = backups(&target).remove(0);
+    files::flip_bit(&tables(&target).into_iter().rfind(|object| !old.contains(object)).unwrap(), 5);
+    assert!(job().expect_code(6).contains(&format!("kept {intact} (newer ones have damage)")));
+    kvadmin(NO_NODE, ["backup", "verify", url, "--at", &intact]).expect_code(0);
+}
+
 /// Catches: a job that begins anew below the mount point of a missing disk, or in a misspelt target, and reports success;
 /// advice that does not help.
 #[test]
@@ -252,7 +271,10 @@ fn damaged_backup_fails_and_displaces_no_intact_one() {
         assert!(job().expect_code(6).contains("copied from the node"));
         assert_eq!(backups(encrypted.as_ref()).len(), count);
     }
-    keeps_intact(prune(&encrypted).expect_code(0), &intact[1]);
+    prune(&encrypted).fails_with_code(5, &["--key-file", "--yes"]);
+    assert_eq!(backups(encrypted.as_ref()).len(), 3);
+    let unchecked = kvadmin(NO_NODE, ["backup", "prune", &encrypted, "--keep=1", "--yes"]);
+    keeps_intact(unchecked.expect_code(0), &intact[1]);
     assert!(notes(&node).contains("does not count, because of damage"));
 
     node.kvadmin(["get", "photo"]).expect_code(6);

@@ -188,7 +188,7 @@ async fn backups_show_nothing_stay_incremental_and_are_restored() {
     check(&Node::start(&vault.path("restored"))).await;
 
     assert_eq!(vault.offline("backup list @backups").json_with_code(0)[2]["key_id"], vault.key_id());
-    let pruned = vault.offline("backup prune @backups --keep 1").json_with_code(0);
+    let pruned = vault.offline("backup prune @backups --keep 1 --yes").json_with_code(0);
     assert!(pruned["deleted_objects"].as_u64() > Some(0), "{pruned}");
     let empty = Node::start(&vault.path("empty"));
     vault.run(&empty.listen, &format!("restore @backups --key-file @key --prefix {PLANTED}/")).expect_code(0);

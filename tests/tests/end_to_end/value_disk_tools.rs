@@ -197,6 +197,8 @@ async fn an_absent_disk_is_no_damage() {
     let object = Path::new(found["disk"].as_str().unwrap()).join(found["object"].as_str().unwrap());
     let node = rack.start("data", &DISKS);
     rack.ask(&node, "verify").fails_with_code(1, &["were not verified"]);
+    let advice = rack.ask(&node, "scrub run").stderr;
+    assert!(advice.contains("mount it") && !advice.contains("delete"), "{advice}");
     files::flip_bit(&object, found["offset"].as_u64().unwrap() + 1_000);
     for line in ["verify", "vlog verify"] {
         let verified = rack.ask(&node, line).expect_code(6);

@@ -6,6 +6,7 @@
 mod copier;
 mod merge;
 mod summary;
+mod unmended;
 mod versions;
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -72,7 +73,10 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         Some(loss) => loss.end(&context.client()?).await?,
         None => false,
     };
-    print(&args, &catalogue, summary, has_ended_loss, context)
+    match print(&args, &catalogue, summary, has_ended_loss, context)? {
+        Exit::Ok if args.mend && !args.dry_run => Box::pin(unmended::report(&wanted, context)).await,
+        exit => Ok(exit),
+    }
 }
 
 /// Returns the keys that the options select.

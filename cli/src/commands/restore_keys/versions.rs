@@ -23,6 +23,7 @@ use kv_vlog::BUCKET_PREFIX;
 use super::copier::{ATTEMPTS, BUSY, Copier, now};
 use super::merge::{ComparedVersion, PAGE_VERSIONS, UNUSED_ID, VersionMerge, VersionPlace, lock_edits};
 use super::summary::{Done, VersionCounts};
+use super::unmended::is_readable;
 use crate::exit::{Exit, Failure, failure_of_new_call};
 use crate::keys;
 use crate::progress::message;
@@ -289,7 +290,10 @@ impl<'a> VersionCopy<'a> {
         }
         let is_current = twin.facts.is_current() && version.facts.is_current();
         let is_read = is_current || self.copier.only_mends || self.copier.overwrite;
-        if !is_read || version.facts.is_marker || self.is_readable(id).await? {
+        if !is_read
+            || version.facts.is_marker
+            || is_readable(&self.copier.client, &self.key, Some(id)).await?
+        {
             self.counts.unchanged += 1;
             self.note_parts(version, id, is_read);
         } else if self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some() {
@@ -317,7 +321,7 @@ impl<'a> VersionCopy<'a> {
         while let Some(other) = listed.try_next().await? {
             let id = other.facts.id;
             if in_cluster((other.facts, other.stored)).has_value_of(version)
-                && !self.is_readable(id).await?
+                && !is_readable(&self.copier.client, &self.key, Some(id)).await?
                 && self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some()
             {
                 self.counts.mended += 1;
@@ -416,7 +420,7 @@ impl<'a> VersionCopy<'a> {
         if self.copier.dry_run {
             return Ok(Some(u64::MAX));
         }
-        if !sharer.is_intact && !self.is_readable(sharer.id).await? {
+        if !sharer.is_intact && !is_readable(&self.copier.client, &self.key, Some(sharer.id)).await? {
             return Ok(None);
         }
         match self
@@ -455,20 +459,6 @@ impl<'a> VersionCopy<'a> {
             self.calls().edit(self.key.clone(), UNUSED_ID, REMOVAL).await?;
         }
         Ok(())
-    }
-
-    /// Returns false if the value of a version is damaged in the cluster.
-    async fn is_readable(&self, id: u64) -> Result<bool, Failure> {
-        let reading = async {
-            match self.calls().open(self.key.clone(), VersionChoice::Id(id), 0..u64::MAX).await? {
-                Some((_, value)) => value.try_for_each(async |_| Ok(())).await,
-                None => Ok(()),
-            }
-        };
-        match reading.await {
-            Err(Error::Corrupt(_)) => Ok(false),
-            read => Ok(read.map(|()| true)?),
-        }
     }
 
     async fn has_content_of(

@@ -46,19 +46,18 @@ impl Credential {
 
     /// Returns `None` unless an SDK of S3 has sent the request to an open node. The native API would give it another meaning.
     pub(crate) fn of_sdk(api: &S3Api, head: &Parts) -> Option<Self> {
-        let is_unsigned = head.headers.contains_key(SDK_HEADER) && !head.headers.contains_key(AUTHORIZATION);
         // A page of another site gets only what is public.
-        (is_unsigned && !api.host().requires_tokens() && api.identity(head, None, false).is_ok())
+        (is_unsigned_of_sdk(head) && !api.host().requires_tokens() && api.identity(head, None, false).is_ok())
             .then_some(Self::Anonymous)
     }
 
     /// Returns `None` unless the request reads a bucket that has a policy or allows ACLs, even if a block suspends them. Or an
     /// SDK of S3 has sent it to a closed node: it could not read the refusal of the native API.
     pub(crate) async fn of_public(api: &S3Api, head: &Parts) -> Option<Self> {
-        let bucket = unsigned_path(api, head)?.bucket;
-        if head.headers.contains_key(SDK_HEADER) && api.host().requires_tokens() {
+        if is_unsigned_of_sdk(head) && api.host().requires_tokens() {
             return api.host().current_buckets().await.ok().map(Self::Public);
         }
+        let bucket = unsigned_path(api, head)?.bucket;
         if !is_read(head) || !api.options.allows_public_buckets {
             return None;
         }
@@ -88,6 +87,10 @@ impl Credential {
     pub(super) fn access_key(&self) -> Option<&str> {
         if let Self::Signature(Ok(signature)) = self { Some(signature.access_key()) } else { None }
     }
+}
+
+fn is_unsigned_of_sdk(head: &Parts) -> bool {
+    head.headers.contains_key(SDK_HEADER) && !head.headers.contains_key(AUTHORIZATION)
 }
 
 fn is_read(head: &Parts) -> bool {

@@ -347,6 +347,7 @@ fn closed_node_can_turn_acls_off() {
             app.send("PUT /site", &[opening], "").await.fails(403, "AccessDenied");
             assert_eq!(app.ask("HEAD /site").await.status, 404);
         }
+        node.http(1).send("GET /", &[("amz-sdk-invocation-id", "1")], "").await.fails(403, "AccessDenied");
         for request in ["GET /shop/a", "PUT /shop/a", "GET /absent/a"] {
             assert_eq!(node.http(1).ask(request).await.status, 401);
             node.http(1)

@@ -278,9 +278,10 @@ async fn mend_changes_only_lost_values_and_a_restore_names_what_it_publishes() {
         s3.send(&format!("PUT /{bucket}/a?tagging"), &[], tags).await.ok();
         s3.send(&format!("PUT /{bucket}/newer"), &[], noise(2, 50_000)).await.ok();
         s3.send(&format!("PUT /{bucket}/other"), &[], "later").await.ok();
+        s3.send(&format!("PUT /{bucket}/unsaved"), &[], noise(2, 50_000)).await.ok();
         shop.json(&format!("delete {bucket}/gone"));
         shop.json(&format!("bucket set {bucket} --quota 1000"));
-        lost.extend(["a", "long", "newer"].map(|name| format!("{bucket}/{name}")));
+        lost.extend(["a", "long", "newer", "unsaved"].map(|name| format!("{bucket}/{name}")));
     }
     // A node does not start with damage in its last segment.
     for seed in [5, 6] {
@@ -323,7 +324,9 @@ async fn mend_changes_only_lost_values_and_a_restore_names_what_it_publishes() {
         assert_eq!(shop.json(&format!("stat {bucket}/a"))["tags"], json!({ "k": "v" }));
 
         shop.json(&format!("bucket set {bucket} --quota 1GiB"));
-        assert_eq!(shop.json(&format!("{restore} --mend --overwrite"))["replaced"], 1);
+        let ended = shop.run(&format!("-o json {restore} --mend --overwrite"));
+        assert!(ended.stderr.contains(&format!("{bucket}/unsaved: still lost")), "{ended:?}");
+        assert_eq!(ended.json_with_code(6)["replaced"], 1);
         assert!(!is_public(&format!("{bucket}/newer")).await);
         shop.run(&format!("get {bucket}/gone")).expect_code(4);
         shop.shows(&format!("get {bucket}/other"), &["later"]);
