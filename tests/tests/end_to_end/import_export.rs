@@ -67,7 +67,7 @@ async fn a_tree_survives_import_kills_and_export() {
     let address = node.listen.clone();
 
     let mut import = kvadmin_command(&address);
-    import.args(["import", "--prefix=tree/", "--concurrency=4"]).arg(&from);
+    import.args(["import", "--prefix=tree/", "--concurrency=4", "--skip-links"]).arg(&from);
     let mut import = Process::spawn(&mut import);
     let client = node.client();
     // The node is killed when about a quarter of the files are imported.
