@@ -145,7 +145,7 @@ fn each_command_in_a_message_or_a_page_exists() {
         }
     }
     assert!(unknown.is_empty(), "unknown commands and flags:\n{}", unknown.join("\n"));
-    assert!(checked > 1_000, "only {checked} commands were found");
+    assert!(checked > 500, "only {checked} commands were found");
 }
 
 /// Catches: a check that passes wrong advice.

@@ -361,7 +361,11 @@ impl Copier {
         if split_key(key).is_none() {
             return Ok(false);
         }
-        let Some((_, present)) = self.current(key).await? else { return Ok(false) };
+        let present = match self.current(key).await {
+            Ok(Some((_, present))) => present,
+            Ok(None) | Err(Error::Protocol { .. }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        };
         let [present, former] = [present.attributes, self.head(key).await?.0.attributes]
             .map(|encoded| ObjectLabels::of(&decoded(&encoded)).tags);
         Ok(present != former && (self.dry_run || BucketCalls::new(&self.client).retag(key, &former).await?))
