@@ -290,9 +290,7 @@ impl<'a> VersionCopy<'a> {
         }
         let is_current = twin.facts.is_current() && version.facts.is_current();
         let is_read = is_current || self.copier.only_mends || self.copier.overwrite;
-        if !is_read
-            || version.facts.is_marker
-            || is_readable(&self.copier.client, &self.key, Some(id)).await?
+        if !is_read || version.facts.is_marker || is_readable(&self.copier.client, self.key, Some(id)).await?
         {
             self.counts.unchanged += 1;
             self.note_parts(version, id, is_read);
@@ -321,7 +319,7 @@ impl<'a> VersionCopy<'a> {
         while let Some(other) = listed.try_next().await? {
             let id = other.facts.id;
             if in_cluster((other.facts, other.stored)).has_value_of(version)
-                && !is_readable(&self.copier.client, &self.key, Some(id)).await?
+                && !is_readable(&self.copier.client, self.key, Some(id)).await?
                 && self.write(version, Batch::new(), VersionTerms::Mended { id }, None).await?.is_some()
             {
                 self.counts.mended += 1;
@@ -420,7 +418,7 @@ impl<'a> VersionCopy<'a> {
         if self.copier.dry_run {
             return Ok(Some(u64::MAX));
         }
-        if !sharer.is_intact && !is_readable(&self.copier.client, &self.key, Some(sharer.id)).await? {
+        if !sharer.is_intact && !is_readable(&self.copier.client, self.key, Some(sharer.id)).await? {
             return Ok(None);
         }
         match self

@@ -241,7 +241,9 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
     }
 
     assert_eq!(shop.json("restore {dir}/backups --prefix plain --mend")["mended"], 1);
-    assert_eq!(shop.json("restore {dir}/backups --prefix shop/ --mend")["versions"]["mended"], 1);
+    let mended = shop.run("-o json restore {dir}/backups --prefix shop/ --mend");
+    assert!(mended.stderr.contains(&discard.replace("shop/unsaved", "KEY")), "{mended:?}");
+    assert_eq!(mended.json_with_code(6)["versions"]["mended"], 1);
     shop.run(&format!("delete shop/unsaved --version {unsaved}")).expect_code(5);
     shop.json(&discard);
     assert_eq!(all_versions(&shop.node, "shop").await, before);
