@@ -22,7 +22,8 @@ pub(super) async fn report(wanted: &SpanSet, context: &Context) -> Result<Exit, 
     let client = context.patient_client()?;
     let mut suspects = BTreeSet::new();
     for address in StoreMember::all(context).await?.into_iter().filter_map(|member| member.address.ok()) {
-        let damaged = match client.admin().on(address).damaged_keys().await {
+        // A new client, because one that has met a group refuses the members of the others.
+        let damaged = match context.client()?.admin().on(address).damaged_keys().await {
             Err(Error::Denied(_)) => {
                 message("only an administrator learns of lost values that the backup lacks");
                 return Ok(Exit::Ok);
