@@ -97,6 +97,7 @@ impl Subject for Node {
         "Remove segment by the caller",
         "Rename recycled file by the caller",
         "Create table by the caller",
+        "in reclaim",
         "in rewrite",
         "in stop",
         "in release",

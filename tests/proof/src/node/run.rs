@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_lsm::gc::{SpaceReclaim, release_space};
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{ExportRecord, ExportValue, HeldValue, ScanRange, StateImport, Store, StoreError};
 use kv_manifest::Manifest;
@@ -347,6 +348,13 @@ impl Driver<'_> {
                     Err(error) if is_lost(&error) && !self.process.known().damage.is_empty() => {}
                     collected => drop(collected?),
                 }
+            }
+            Step::Reclaim => {
+                self.process.set_stage("reclaim");
+                let reclaim = SpaceReclaim::begin(self.store.clone())?;
+                reclaim.compact()?;
+                reclaim.collect()?;
+                release_space(self.store)?;
             }
             Step::Flip(target, seed) => self.damaged().flip(&target, seed)?,
             Step::Backup => self.damaged().back_up()?,

@@ -76,6 +76,8 @@ pub enum Step {
     CompactBehindEntries,
     /// Collects the files that have garbage.
     Collect,
+    /// Runs the steps of `kvadmin reclaim` that concern the engine.
+    Reclaim,
     /// Flips a bit on the disk. The number selects it. This step and the following ones need a script with damage.
     Flip(FlipTarget, u64),
     /// Opens a snapshot, which stays open until a healing or a restart.
@@ -321,7 +323,10 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     let mut steps: Vec<_> = (0..STEPS).map(|_| step(dice)).collect();
     let mut insert = |at: usize, more: Vec<Step>| drop(steps.splice(at..at, more));
     // From the end to the start, because each insertion moves the steps after it.
-    insert(STEPS, vec![Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(2), Step::Close]);
+    insert(
+        STEPS,
+        vec![Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(2), Step::Reclaim, Step::Close],
+    );
     insert(
         STEPS,
         super::versions::taken_during_compaction(UploadId([0xfd; _]), &mut Dice(dice.0.rotate_left(40))),
