@@ -13,6 +13,7 @@ use kv_lsm::keeping::history_of;
 use kv_lsm::{ScanItem, Store};
 use kv_tests::noise;
 
+use super::NODES;
 use crate::check::Running;
 use crate::net::Host;
 use crate::rng::Rng;
@@ -30,8 +31,16 @@ const BUCKET: &str = "shop";
 /// Deadline of a read that no node may be able to answer.
 const HOPELESS_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Objects that a fault has hit, each with its node.
-pub type StruckObjects = BTreeSet<(Host, u128)>;
+/// Objects, each with its node.
+type NodeObjects = BTreeSet<(Host, u128)>;
+
+/// Objects that a fault has hit.
+#[derive(Default)]
+pub struct StruckObjects {
+    pub all: NodeObjects,
+    /// Those whose disk the operator has given up or replaced, so that their node no longer waits for them.
+    pub ended: NodeObjects,
+}
 
 /// The client, and its acknowledged writes.
 pub struct DiskArchive {
@@ -88,27 +97,29 @@ impl DiskArchive {
     /// Reads all versions of all keys. A read may fail only if each node lacks a part of its key.
     pub async fn read(&self, running: &Running, struck: &StruckObjects) -> ArchiveReads {
         let read = async |(key, versions): (&String, &Vec<(u64, Bytes)>)| {
-            let holders = || {
+            let holders_without = |objects: &NodeObjects| {
                 let nodes = running.lock().clone().into_iter();
-                let holders = nodes.filter(|(id, node)| has_key(*id, &node.store, key, versions, struck));
+                let holders = nodes.filter(|(id, node)| has_key(*id, &node.store, key, versions, objects));
                 holders.map(|(id, _)| id).collect::<BTreeSet<Host>>()
             };
-            let before = holders();
+            let before = holders_without(&struck.all);
             let client = if before.is_empty() {
                 self.client.with_deadline(HOPELESS_DEADLINE)
             } else {
                 self.client.clone()
             };
             if let Err(error) = read_versions(&client, key, versions).await {
+                let are_all_running = running.lock().len() == NODES.len();
                 // A move that has ended meanwhile may have taken the value to a struck disk.
-                let holders = &before & &holders();
+                let holders = &before & &holders_without(&struck.all);
                 assert!(
                     holders.is_empty(),
                     "{key} cannot be read, although the nodes {holders:?} have it: {error}"
                 );
                 assert!(
-                    !matches!(error, Error::Corrupt(_)),
-                    "{key} counts as lost, although it returns: {error}"
+                    !matches!(error, Error::Corrupt(_))
+                        || are_all_running && holders_without(&struck.ended).is_empty(),
+                    "{key} counts as lost, although it may return: {error}"
                 );
             }
             before.len()
@@ -138,7 +149,7 @@ async fn read_versions(client: &Client, key: &str, versions: &[(u64, Bytes)]) ->
 }
 
 /// Returns true if a node has all these versions, and no fault has hit one of their objects.
-fn has_key(id: Host, store: &Store, key: &str, versions: &[(u64, Bytes)], struck: &StruckObjects) -> bool {
+fn has_key(id: Host, store: &Store, key: &str, versions: &[(u64, Bytes)], struck: &NodeObjects) -> bool {
     let newest = store.find(&key.to_owned().into()).expect("intact tables");
     let Some(newest) =
         newest.filter(|item| versions.last().is_some_and(|(revision, _)| *revision == item.revision))

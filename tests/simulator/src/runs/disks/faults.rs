@@ -79,7 +79,11 @@ impl NodeBays {
     ) {
         let Self { id, shelf, operator, blank } = self;
         note!("fault {fault:?} of the disk {bay} of node {id}");
-        let mut hit = |bay| struck.extend(shelf.objects(bay).into_iter().map(|object| (*id, object)));
+        let objects = |bay| shelf.objects(bay).into_iter().map(|object| (*id, object));
+        if matches!(fault, ValueDiskFault::GiveUp | ValueDiskFault::Replace) {
+            struck.ended.extend(objects(bay));
+        }
+        let mut hit = |bay| struck.all.extend(objects(bay));
         if !matches!(fault, ValueDiskFault::FailWrites | ValueDiskFault::Fill | ValueDiskFault::Retire) {
             hit(bay);
         }

@@ -117,7 +117,7 @@ pub async fn strike_value_disks(seed: u64) {
     let nodes = NODES.map(bays).into();
     let archive = DiskArchive::create(client, Rng::new(seed, "archive")).await;
     let mut run =
-        DiskRun { cluster, rng, archive, nodes, struck: StruckObjects::new(), events: BTreeMap::new() };
+        DiskRun { cluster, rng, archive, nodes, struck: StruckObjects::default(), events: BTreeMap::new() };
     for _ in 0..ROUNDS {
         let stop = CancellationToken::new();
         let working: Vec<_> =
@@ -249,7 +249,7 @@ impl DiskRun {
         }
         self.count("rounds_after_a_refill", (fetched_bytes > 0).into());
         note!("all is refilled");
-        self.struck.clear();
+        self.struck = StruckObjects::default();
     }
 
     async fn check_end(&mut self) {
