@@ -250,6 +250,20 @@ async fn damaged_values_are_mended_replaced_or_given_up() {
     shop.json("scrub run");
 }
 
+/// Catches: exit code 0 of a mend that could not ask for the lost values that its backup lacks.
+#[test]
+fn mend_fails_if_it_cannot_tell_what_stays_lost() {
+    let shop = Shop::without_versions();
+    shop.json("backup create {dir}/backups");
+    shop.json("user add app --role write --out {dir}/app.token");
+    shop.json("user add root --role admin --out {dir}/root.token");
+    let mend = "restore {dir}/backups --prefix shop/ --mend --token-file {dir}";
+    let ended = shop.run(&format!("{mend}/app.token --json"));
+    assert!(ended.stderr.contains("other values may be lost"), "{ended:?}");
+    assert_eq!(ended.json_with_code(1)["mended"], 0);
+    shop.json(&format!("{mend}/root.token"));
+}
+
 /// Catches: a mend that publishes a private object, or resets tags; that a full quota refuses; that brings back or replaces the
 /// neighbours of a key, or puts an older value in the place of a lost one unasked. A restore that publishes without a word.
 #[tokio::test(flavor = "multi_thread")]
