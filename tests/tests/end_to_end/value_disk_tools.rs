@@ -211,6 +211,23 @@ async fn an_absent_disk_is_no_damage() {
     assert!(checked.contains("1 keys known to be lost"), "{checked}");
 }
 
+/// Catches: advice of `scrub run` beside an absent disk that deletes its values, or does not cure.
+#[tokio::test(flavor = "multi_thread")]
+async fn mounting_an_absent_disk_ends_the_damage_that_a_scrub_reports() {
+    let rack = Rack::new();
+    rack.filled().await.terminate().expect_code(0);
+    let (disk, _) = rack.unmount();
+    let node = rack.start("data", &DISKS);
+    let scrub = rack.ask(&node, "scrub run");
+    assert!(scrub.stderr.contains(&format!("{disk} is absent")), "{scrub:?}");
+    scrub.expect_code(6);
+
+    rename(Path::new(&disk), &rack.path("mount-point"));
+    rename(&rack.path("unmounted"), Path::new(&disk));
+    wait().block_until(|| rack.ask(&node, "scrub run").code, |code| *code == Some(0));
+    rack.check(node).await;
+}
+
 /// Catches: a repair that changes the objects of its original, or whose result needs them; a damaged list of disks that ends it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repair_copies_the_values_to_a_new_home() {
