@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Command;
+use kv_api::environment::is_service_link;
 
 const PREFIX: &str = "KVADMIN_";
 const KEY_FILE: &str = "KVADMIN_KEY_FILE";
@@ -34,11 +35,4 @@ pub fn check(command: &Command) -> Result<(), String> {
 fn add_variables<'a>(command: &'a Command, variables: &mut BTreeSet<&'a str>) {
     variables.extend(command.get_arguments().filter_map(|argument| argument.get_env()?.to_str()));
     command.get_subcommands().for_each(|command| add_variables(command, variables));
-}
-
-/// Returns true for a variable that Kubernetes sets in every pod if the name of a service begins with `kvadmin`, such as
-/// `KVADMIN_SERVICE_HOST` or `KVADMIN_PORT_80_TCP`.
-fn is_service_link(name: &str) -> bool {
-    ["_SERVICE_HOST", "_PORT"].iter().any(|end| name.ends_with(end))
-        || ["_SERVICE_PORT_", "_TCP", "_UDP", "_SCTP"].iter().any(|part| name.contains(part))
 }

@@ -20,6 +20,8 @@ pub mod disks;
 pub mod downloads;
 pub mod encoding;
 #[doc(hidden)]
+pub mod environment;
+#[doc(hidden)]
 pub mod erased;
 pub mod error;
 #[doc(hidden)]

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use kv_api::environment::is_service_link;
 use toml::de::{DeTable, DeValue};
 
 use super::settings::{PREFIX, Settings, Spec, all};
@@ -201,13 +202,6 @@ fn from_variable(
         Ok(text) => Ok(Assignment { spec, raw: Raw::Word(unquoted(&text).into()), origin }),
         Err(_) => Err(ConfigError::Value { at: origin, key: spec.key, why: "is not UTF-8".into() }),
     }
-}
-
-/// Returns true for a variable that Kubernetes sets in every pod if there is a service called `kvnode`, such
-/// as `KVNODE_SERVICE_HOST` or `KVNODE_PORT_7400_TCP`. These variables are not settings.
-fn is_service_link(name: &str) -> bool {
-    ["_SERVICE_HOST", "_SERVICE_PORT", "_PORT"].iter().any(|end| name.ends_with(end))
-        || ["_SERVICE_PORT_", "_TCP", "_UDP"].iter().any(|part| name.contains(part))
 }
 
 /// Task of the program.
