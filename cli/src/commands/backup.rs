@@ -249,7 +249,8 @@ pub(super) async fn prune(
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
     lines.extend(kept.iter().map(|(backup, rules)| format!("kept {backup} ({})", rules.join(", "))));
     lines.extend(deleted.iter().map(|backup| format!("{to_delete} {backup}")));
-    let (number, unused) = (count(deleted.len() as u64, "backup"), count(unused.len() as u64, "object"));
+    let number = count(deleted.len() as u64, "backup");
+    let unused = count(unused.len() as u64, "object");
     lines.push(format!("{number} and {unused} {end}"));
     context.out.result(&json, &lines.join("\n"))?;
     if damages.is_empty() {

@@ -69,7 +69,8 @@ fn visit_nodes<'a>(
             return command.run(id, context).await;
         }
         let members = StoreMember::all(context).await?;
-        let (is_json, is_empty) = (context.out.is_json(), members.is_empty());
+        let is_json = context.out.is_json();
+        let is_empty = members.is_empty();
         let mut exit = Exit::Ok;
         for (position, StoreMember { group, id, address }) in members.into_iter().enumerate() {
             if is_json {

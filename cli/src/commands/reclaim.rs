@@ -27,7 +27,8 @@ pub async fn run(id: u64, context: &mut Context) -> Result<Exit, Failure> {
     let columns = [("STAYS", Align::Left), ("SIZE", Align::Right), ("WHY", Align::Left)];
     let width = context.out.width().unwrap_or(usize::MAX);
     let table = TextTable::lines(&columns, parts.into_iter().map(row).collect(), width).join("\n");
-    let (before, after) = (short_size(*before_bytes), short_size(*after_bytes));
+    let before = short_size(*before_bytes);
+    let after = short_size(*after_bytes);
     context.out.result(&report, &format!("node {id}: {before} before, {after} now\n{table}"))?;
     context.out.finish()?;
     for obstacle in obstacles {

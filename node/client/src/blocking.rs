@@ -258,7 +258,8 @@ impl Client {
 
     /// Starts a stream of the async client, such as a [`mirror`](crate::Client::mirror), and returns an iterator over it.
     pub fn iter<S: futures::Stream + Unpin>(&self, stream: S) -> impl Iterator<Item = S::Item> + use<S> {
-        let (runtime, mut stream) = (Arc::clone(&self.runtime), stream.peekable());
+        let runtime = Arc::clone(&self.runtime);
+        let mut stream = stream.peekable();
         // A watch that was made outside of a runtime begins at its first poll.
         let _entered = self.runtime.handle.enter();
         Pin::new(&mut stream).peek().now_or_never();

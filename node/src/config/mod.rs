@@ -201,7 +201,8 @@ fn check_nothing_is_hidden(
         (Origin::Environment(name), Origin::Flag(_)) if user_text::holds_store(former) => (name, "the flag"),
         _ => return Ok(()),
     };
-    let (dir, former) = (dir.display(), former.display());
+    let dir = dir.display();
+    let former = former.display();
     Err(format!(
         "{dir} has no store, and would hide {former} from {former_origin}: remove {unwanted}, and set {name} to the \
          directory that you mean. The container image sets this variable"

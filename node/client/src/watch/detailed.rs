@@ -48,7 +48,8 @@ impl DetailedWatch {
         is_detailed: bool,
     ) -> Self {
         let new_feeds = || FeedSet::new(client, &range, after, is_detailed);
-        let (feeds, beginning) = (new_feeds(), after.is_none().then(|| begin_in_background(new_feeds())));
+        let feeds = new_feeds();
+        let beginning = after.is_none().then(|| begin_in_background(new_feeds()));
         Self { left: range.limit.unwrap_or(u64::MAX), feeds, beginning, range }
     }
 

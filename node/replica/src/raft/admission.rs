@@ -288,7 +288,8 @@ impl Admission {
 
     /// Returns the nodes whose last message this node refuses, with the reason.
     pub(super) fn refused(&self) -> Vec<(u64, MessageRefusal)> {
-        let (view, messages) = (self.view(), self.0.messages.lock());
+        let view = self.view();
+        let messages = self.0.messages.lock();
         let refused = messages.iter().map(|(id, message)| {
             let why = view.admit(&message.from).err()?;
             // Report a refused member even after it has stopped, because the cluster lacks it. Report any

@@ -73,7 +73,8 @@ impl GroupPeer for GroupResponder {
             }
         };
         let member_of = state.map(|state| (state.record().map.store, state.record().group));
-        let (place, terms) = (self.group.place(), self.terms.current());
+        let place = self.group.place();
+        let terms = self.terms.current();
         let voters = self.group.raft().core().voters().len() as u64;
         Ok(ClusterDescription { place, terms, member_of, has_keys, voters })
     }
