@@ -1,15 +1,5 @@
 //! Calls of the client and of compaction, and imports of enum variants through the old names of their enums.
 
-use kv_api::members::FoundingPhase::Held as _;
-use kv_api::membership::Progress::Begun as _;
-use kv_api::transport::Refusal::Busy as _;
-use kv_lsm::Applied::Nothing as _;
-use kv_lsm::Holder::Iterator as _;
-use kv_lsm::Progress::{End as _, Item as _, Paused as _};
-use kv_lsm::compaction::{Verdict::Keep as _, Why::Idle as _, Work::Merge as _};
-use kv_lsm::gc::{Obstacle::Claimed as _, Standing::Complete as _, Verdict::Chosen as _};
-use kv_lsm::key::{Kind::Inline as _, Slot::Tombstone as _};
-
 use std::fmt::{Debug, Display};
 use std::hash::Hash;
 
