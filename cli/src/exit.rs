@@ -172,7 +172,7 @@ mod tests {
             (Error::NotKvnode { endpoint: endpoint(), reason: "HTTP".into() }, 7, "not a kvnode server"),
             (Error::VersionMismatch { endpoint: endpoint(), ours: 1, theirs: 2 }, 7, "version"),
             (Error::Deadline { may_have_happened: false, last: "no leader".into() }, 7, "cluster status"),
-            (Error::Deadline { may_have_happened: true, last: String::new() }, 7, "before you repeat"),
+            (Error::Deadline { may_have_happened: true, last: "".into() }, 7, "before you repeat"),
             (Error::Unknown("lost".into()), 1, "before you repeat"),
             (too_large, 1, "kvadmin import"),
             (Error::Corrupt("file 5".into()), 6, "file 5"),

@@ -5,7 +5,7 @@ use kv_client::{Client, Error, Transaction};
 async fn balance(t: &Transaction, account: &str) -> Result<i64, Error> {
     let Some(value) = t.get(account).await? else { return Ok(0) };
     let number = String::from_utf8_lossy(&value.bytes).parse();
-    number.map_err(|_| Error::Invalid(format!("{account} is no account")))
+    number.map_err(|_| Error::Invalid(format!("{account} is no account").into()))
 }
 
 /// Returns false if the account has too little money.

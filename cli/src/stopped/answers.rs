@@ -142,13 +142,13 @@ impl StoppedKeys {
     /// Converts an error to one that the client does not repeat.
     fn to_wire(&self, error: StoreError) -> KvError {
         match error {
-            StoreError::Invalid(why) => KvError::Invalid(why),
+            StoreError::Invalid(why) => KvError::invalid(why),
             StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest },
             _ if error.object_error().is_some() && !self.has_objects => KvError::Failed(
                 "the value is in a cold file: add --cold URL, or --value-dir PATH for each value disk".into(),
             ),
-            _ if error.is_damage() => KvError::Corrupt(without_check_advice(&error)),
-            _ => KvError::Failed(crate::offline::failure(error).to_string()),
+            _ if error.is_damage() => KvError::corrupt(without_check_advice(&error)),
+            _ => KvError::failed(crate::offline::failure(error).to_string()),
         }
     }
 

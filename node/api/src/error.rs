@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::{Cause, Reason};
+
 /// Limit that a request exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
@@ -32,7 +34,7 @@ impl std::fmt::Display for Limit {
     }
 }
 
-/// Error of a node.
+/// Error of a node, with one variant for each reaction. The set is closed: a new kind of error is a new [`Cause`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum KvError {
     /// Ask the leader instead. The request had no effect.
@@ -53,7 +55,7 @@ pub enum KvError {
     },
     /// Change the request: it is invalid.
     #[error("invalid request: {0}")]
-    Invalid(String),
+    Invalid(Reason),
     /// Try again later. The request had no effect.
     #[error("busy; retry after {retry_after_ms} ms")]
     Busy {
@@ -65,17 +67,17 @@ pub enum KvError {
     SnapshotExpired,
     /// Read the keys before you repeat the write. It may have taken effect, or may still do so.
     #[error("outcome unknown: {0}")]
-    Unknown(String),
+    Unknown(Reason),
     /// Repair the data: bytes on disk are damaged. The text names the file, the offset, the reason and the
     /// command that helps.
     #[error("damaged data: {0}")]
-    Corrupt(String),
+    Corrupt(Reason),
     /// Ask another node: this one is starting, stopping, or failed. The request had no effect.
     #[error("unavailable: {0}")]
-    Unavailable(String),
+    Unavailable(Reason),
     /// Remove the cause, which the text gives: for example a full disk, or an error of the file system.
     #[error("failed: {0}")]
-    Failed(String),
+    Failed(Reason),
     /// Read a newer revision: this node has compacted the requested one.
     #[error(
         "this revision is compacted; the oldest readable revision is {oldest}. The settings \
@@ -85,26 +87,76 @@ pub enum KvError {
         /// Oldest revision that this node can read.
         oldest: u64,
     },
+    /// Get the right, or use another user. The request had no effect.
+    #[error("access denied: {0}")]
+    Denied(Reason),
 }
 
-/// Start of the text of a [`KvError::Invalid`] that stands for a missing right. This error has no variant of
-/// its own, because clients of protocol 2 cannot decode a variant that they do not know.
-const DENIED: &str = "access denied: ";
-
 impl KvError {
-    /// Returns the error for a caller that lacks a right. The request had no effect.
+    /// Returns [`Self::Invalid`].
     #[must_use]
-    pub fn denied(why: impl std::fmt::Display) -> Self {
-        Self::Invalid(format!("{DENIED}{why}"))
+    pub fn invalid(why: impl Into<Reason>) -> Self {
+        Self::Invalid(why.into())
+    }
+
+    /// Returns [`Self::Unknown`].
+    #[must_use]
+    pub fn unknown(why: impl Into<Reason>) -> Self {
+        Self::Unknown(why.into())
+    }
+
+    /// Returns [`Self::Corrupt`].
+    #[must_use]
+    pub fn corrupt(why: impl Into<Reason>) -> Self {
+        Self::Corrupt(why.into())
+    }
+
+    /// Returns [`Self::Unavailable`].
+    #[must_use]
+    pub fn unavailable(why: impl Into<Reason>) -> Self {
+        Self::Unavailable(why.into())
+    }
+
+    /// Returns [`Self::Failed`].
+    #[must_use]
+    pub fn failed(why: impl Into<Reason>) -> Self {
+        Self::Failed(why.into())
+    }
+
+    /// Returns [`Self::Denied`].
+    #[must_use]
+    pub fn denied(why: impl Into<Reason>) -> Self {
+        Self::Denied(why.into())
+    }
+
+    /// Returns the cause, if it is one that programs tell apart.
+    #[must_use]
+    pub fn cause(&self) -> Option<Cause> {
+        match self {
+            Self::Invalid(why)
+            | Self::Unknown(why)
+            | Self::Corrupt(why)
+            | Self::Unavailable(why)
+            | Self::Failed(why)
+            | Self::Denied(why) => why.cause(),
+            Self::NotLeader { .. }
+            | Self::TooLarge { .. }
+            | Self::Busy { .. }
+            | Self::SnapshotExpired
+            | Self::Compacted { .. } => None,
+        }
+    }
+
+    /// Returns the whole text of this error with its cause, for another error that quotes it.
+    #[must_use]
+    pub fn to_reason(&self) -> Reason {
+        Reason::quoting(self.cause(), self.to_string())
     }
 
     /// Returns the reason if the caller lacks a right.
     #[must_use]
     pub fn denied_reason(&self) -> Option<&str> {
-        match self {
-            Self::Invalid(text) => text.strip_prefix(DENIED),
-            _ => None,
-        }
+        if let Self::Denied(why) = self { Some(why) } else { None }
     }
 }
 

@@ -209,7 +209,7 @@ pub fn check_name(name: &str) -> Result<(), KvError> {
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(());
     }
-    Err(KvError::Invalid(format!(
+    Err(KvError::invalid(format!(
         "the name of a feed or a webhook has 1 to {NAME_BYTES_MAX} letters, digits, or characters of ._-"
     )))
 }

@@ -42,6 +42,7 @@ pub mod overview;
 pub mod presign;
 #[doc(hidden)]
 pub mod ranges;
+mod reason;
 #[doc(hidden)]
 pub mod refill;
 pub mod stats;
@@ -58,3 +59,4 @@ pub use error::{KvError, Limit};
 pub use limits::{InvalidLimits, Limits};
 #[doc(hidden)]
 pub use old_names::{attachments, attachments as beside, backup, lists, membership};
+pub use reason::Reason;

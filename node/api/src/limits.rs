@@ -137,7 +137,7 @@ impl Limits {
 /// [`KvError::TooLarge`] for [`Limit::Ttl`]; [`KvError::Invalid`] if it is shorter than [`TTL_MS_MIN`].
 pub fn check_ttl(ttl_ms: Option<u64>) -> Result<(), KvError> {
     match ttl_ms {
-        Some(actual @ ..TTL_MS_MIN) => Err(KvError::Invalid(format!(
+        Some(actual @ ..TTL_MS_MIN) => Err(KvError::invalid(format!(
             "a time to live of {actual} ms is too short: the minimum is {TTL_MS_MIN} ms; leave it out for a \
              key that must not expire"
         ))),

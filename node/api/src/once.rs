@@ -429,14 +429,14 @@ impl Limits {
             if matches!(condition, Condition::Range { .. })
                 && condition.payload_bytes() as u64 > u64::from(KEY_BYTES_MAX)
             {
-                return Err(KvError::Invalid(format!(
+                return Err(KvError::invalid(format!(
                     "start and end of a scan in a transaction may have at most {KEY_BYTES_MAX} bytes together; with a \
                      limit, the last key that it has read is one of them"
                 )));
             }
             check_max(Limit::Key, KEY_BYTES_MAX, condition.payload_bytes() as u64)?;
             if matches!(condition, Condition::Range { keys, .. } if *keys > RANGE_KEYS_MAX) {
-                return Err(KvError::Invalid(format!(
+                return Err(KvError::invalid(format!(
                     "a range in a transaction may have at most {RANGE_KEYS_MAX} keys: give the scan a limit"
                 )));
             }
@@ -482,7 +482,7 @@ impl Limits {
 }
 
 fn wrong_number_of_parts() -> KvError {
-    KvError::Invalid(format!("a value has 1 to {PARTS_MAX} parts"))
+    KvError::invalid(format!("a value has 1 to {PARTS_MAX} parts"))
 }
 
 fn check_runs(runs: &[PieceRun]) -> Result<(), KvError> {
@@ -504,7 +504,7 @@ fn check_description(before: Option<&KeyChange>, key: &Bytes, attributes: &[u8])
     if before.is_none_or(|before| takes_none(before) || before.key() != key) {
         return Err(KvError::Invalid("attributes must directly follow the put that they describe".into()));
     }
-    Attributes::decode(attributes).map(drop).map_err(KvError::Invalid)
+    Attributes::decode(attributes).map(drop).map_err(KvError::invalid)
 }
 
 fn check_stamp(before: &[KeyChange], key: &Bytes) -> Result<(), KvError> {

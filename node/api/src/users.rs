@@ -88,7 +88,7 @@ impl User {
     /// [`KvError::Invalid`], which names the rule.
     pub fn validate(&self) -> Result<(), KvError> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte);
-        let refuse = |why: String| Err(KvError::Invalid(why));
+        let refuse = |why: String| Err(KvError::invalid(why));
         if !(1..=NAME_BYTES_MAX).contains(&self.name.len()) || !self.name.bytes().all(is_allowed) {
             return refuse(format!(
                 "the name of a user has 1 to {NAME_BYTES_MAX} letters, digits, or characters of ._-@"

@@ -70,7 +70,7 @@ impl Client {
     /// An endpoint is not valid, or no thread can be started.
     pub fn new(builder: Builder) -> Result<Self, Error> {
         let runtime = RuntimeBuilder::new_multi_thread().worker_threads(1).enable_all().build();
-        let runtime = runtime.map_err(|error| Error::Failed(format!("cannot start a thread: {error}")))?;
+        let runtime = runtime.map_err(|error| Error::failed(format!("cannot start a thread: {error}")))?;
         Ok(Self {
             client: builder.build()?,
             runtime: Arc::new(OwnRuntime { handle: runtime.handle().clone(), runtime: Some(runtime) }),

@@ -61,7 +61,7 @@ impl<'a> BucketCalls<'a> {
         let listed = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(Buckets)).await?;
         let decode = |ListedBucket { name, settings, used_bytes }| {
             let settings =
-                BucketSettings::decode(&settings).map_err(|error| Error::Failed(error.to_string()))?;
+                BucketSettings::decode(&settings).map_err(|error| Error::failed(error.to_string()))?;
             Ok(BucketStatus { name, settings, used_bytes })
         };
         listed.into_iter().map(decode).collect()

@@ -177,7 +177,7 @@ impl Client {
             Some(table) => table.group(group).cloned(),
             None => (group == FIRST_GROUP).then(|| Arc::clone(self.router.home())),
         };
-        let missing = || Error::Invalid(format!("the store has no group {group}: see `kvadmin group list`"));
+        let missing = || Error::invalid(format!("the store has no group {group}: see `kvadmin group list`"));
         let inner = Arc::clone(found.ok_or_else(missing)?.group());
         Ok(Self { inner, is_of_group: true, ..self.clone() })
     }
@@ -413,12 +413,12 @@ impl Builder {
         let dialer = match self.tls {
             None => self.dialer,
             Some(tls) => {
-                let context = TlsContext::client(tls).map_err(Error::Invalid)?;
+                let context = TlsContext::client(tls).map_err(Error::invalid)?;
                 Arc::new(TlsDialer::new(self.dialer, context))
             }
         };
         let token = self.token.map(|text| text.parse::<Token>()).transpose();
-        let token = token.map_err(|error| Error::Invalid(error.to_string()))?;
+        let token = token.map_err(|error| Error::invalid(error.to_string()))?;
         let inner = ClientInner::new(
             Endpoints::new(addresses, self.bulk_connections),
             dialer,
@@ -433,7 +433,7 @@ impl Builder {
 }
 
 fn parse_endpoint(text: &str) -> Result<String, Error> {
-    let invalid = |why: &str| Error::Invalid(format!("endpoint \"{text}\": {why}"));
+    let invalid = |why: &str| Error::invalid(format!("endpoint \"{text}\": {why}"));
     if text.starts_with("https://") {
         return Err(invalid("write HOST:PORT; Builder::tls turns on TLS"));
     }

@@ -1,7 +1,9 @@
 //! Errors of calls, and of single attempts.
 
 use bytes::Bytes;
-use kv_api::{Cause, KvError, Limit, cause::texts, kv::Revision, ranges::GroupId, transport::TlsError};
+use kv_api::{
+    Cause, KvError, Limit, Reason, cause::texts, kv::Revision, ranges::GroupId, transport::TlsError,
+};
 
 use crate::values::Shortened;
 
@@ -18,7 +20,7 @@ pub enum Error {
         /// The endpoints that were tried.
         endpoints: Vec<String>,
         /// Result of the last attempt.
-        last: String,
+        last: Reason,
     },
     /// A server answers at this address, but it is not a kvnode. Nothing happened.
     #[error("{endpoint} is not a kvnode server ({reason})")]
@@ -26,7 +28,7 @@ pub enum Error {
         /// Address.
         endpoint: String,
         /// Reason.
-        reason: String,
+        reason: Reason,
     },
     /// A kvnode of another version: update one side. Nothing happened.
     #[error("{endpoint} speaks protocol version {theirs}, this client {ours}")]
@@ -60,7 +62,7 @@ pub enum Error {
         /// True if a write was sent.
         may_have_happened: bool,
         /// Result of the last attempt.
-        last: String,
+        last: Reason,
     },
     /// The request exceeds a limit. Nothing happened.
     #[error("{limit} too large: {actual} over the limit of {max}")]
@@ -74,20 +76,20 @@ pub enum Error {
     },
     /// The request is invalid. Nothing happened.
     #[error("invalid request: {0}")]
-    Invalid(String),
+    Invalid(Reason),
     /// The user of the client lacks a right, or the node requires a token. Nothing happened.
     #[error("access denied: {0}")]
-    Denied(String),
+    Denied(Reason),
     /// The content of a [long value](crate::Client::put_stream) ended with this error, or does not have its
     /// [declared length](crate::PutOptions::length). The old value is unchanged.
     #[error("cannot read the content to store: {0}")]
-    Content(String),
+    Content(Reason),
     /// The node has tried, and failed. Another attempt would fail, too, until the cause is removed.
     #[error("failed: {0}")]
-    Failed(String),
+    Failed(Reason),
     /// The data on the node is damaged.
     #[error("damaged data: {0}")]
-    Corrupt(String),
+    Corrupt(Reason),
     /// The node that was asked no longer keeps this revision.
     #[error(
         "this revision is compacted; the oldest readable revision is {oldest}. The settings \
@@ -116,7 +118,7 @@ pub enum Error {
     /// expired, a node has an older version, or a later attempt has failed. Or a call with several writes has failed after
     /// the first one. The text says which.
     #[error("outcome unknown: {0}")]
-    Unknown(String),
+    Unknown(Reason),
     /// The node could not decode the request, or this client could not decode the answer. No write happened:
     /// a write that may have happened ends with [`Unknown`](Error::Unknown).
     #[error("protocol error with {endpoint}: {what}; check that client and node have the same version")]
@@ -145,14 +147,59 @@ impl Error {
     /// ```
     pub fn cause(&self) -> Option<Cause> {
         match self {
-            Error::Denied(why) => Cause::of_denial(why),
-            Error::Failed(why) => Cause::of_failure(why),
-            Error::Invalid(why) => Cause::of_invalid(why),
-            Error::Deadline { last, .. } => Cause::of_attempts(last),
-            Error::Unreachable { last, .. } => Cause::of_unreachable(last),
-            Error::NotKvnode { reason, .. } => Cause::of_greeting(reason),
+            Error::Invalid(why)
+            | Error::Denied(why)
+            | Error::Content(why)
+            | Error::Failed(why)
+            | Error::Corrupt(why)
+            | Error::Unknown(why)
+            | Error::Deadline { last: why, .. }
+            | Error::Unreachable { last: why, .. }
+            | Error::NotKvnode { reason: why, .. } => why.cause(),
             _ => None,
         }
+    }
+
+    /// Returns [`Self::Invalid`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn invalid(why: impl Into<Reason>) -> Self {
+        Self::Invalid(why.into())
+    }
+
+    /// Returns [`Self::Denied`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn denied(why: impl Into<Reason>) -> Self {
+        Self::Denied(why.into())
+    }
+
+    /// Returns [`Self::Content`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn content(why: impl Into<Reason>) -> Self {
+        Self::Content(why.into())
+    }
+
+    /// Returns [`Self::Failed`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failed(why: impl Into<Reason>) -> Self {
+        Self::Failed(why.into())
+    }
+
+    /// Returns [`Self::Corrupt`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn corrupt(why: impl Into<Reason>) -> Self {
+        Self::Corrupt(why.into())
+    }
+
+    /// Returns [`Self::Unknown`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unknown(why: impl Into<Reason>) -> Self {
+        Self::Unknown(why.into())
     }
 
     /// Returns true if the client could not connect to the cluster.
@@ -167,13 +214,13 @@ impl Error {
         )
     }
 
-    /// Returns the refusal of a group that does not serve the keys. The text of a node is for older clients.
+    /// Returns the refusal of a group that does not serve the keys.
     pub(crate) fn moved() -> Self {
-        Error::Failed(format!("{}, which has changed", kv_api::cause::texts::NEEDS_MAP))
+        Error::Failed(texts::needs_map())
     }
 
     pub(crate) fn is_moved(&self) -> bool {
-        matches!(self, Error::Failed(why) if Cause::of_failure(why) == Some(Cause::Moved))
+        matches!(self, Error::Failed(why) if why.cause() == Some(Cause::Moved))
     }
 
     /// Returns true if nothing happened, and the call would perhaps have succeeded with other keys or values.
@@ -192,12 +239,14 @@ impl Error {
     pub(crate) fn in_group(self, group: GroupId) -> Self {
         let (endpoints, why) = match &self {
             Error::Unreachable { endpoints, last } if self.cause().is_none() => {
-                (endpoints.clone(), last.clone())
+                (endpoints.clone(), last.to_string())
             }
             Error::ForeignCluster { endpoint } => (vec![endpoint.clone()], self.to_string()),
             _ => return self,
         };
-        Error::Unreachable { endpoints, last: format!("{why}; group {group} {}", texts::GROUP_DOWN) }
+        let text =
+            format!("{why}; group {group} is down, or has other addresses: see `kvadmin cluster health`");
+        Error::Unreachable { endpoints, last: Reason::new(Cause::GroupDown, text) }
     }
 
     /// Adapts this error to a write of which an earlier attempt may have taken effect.
@@ -205,18 +254,21 @@ impl Error {
         match self {
             Error::Unknown(_) => self,
             Error::Deadline { last, .. } => Error::Deadline { may_have_happened: true, last },
-            other => Error::Unknown(format!("{other}; the write may have gone through")),
+            other => Error::unknown(format!("{other}; the write may have gone through")),
         }
     }
 
     /// Adapts this error to a call of which an earlier step has taken effect. `effect` names it.
     pub(crate) fn after_effect(self, effect: &str) -> Self {
-        let late = |last| Error::Deadline { may_have_happened: true, last: format!("{last}; {effect}") };
+        let late = |last: Reason| Error::Deadline {
+            may_have_happened: true,
+            last: last.and(format_args!("; {effect}")),
+        };
         match self {
             Error::Deadline { last, .. } => late(last),
-            Error::Unreachable { .. } => late(self.to_string()),
-            Error::Unknown(why) => Error::Unknown(format!("{why}; {effect}")),
-            other => Error::Unknown(format!("{other}; {effect}")),
+            Error::Unreachable { .. } => late(self.to_string().into()),
+            Error::Unknown(why) => Error::unknown(format!("{why}; {effect}")),
+            other => Error::unknown(format!("{other}; {effect}")),
         }
     }
 }

@@ -110,7 +110,7 @@ pub use feed_calls::FeedCalls;
 #[doc(hidden)]
 pub use group::own_node::{OwnNode, RequestHandler};
 pub use kv_api::{
-    Cause, KvError, Limit, Limits,
+    Cause, KvError, Limit, Limits, Reason,
     admin::{
         BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport, GcRun,
         GcStatus, KeptData, NodeStatus, PinnedBackup, Problem, ScrubReport, SegmentStatus, TablesReport,

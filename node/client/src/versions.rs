@@ -203,7 +203,7 @@ impl<'a> VersionCalls<'a> {
             return Ok(None);
         };
         let settings = BucketSettings::decode(&reply.opened.found.value);
-        Ok(settings.map_err(|error| Error::Failed(error.to_string()))?.versioning)
+        Ok(settings.map_err(|error| Error::failed(error.to_string()))?.versioning)
     }
 
     /// Describes a version or a delete marker. Reads no value.

@@ -201,7 +201,7 @@ mod tests {
     fn lack_of_space_has_a_status_of_its_own() {
         for error in [texts::disk_full(), texts::too_many_uploads(), texts::too_many_upload_bytes(2, 1)] {
             let KvError::Failed(why) = error else { panic!("{error}") };
-            assert_eq!(HttpError::from(Error::Failed(why)).status, 507);
+            assert_eq!(HttpError::from(Error::failed(why)).status, 507);
         }
         assert_eq!(HttpError::from(Error::Failed("another reason".into())).status, 500);
     }

@@ -359,7 +359,7 @@ impl DiskGuard {
     fn with_advice(&self, refusal: KvError) -> KvError {
         match refusal {
             KvError::Failed(why) if self.0.keeps_versions.load(Ordering::Relaxed) => {
-                KvError::Failed(why + OLD_VERSIONS_ADVICE)
+                KvError::Failed(why.and(OLD_VERSIONS_ADVICE))
             }
             refusal => refusal,
         }
@@ -461,7 +461,7 @@ impl DiskGuard {
         self.measure(store);
         let (available, put_free_min) = self.bytes();
         if let Some(margin) = self.margin().filter(|margin| margin.saturating_add(freeable_bytes) < bytes) {
-            return Err(KvError::Failed(format!(
+            return Err(KvError::failed(format!(
                 "the data that this node lacks needs {} MiB, but its disks can take only {} MiB: add a value disk",
                 bytes >> 20,
                 margin.saturating_add(freeable_bytes) >> 20
@@ -473,7 +473,7 @@ impl DiskGuard {
         if available >= bytes.saturating_add(put_free_min) {
             return Ok(());
         }
-        Err(KvError::Failed(format!(
+        Err(KvError::failed(format!(
             "the data that this node lacks needs {} MiB, and {} MiB must stay free, but only {} MiB are free: \
              free disk space",
             bytes >> 20,
@@ -508,7 +508,7 @@ impl DiskGuard {
             let (guard, store) = (self.clone(), store.clone());
             let measured = run_blocking(move || guard.measure(&store)).await;
             measured.map_err(|error| {
-                KvError::Unavailable(format!("write not started, so it is safe to retry: {error}"))
+                KvError::unavailable(format!("write not started, so it is safe to retry: {error}"))
             })?;
         }
         self.check_space(kept_divisor, bytes)?;
@@ -539,7 +539,7 @@ impl DiskGuard {
         let Some((kind, Err(refused))) = checks.into_iter().find(|(_, check)| check.is_err()) else {
             return Vec::new();
         };
-        let why = if let KvError::Failed(why) = refused { why } else { refused.to_string() };
+        let why = if let KvError::Failed(why) = refused { why } else { refused.to_reason() };
         let message = format!("node {node}: {why}");
         vec![Problem { node: Some(node), kind: kind.into(), message, command: None }]
     }

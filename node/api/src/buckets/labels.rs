@@ -191,7 +191,7 @@ impl ObjectLabels {
     /// [`KvError::Invalid`](crate::KvError::Invalid), which names the rule.
     pub fn decode_tags(bytes: &[u8]) -> Result<Tags, crate::KvError> {
         let tags = super::decode(bytes)?;
-        check_tags(&tags, OBJECT_TAGS_MAX).map(|()| tags).map_err(crate::KvError::Invalid)
+        check_tags(&tags, OBJECT_TAGS_MAX).map(|()| tags).map_err(crate::KvError::invalid)
     }
 }
 

@@ -166,7 +166,7 @@ pub fn prefix_of(bucket: &str) -> Bytes {
 pub fn check_name(bucket: &str) -> Result<(), KvError> {
     let is_refused = |letter: char| letter == '/' || letter.is_control();
     if !(1..=NAME_BYTES_MAX).contains(&bucket.len()) || bucket.contains(is_refused) {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "the name of a bucket has 1 to {NAME_BYTES_MAX} bytes, without / and control characters"
         )));
     }
@@ -189,7 +189,7 @@ fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, KvError> {
 
 fn check_length(encoded: &[u8]) -> Result<(), KvError> {
     if encoded.len() > SETTINGS_BYTES_MAX {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "the settings have {} bytes, and those of a bucket may have {SETTINGS_BYTES_MAX}: use fewer rules",
             encoded.len()
         )));
@@ -225,19 +225,19 @@ impl BucketSettings {
         match change {
             BucketChange::Policy(text) => {
                 let policy = text.map(|text| PublicPolicy::parse(bucket, text)).transpose();
-                self.policy = policy.map_err(|error| KvError::Invalid(error.to_string()))?;
+                self.policy = policy.map_err(|error| KvError::invalid(error.to_string()))?;
             }
             BucketChange::Cors(rules) => {
-                cors::check_rules(&rules).map_err(KvError::Invalid)?;
+                cors::check_rules(&rules).map_err(KvError::invalid)?;
                 self.cors = rules;
             }
             BucketChange::Lifecycle(rules) => {
-                self.lifecycle = lifecycle::adopt(rules, &self.lifecycle, now).map_err(KvError::Invalid)?;
+                self.lifecycle = lifecycle::adopt(rules, &self.lifecycle, now).map_err(KvError::invalid)?;
                 self.extras.lifecycle_spelling.clear();
             }
             BucketChange::Pause(is_paused) => self.is_paused = is_paused,
             BucketChange::Tags(tags) => {
-                check_tags(&tags, BUCKET_TAGS_MAX).map_err(KvError::Invalid)?;
+                check_tags(&tags, BUCKET_TAGS_MAX).map_err(KvError::invalid)?;
                 self.tags = tags;
             }
             BucketChange::Quota(bytes) => self.quota_bytes = bytes,
@@ -254,7 +254,7 @@ impl BucketSettings {
             BucketChange::PublicBlock(block) => self.extras.block = block,
             BucketChange::LifecycleSpelling(spelling) if spelling.len() > extras::SPELLING_BYTES_MAX => {
                 let max = extras::SPELLING_BYTES_MAX;
-                return Err(KvError::Invalid(format!(
+                return Err(KvError::invalid(format!(
                     "the spelling of lifecycle rules may have {max} bytes"
                 )));
             }
@@ -294,7 +294,7 @@ impl BucketEdit {
     /// [`KvError::Failed`] if the changes were derived from other settings. See also [`BucketSettings::changed`].
     pub fn apply(self, bucket: &str, before: &BucketSettings, now: u64) -> Result<BucketSettings, KvError> {
         if self.basis.is_some_and(|basis| Sha256::digest(before.encode())[..] != basis) {
-            return Err(KvError::Failed(format!(
+            return Err(KvError::failed(format!(
                 "nothing was changed, because someone else has just changed the bucket {bucket}: repeat the command"
             )));
         }
@@ -320,7 +320,7 @@ impl BucketEdit {
     pub fn decode(bytes: &[u8]) -> Result<Self, KvError> {
         let edit: Self = decode(bytes)?;
         if edit.changes.len() > CHANGES_MAX {
-            return Err(KvError::Invalid(format!("one call can make {CHANGES_MAX} changes of a bucket")));
+            return Err(KvError::invalid(format!("one call can make {CHANGES_MAX} changes of a bucket")));
         }
         Ok(edit)
     }

@@ -95,7 +95,7 @@ impl Versioning {
         default_retention: Option<DefaultRetention>,
     ) -> Result<Self, KvError> {
         if let Some(retention) = default_retention {
-            retention.period.check().map_err(KvError::Invalid)?;
+            retention.period.check().map_err(KvError::invalid)?;
         }
         match before {
             Some(enabled) if !enabled.is_suspended => {

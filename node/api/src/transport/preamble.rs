@@ -14,6 +14,7 @@ use super::{
     message,
     tls::{HANDSHAKE, TlsError},
 };
+use crate::Reason;
 use crate::cause::texts::strange_greeting;
 use crate::{Limits, members::BootstrapId, once::SessionGrant, users::Token};
 
@@ -147,7 +148,7 @@ impl fmt::Display for ConnectionRefusal {
 pub enum PreambleError {
     /// The other side is not a kvnode. Trying again does not help.
     #[error("is not a kvnode server ({0})")]
-    NotKvnode(String),
+    NotKvnode(Reason),
     /// The other side closed the connection without an answer. It is not a kvnode, or it was stopping.
     #[error("closed the connection without an answer")]
     Closed,
@@ -382,25 +383,27 @@ fn decode_answer(answer: &[u8]) -> Result<usize, PreambleError> {
             return Err(PreambleError::Version { ours: PROTOCOL_VERSION, theirs });
         }
         Some(refusal) => return Err(PreambleError::Refused(refusal)),
-        None if status != 0 => return Err(PreambleError::NotKvnode(format!("unknown status {status}"))),
+        None if status != 0 => {
+            return Err(PreambleError::NotKvnode(format!("unknown status {status}").into()));
+        }
         None if theirs != PROTOCOL_VERSION => {
             return Err(PreambleError::Version { ours: PROTOCOL_VERSION, theirs });
         }
         None => {}
     }
     if bytes > WELCOME_BYTES_MAX {
-        return Err(PreambleError::NotKvnode(format!("a welcome of {bytes} bytes")));
+        return Err(PreambleError::NotKvnode(format!("a welcome of {bytes} bytes").into()));
     }
     Ok(bytes as usize)
 }
 
 fn decode_welcome(bytes: &[u8]) -> Result<Welcome, PreambleError> {
     let (mut welcome, mut rest) = postcard::take_from_bytes::<Welcome>(bytes)
-        .map_err(|error| PreambleError::NotKvnode(format!("welcome: {error}")))?;
+        .map_err(|error| PreambleError::NotKvnode(format!("welcome: {error}").into()))?;
     // A node that does not know the number sends no further bytes.
     welcome.founding_number = rest.try_get_u64_le().unwrap_or(0);
     welcome.sessions = postcard::from_bytes(rest).ok();
-    welcome.limits.validate().map_err(|error| PreambleError::NotKvnode(format!("limits: {error}")))?;
+    welcome.limits.validate().map_err(|error| PreambleError::NotKvnode(format!("limits: {error}").into()))?;
     Ok(welcome)
 }
 

@@ -290,7 +290,7 @@ pub async fn run_to_end<T: Send + 'static>(
         work.await
     });
     task.await.unwrap_or_else(|error| {
-        Err(KvError::Unknown(format!(
+        Err(KvError::unknown(format!(
             "internal task failed: {error}; a write may have taken effect, so read the keys before you \
              repeat it"
         )))

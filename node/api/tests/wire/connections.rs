@@ -323,7 +323,7 @@ async fn run_to_end_finishes_the_work_after_the_connection_has_ended() {
                     begun.notify_one();
                     go_on.notified().await;
                     ended.notify_one();
-                    Err::<WriteReply, _>(KvError::Invalid(String::new()))
+                    Err::<WriteReply, _>(KvError::invalid(String::new()))
                 };
                 Ok(KvResponse::Write(run_to_end(work).await))
             }

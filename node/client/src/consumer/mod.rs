@@ -167,7 +167,7 @@ impl fmt::Debug for Feed {
 
 fn stored_position(feed: &ListedFeed) -> Result<StorePosition, Error> {
     feed.position.parse().map_err(|why| {
-        Error::Failed(format!(
+        Error::failed(format!(
             "the feed has no valid position ({why}): run `kvadmin feed skip {} --all`",
             feed.name
         ))

@@ -231,7 +231,7 @@ impl FeedReporter {
             let mut attempts = 1..TAKEOVERS_MAX;
             let (feed, revision) = loop {
                 let feed = calls.get(name).await?.ok_or_else(|| {
-                    Error::Invalid(format!("there is no feed {name} for this user: see `kvadmin feed list`"))
+                    Error::invalid(format!("there is no feed {name} for this user: see `kvadmin feed list`"))
                 })?;
                 // Each attempt would otherwise hide this reason for some seconds.
                 let state = if waits_for_node(&feed.state) { feed.state.clone() } else { FeedState::Running };

@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 use kv_api::{
-    cause::texts::REPLACED,
+    cause::texts,
     downloads::OpenReply,
     kv::{ByteRange, Consistency, GetRequest, Revision},
     listing::ListedKey,
@@ -69,7 +69,7 @@ impl ValueStream {
                     read => return read.map(Some),
                 }
             }
-            Err(Error::Failed(REPLACED.into()))
+            Err(Error::Failed(texts::replaced()))
         })
     }
 
@@ -258,7 +258,7 @@ impl Download {
                 };
                 return Ok(Some(Self { stored, source }));
             }
-            Err(Error::Failed(REPLACED.into()))
+            Err(Error::Failed(texts::replaced()))
         })
     }
 

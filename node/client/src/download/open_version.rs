@@ -18,7 +18,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
 use kv_api::{
     KvError,
-    cause::texts::REPLACED,
+    cause::texts,
     downloads::{OpenReply, OpenRequest, check_whole_read},
     kv::{ByteRange, Consistency, GetReply, GetRequest, KvRequest, KvResponse, Revision},
     versions::{OpenedVersion, VersionChoice},
@@ -119,7 +119,7 @@ impl OpenVersion {
                 return Ok(Some(version));
             }
             let range = get.offsets_in(version.value_bytes);
-            check_whole_read(&range, version.value_bytes).map_err(Error::Invalid)?;
+            check_whole_read(&range, version.value_bytes).map_err(Error::invalid)?;
             let mut all = BytesMut::with_capacity((range.end - range.start) as usize);
             let reading = kept.pieces(range, &memory).try_for_each(|piece| {
                 all.extend_from_slice(&piece);
@@ -396,7 +396,7 @@ impl OpenVersion {
             match found {
                 Some(piece) if piece.len() as u64 == range.length => Ok(piece),
                 Some(_) => Err(mismatch(&connection.endpoint)),
-                None if is_last() => Err(AttemptFailure::Final(Error::Failed(REPLACED.into()))),
+                None if is_last() => Err(AttemptFailure::Final(Error::Failed(texts::replaced()))),
                 None => Err(AttemptFailure::Again("this node does not have the version")),
             }
         };
@@ -463,7 +463,7 @@ impl OpenVersion {
                 Err(failure) if failure.is_moved() && self.is_left_behind.load(Ordering::Relaxed) => Ok(None),
                 Err(AttemptFailure::Answered(KvError::Invalid(why))) if consistency == Consistency::Stale => {
                     // This node has not received the revision yet.
-                    Err(KvError::Unavailable(why).into())
+                    Err(KvError::unavailable(why).into())
                 }
                 Err(failure) => Err(failure),
             }

@@ -136,7 +136,7 @@ impl PieceReader {
         let Some(first) = self.ahead.front_mut() else { return Ok(None) };
         let piece = first.await;
         self.ahead.pop_front();
-        let ended = |error| Error::Failed(format!("the task of a read has ended without a result: {error}"));
+        let ended = |error| Error::failed(format!("the task of a read has ended without a result: {error}"));
         piece.map_err(ended)?.map(Some)
     }
 

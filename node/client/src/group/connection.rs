@@ -536,8 +536,8 @@ fn connect_failure(error: PreambleError, options: &DialOptions) -> ConnectFailur
     let endpoint = options.endpoint.clone();
     match error {
         PreambleError::NotKvnode(mut reason) => {
-            if kv_api::Cause::of_greeting(&reason) == Some(kv_api::Cause::HttpServer) {
-                reason.push_str(": is this the HTTP port of a node? Use the port of its setting listen");
+            if reason.cause() == Some(kv_api::Cause::HttpServer) {
+                reason = reason.and(": is this the HTTP port of a node? Use the port of its setting listen");
             }
             ConnectFailure::Permanent(Error::NotKvnode { endpoint, reason })
         }

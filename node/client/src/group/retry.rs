@@ -241,7 +241,7 @@ impl<'a> RetryState<'a> {
             _ => self.record_reached(endpoint),
         }
         match failure {
-            AttemptFailure::Lost(why) => self.lost(endpoint, why),
+            AttemptFailure::Lost(why) => self.lost(endpoint, why.into()),
             AttemptFailure::Again(why) => self.later(why),
             AttemptFailure::Throttled => self.later("busy: too many requests on this connection"),
             _ if failure.is_moved() => self.end(Error::moved()),
@@ -268,9 +268,6 @@ impl<'a> RetryState<'a> {
 
     /// Handles an error with which the node has answered. Returns the next step.
     fn on_error_answer(&mut self, endpoint: &Arc<Endpoint>, error: KvError) -> RetryAction {
-        if let Some(why) = error.denied_reason() {
-            return self.end(Error::Denied(why.to_owned()));
-        }
         match error {
             KvError::Unknown(why) => self.lost(endpoint, why),
             KvError::NotLeader { leader } => self.redirect(endpoint, leader),
@@ -286,6 +283,7 @@ impl<'a> RetryState<'a> {
             }
             KvError::TooLarge { limit, max, actual } => self.end(Error::TooLarge { limit, max, actual }),
             KvError::Invalid(what) => self.end(Error::Invalid(what)),
+            KvError::Denied(what) => self.end(Error::Denied(what)),
             KvError::Failed(what) => self.end(Error::Failed(what)),
             KvError::Corrupt(what) => self.end(Error::Corrupt(what)),
             KvError::Compacted { oldest } => self.end(Error::Compacted { oldest }),
@@ -328,7 +326,7 @@ impl<'a> RetryState<'a> {
                 if closed < CLOSED_MAX || endpoint.is_kvnode.load(Ordering::Relaxed) {
                     return self.go_on_elsewhere(endpoint, format!("{address}: {reason}"));
                 }
-                Error::NotKvnode { endpoint: address.clone(), reason }
+                Error::NotKvnode { endpoint: address.clone(), reason: reason.into() }
             }
             ConnectFailure::Permanent(error) => error,
         };
@@ -355,11 +353,11 @@ impl<'a> RetryState<'a> {
         if is_round_complete { RetryAction::LATER } else { RetryAction::AtOnce }
     }
 
-    fn lost(&mut self, endpoint: &Arc<Endpoint>, why: String) -> RetryAction {
+    fn lost(&mut self, endpoint: &Arc<Endpoint>, why: kv_api::Reason) -> RetryAction {
         self.endpoints.avoid(endpoint);
         self.note_unknown();
         if self.repeat == Repeat::WriteOnce {
-            return RetryAction::End(Error::Unknown(why));
+            return RetryAction::End(Error::unknown(why));
         }
         self.later(&why)
     }
@@ -419,13 +417,13 @@ impl<'a> RetryState<'a> {
         let last = other_failures.fold(self.last.to_string(), |last, why| format!("{last}; {why}"));
         // After an unknown outcome the error must say so, even if no node can be reached any more.
         if self.reached || self.unknown_attempts > 0 {
-            return Error::Deadline { may_have_happened: self.unknown_attempts > 0, last };
+            return Error::Deadline { may_have_happened: self.unknown_attempts > 0, last: last.into() };
         }
         let endpoints = match self.route {
             Route::Only(address) => vec![address.clone()],
             _ => self.endpoints.configured_addresses(),
         };
-        Error::Unreachable { endpoints, last }
+        Error::Unreachable { endpoints, last: last.into() }
     }
 }
 

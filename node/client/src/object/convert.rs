@@ -112,7 +112,7 @@ impl ObjectConverter {
             Ok(_) => self.done.converted += 1,
             Err(Error::Refused { .. }) => {}
             Err(error) if error.cause() == Some(Cause::Replaced) => {}
-            Err(Error::Corrupt(why)) => self.done.damaged.push((key.clone(), why)),
+            Err(Error::Corrupt(why)) => self.done.damaged.push((key.clone(), why.into())),
             Err(error) => return Err(error),
         }
         Ok(())

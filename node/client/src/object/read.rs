@@ -108,7 +108,7 @@ impl<'a> ObjectReader<'a> {
                 };
                 found = newer;
             }
-            Err(Error::Failed(REPLACED.into()))
+            Err(Error::Failed(kv_api::cause::texts::replaced()))
         })
     }
 
@@ -159,7 +159,7 @@ impl<'a> ObjectReader<'a> {
                 if to - from > u64::from(value_bytes_max) {
                     let why =
                         format!("the value has {value_bytes} bytes; read it with `get_stream`, or in parts");
-                    return Err(Error::Invalid(why));
+                    return Err(Error::invalid(why));
                 }
                 let pieces = object.read(from..to);
                 match pieces.try_fold(BytesMut::new(), async |all, piece| Ok(append(all, &piece))).await {
@@ -299,9 +299,9 @@ impl Object {
         match found.map(|found| found.bytes).filter(|found| found.len() as u64 == range.length) {
             Some(found) => Ok(found),
             None if self.revision.is_none() && self.is_replaced().await? => {
-                Err(Error::Failed(REPLACED.into()))
+                Err(Error::Failed(kv_api::cause::texts::replaced()))
             }
-            None => Err(Error::Corrupt(format!("part {part} is missing; store the file again"))),
+            None => Err(Error::corrupt(format!("part {part} is missing; store the file again"))),
         }
     }
 

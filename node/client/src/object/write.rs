@@ -179,7 +179,7 @@ impl ObjectKey<'_> {
         let (ValuePart { bytes: content, reservation: _reservation, .. }, parts_max) =
             (content?, self.parts_max());
         let Some(number) = u32::try_from(number).ok().filter(|number| *number < parts_max) else {
-            return Err(Error::Failed(format!(
+            return Err(Error::failed(format!(
                 "the content has more than {parts_max} parts, the maximum for this key: use a shorter key"
             )));
         };

@@ -31,7 +31,7 @@ impl Election {
     /// See [`Lock::acquire`].
     pub async fn campaign(&self, name: impl AsRef<[u8]>, ttl: Duration) -> Result<Lock, Error> {
         if name.as_ref().len() > NAME_BYTES_MAX {
-            return Err(Error::Invalid(format!("the name of a candidate may have {NAME_BYTES_MAX} bytes")));
+            return Err(Error::invalid(format!("the name of a candidate may have {NAME_BYTES_MAX} bytes")));
         }
         Lock::acquire_as(&self.client, &self.key, name.as_ref(), ttl).await
     }

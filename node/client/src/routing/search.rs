@@ -69,7 +69,7 @@ impl GroupSearch {
                  `kvadmin range list` and `kvadmin cluster health`",
                 refuser.endpoint_addresses().join(", ")
             );
-            Err(Error::Deadline { may_have_happened: false, last })
+            Err(Error::Deadline { may_have_happened: false, last: last.into() })
         })
     }
 }

@@ -133,7 +133,7 @@ impl Scan {
         if item.value.is_some() || self.keys_only || self.omits_long_values {
             return Ok(());
         }
-        Err(Error::Invalid(format!(
+        Err(Error::invalid(format!(
             "a scan cannot return the value of {:?}, which has {} bytes: scan with `Scan::omit_long_values`, and read \
              such values with `get_stream`",
             Shortened(&item.key),

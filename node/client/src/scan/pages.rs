@@ -134,7 +134,7 @@ impl Pages {
                 }
                 return None;
             };
-            let ended_early = |error| Err(Error::Unknown(format!("fetching a page ended early: {error}")));
+            let ended_early = |error| Err(Error::unknown(format!("fetching a page ended early: {error}")));
             match fetched.unwrap_or_else(ended_early) {
                 Ok((page, node)) => self.start_page(page, node),
                 Err(error) => {

@@ -104,7 +104,7 @@ impl<E: Display, S: Stream<Item = Result<Bytes, E>> + Send> PartReader for Strea
             // An empty slice would keep the memory of its piece.
             self.rest = Bytes::new();
             match self.pieces.next().await {
-                Some(piece) => self.rest = piece.map_err(|error| Error::Content(error.to_string()))?,
+                Some(piece) => self.rest = piece.map_err(|error| Error::content(error.to_string()))?,
                 None => break part.freeze(),
             }
         };
@@ -163,9 +163,9 @@ impl PartLengths {
     fn check(&self, is_ended: bool) -> Result<(), Error> {
         match self.content_bytes {
             Some(declared) if self.bytes > declared => {
-                Err(Error::Content(format!("it has more than the {declared} bytes that were declared")))
+                Err(Error::content(format!("it has more than the {declared} bytes that were declared")))
             }
-            Some(declared) if is_ended && self.bytes < declared => Err(Error::Content(format!(
+            Some(declared) if is_ended && self.bytes < declared => Err(Error::content(format!(
                 "it ends after {} of the {declared} bytes that were declared",
                 self.bytes
             ))),

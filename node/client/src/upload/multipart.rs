@@ -118,7 +118,7 @@ impl Multipart {
                 ));
             }
         }
-        Err(Error::Invalid(format!(
+        Err(Error::invalid(format!(
             "part {part} was sent {ATTEMPTS_MAX} times, which is the maximum: begin a new upload"
         )))
     }
@@ -193,7 +193,7 @@ impl PartAttempt<'_> {
         let Some(length) = self.stored_bytes.get() else {
             return Err(Error::Invalid("a part must be stored before it is completed".into()));
         };
-        let attributes = Attributes::decode(&attributes).map_err(Error::Invalid)?;
+        let attributes = Attributes::decode(&attributes).map_err(Error::invalid)?;
         let attributes = attributes.with_metadata(RECEIPT_LENGTH, length.to_string());
         let (ticket, number) = (self.upload.ticket.clone(), self.receipt.number());
         let receipt = Batch::new().with(KeyChange::PutPart { ticket, number, value: Bytes::new() });

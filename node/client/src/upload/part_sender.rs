@@ -155,7 +155,7 @@ impl PartSender {
             let why = format!(
                 "the content has more than {parts_max} parts of this length: see `PutOptions::length`"
             );
-            return Err(Error::Invalid(why).into());
+            return Err(Error::invalid(why).into());
         };
         let known = known.binary_search_by_key(&number, |part| part.number).ok().and_then(|at| known.get(at));
         if known.is_some_and(|known| is_same(known, &bytes)) {

@@ -80,9 +80,9 @@ impl<'a> ValueUpload<'a> {
             kv_api::limits::check_ttl(kv_api::once::PutTtl::from(ttl).ms()).map_err(|error| match error {
                 KvError::TooLarge { limit, max, actual } => Error::TooLarge { limit, max, actual },
                 KvError::Invalid(why) => Error::Invalid(why),
-                other => Error::Invalid(other.to_string()),
+                other => Error::invalid(other.to_string()),
             })?;
-            kv_api::attributes::Attributes::decode(&attributes).map_err(Error::Invalid)?;
+            kv_api::attributes::Attributes::decode(&attributes).map_err(Error::invalid)?;
             match expect {
                 Some(expect) => batch = batch.check(key.clone(), expect),
                 None if ttl == Ttl::Keep => {
@@ -116,7 +116,7 @@ impl<'a> ValueUpload<'a> {
                         .await;
                     }
                     let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
-                        return Err(Error::Failed(format!(
+                        return Err(Error::failed(format!(
                             "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
                         )));
                     };
@@ -147,7 +147,7 @@ impl<'a> ValueUpload<'a> {
             let content = match self.start(reader).await? {
                 Started::Short(part) => Content::Short(part.bytes),
                 Started::Stored(parts) => Content::Parts(parts),
-                Started::Unsupported(why, _) => return Err(Error::Failed(why)),
+                Started::Unsupported(why, _) => return Err(Error::failed(why)),
             };
             Ok(Upload { key: self.key.clone(), content })
         })

@@ -291,7 +291,8 @@ impl ChangeFeed {
         // Behind a port mapping, all members answer under other addresses than their own.
         let is_mapped = silent == members && other_names >= members.len();
         if self.is_detailed && !silent.is_empty() && !is_mapped {
-            return Err(Error::Unreachable { endpoints: silent, last: texts::MEMBER_NEEDED.into() });
+            let last = kv_api::Reason::new(kv_api::Cause::MemberNeeded, texts::MEMBER_NEEDED);
+            return Err(Error::Unreachable { endpoints: silent, last });
         }
         Err(Error::Compacted { oldest })
     }

@@ -235,7 +235,7 @@ impl FeedSet {
                 return Poll::Ready(Ok(()));
             }
             Ok(PartStep::Replaced(_)) => {
-                Error::Failed(format!("a watch can follow at most {FEEDS_MAX} ranges: watch fewer keys"))
+                Error::failed(format!("a watch can follow at most {FEEDS_MAX} ranges: watch fewer keys"))
             }
             Err(error) => error,
         };

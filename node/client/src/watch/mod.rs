@@ -96,10 +96,7 @@ impl Watch {
     /// use [`store_position`](Watch::store_position).
     pub async fn position(&mut self) -> Result<WatchPosition, Error> {
         self.store_position().await?.single().ok_or_else(|| {
-            Error::Invalid(format!(
-                "{}, and `Watch::store_position`",
-                texts::spans_units(self.0.range.span())
-            ))
+            Error::Invalid(texts::spans_units(self.0.range.span()).and(", and `Watch::store_position`"))
         })
     }
 

@@ -115,7 +115,7 @@ impl WatchProgress {
         };
         let mut keys = starts.keys();
         if keys.next() != Some(&span.from) || !keys.all(|start| span.contains(start)) {
-            return Err(Error::Invalid(format!("this position is of a watch of other keys than {span}")));
+            return Err(Error::invalid(format!("this position is of a watch of other keys than {span}")));
         }
         Ok(Self { span, starts: starts.clone() })
     }

@@ -4,7 +4,7 @@ use crate::{Error, IntoBytes, Ttl, values::Shortened};
 use bytes::Bytes;
 use kv_api::{
     attributes::Attributes,
-    cause::texts::UPLOAD_ENDED,
+    cause::texts,
     kv::{Check, Expect},
     once::{AtomicWrite, Condition, KeyChange},
     versions::{VersionEdit, VersionTerms},
@@ -191,7 +191,7 @@ pub(crate) fn put<K, V>(key: impl IntoBytes<K>, value: impl IntoBytes<V>, ttl: T
 }
 
 pub(crate) fn upload_is_gone() -> Error {
-    Error::Failed(UPLOAD_ENDED.into())
+    Error::Failed(texts::upload_ended())
 }
 
 impl fmt::Debug for Batch {

@@ -193,7 +193,7 @@ impl Client {
 
 /// Returns the error of an addition that is impossible.
 pub(crate) fn cannot_add(key: &Bytes, summand: i64) -> Error {
-    Error::Invalid(format!(
+    Error::invalid(format!(
         "cannot add {summand} to {:?}: its value is no whole number, or the sum needs more than 64 bits",
         Shortened(key)
     ))

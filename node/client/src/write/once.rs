@@ -183,12 +183,12 @@ impl ClientInner {
         let may_repeat = |request: &WriteRequest| self.retry_unknown_writes && !request.is_conditional();
         let request = match write.to_plain() {
             Some(request) if !is_open || may_repeat(&request) => request,
-            _ if is_open => return Err(Error::Unknown(format!("the write got no answer, and {why}"))),
+            _ if is_open => return Err(Error::unknown(format!("the write got no answer, and {why}"))),
             _ if write.changes.iter().any(|change| matches!(change, KeyChange::Describe { .. })) => {
                 return Err(Error::Failed(texts::without_feature(why)));
             }
             _ => {
-                return Err(Error::Failed(format!(
+                return Err(Error::failed(format!(
                     "additions, uploads and scans in transactions need a session, but {why}"
                 )));
             }
@@ -212,7 +212,7 @@ impl ClientInner {
             connection.limits.check_atomic_write(write)?;
             if connection.sessions.is_none() {
                 let why = format!("conditions without changes cannot be verified: {OLD_NODE}");
-                return Err(AttemptFailure::Final(Error::Failed(why)));
+                return Err(AttemptFailure::Final(Error::failed(why)));
             }
             match connection.call(KvRequest::Verify { write: write.clone() }, until).await? {
                 KvResponse::Verify(reply) => if_owned(reply?),
@@ -419,12 +419,10 @@ impl OnceCall<'_> {
 /// Tells the recorded outcome of a write from a failure of the search for it. Only the log gives a search these causes.
 fn keep_refusal(error: KvError) -> Result<Error, AttemptFailure> {
     match (error.cause(), &error) {
-        (Some(Cause::VersionLocked), _) => {
-            Ok(Error::Denied(error.denied_reason().unwrap_or_default().into()))
-        }
-        (Some(Cause::BucketClosed), KvError::Failed(why)) => Ok(Error::Failed(why.clone())),
+        (Some(Cause::VersionLocked), KvError::Denied(why)) => Ok(Error::denied(why.clone())),
+        (Some(Cause::BucketClosed), KvError::Failed(why)) => Ok(Error::failed(why.clone())),
         (Some(Cause::NoSuchVersion | Cause::DeleteMarker | Cause::BucketState), KvError::Invalid(why)) => {
-            Ok(Error::Invalid(why.clone()))
+            Ok(Error::invalid(why.clone()))
         }
         _ => Err(error.into()),
     }

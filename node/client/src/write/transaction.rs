@@ -65,7 +65,7 @@ impl<'a> Conflicts<'a> {
         if self.until.is_some_and(|until| Instant::now() >= until) && self.refusals > REFUSALS_BEFORE_TURN + 1
         {
             let last = format!("other writes have changed what was read, {} times", self.refusals);
-            return Err(Error::Deadline { may_have_happened: false, last });
+            return Err(Error::Deadline { may_have_happened: false, last: last.into() });
         }
         Ok(None)
     }
@@ -207,13 +207,13 @@ impl Transaction {
         self.client.router.update_rules(&scan.from, self.client.until()).await?;
         self.client.router.check_one_unit(&scan.span())?;
         if stored.len() as u64 > u64::from(RANGE_KEYS_MAX) {
-            return Err(Error::Invalid(format!(
+            return Err(Error::invalid(format!(
                 "a scan in a transaction may read at most {RANGE_KEYS_MAX} keys, including the {deletes} of its range \
                  that the transaction has deleted: give it a lower limit"
             )));
         }
         if let Some(key) = self.first_object(&stored).await? {
-            return Err(Error::Invalid(format!(
+            return Err(Error::invalid(format!(
                 "the value of \"{}\" is stored in parts by an earlier version, so a transaction cannot scan it: run `kvadmin compact`",
                 key.escape_ascii()
             )));

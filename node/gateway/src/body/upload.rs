@@ -151,6 +151,6 @@ struct BodyParts<'a> {
 impl PartReader for BodyParts<'_> {
     async fn read_part(&mut self, bytes: RangeInclusive<usize>) -> Result<ValuePart, Error> {
         let part = self.body.read_part(bytes).await;
-        part.map_err(|error| Error::Content(self.failure.insert(error).to_string()))
+        part.map_err(|error| Error::content(self.failure.insert(error).to_string()))
     }
 }

@@ -98,7 +98,7 @@ pub(super) async fn commit(
             let text = text.clone();
             kv_api::blocking::run_blocking(move || ParsedBatch::parse(&text))
                 .await
-                .map_err(|error| Error::Failed(error.to_string()))?
+                .map_err(|error| Error::failed(error.to_string()))?
         }
     }?;
     if let Some(key) = batch.ops.first().map(KeyChange::key).or(batch.checks.first().map(|check| &check.key))

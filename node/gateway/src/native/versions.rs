@@ -151,7 +151,7 @@ pub(super) async fn restore(
     let revision = match resources.writer.store(client, key, expect, Ttl::Never, attributes, &mut body).await
     {
         Err(StoreBodyError::Body(error @ (BodyError::Broken(_) | BodyError::Slow(_)))) => {
-            return Err(Error::Failed(format!("cannot read the version: {error}")).into());
+            return Err(Error::failed(format!("cannot read the version: {error}")).into());
         }
         stored => stored?,
     };

@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use kv_api::buckets::{LabelEdit, OBJECT_TAGS_MAX, Tags, check_tags};
 use kv_api::versions::VersionEdit;
-use kv_client::{BucketCalls, Cause, Error, VersionCalls};
+use kv_client::{BucketCalls, Error, VersionCalls};
 
 use super::buckets::missing_object;
 use super::call::{S3Call, empty_response};
@@ -138,9 +138,7 @@ pub(super) async fn relabel(call: &S3Call, edit: &LabelEdit) -> Result<Option<St
     match retagged {
         Ok(true) => Ok(version.map(|version| version.shown_id())),
         Ok(false) => Err(missing_object(call, &key).await),
-        Err(Error::Invalid(why))
-            if Cause::of_invalid(&why).is_none() && matches!(edit, LabelEdit::Tags(_)) =>
-        {
+        Err(Error::Invalid(why)) if why.cause().is_none() && matches!(edit, LabelEdit::Tags(_)) => {
             Err(S3Code::InvalidTag.because(why))
         }
         Err(error) => Err(error.into()),

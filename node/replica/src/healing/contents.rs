@@ -213,7 +213,7 @@ impl Contents {
         let others = self.core.others().map(|id| (id, self.core.peers().separate(id))).collect();
         let compared = Comparing { contents: self, others, pinned: None }.run().await;
         compared.map_err(|why| {
-            KvError::Failed(format!("the contents were not compared: {why}; see `kvadmin cluster health`"))
+            KvError::failed(format!("the contents were not compared: {why}; see `kvadmin cluster health`"))
         })
     }
 
@@ -305,7 +305,7 @@ impl Contents {
             return Err(refusal);
         }
         if !sources.contains(&self.core.id()) {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "node {}, the leader, differs from other nodes itself: rebuild it first",
                 self.core.id()
             )));
@@ -380,9 +380,9 @@ impl Contents {
     async fn check_rebuild(&self, id: u64) -> Result<Vec<u64>, KvError> {
         let answers = self.poll.ask_all().await;
         match answers.iter().find(|answer| answer.id == id).map(|answer| &answer.report) {
-            None => return Err(KvError::Invalid(format!("there is no node {id} in this cluster"))),
+            None => return Err(KvError::invalid(format!("there is no node {id} in this cluster"))),
             Some(Err(why)) => {
-                return Err(KvError::Invalid(format!(
+                return Err(KvError::invalid(format!(
                     "node {id} does not answer ({why}): start it, or see `kvadmin cluster replace-node`"
                 )));
             }
@@ -397,7 +397,7 @@ impl Contents {
             voters.contains(other) && self.core.peers().contacts.of(*other).confirms_writes()
         });
         if 2 * sources.len() <= voters.len() {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "without node {id}, no majority of the voters confirms writes, so these would wait until it is rebuilt"
             )));
         }
@@ -410,7 +410,7 @@ impl Contents {
 }
 
 fn not_rebuilt(id: u64, why: impl std::fmt::Display) -> KvError {
-    KvError::Failed(format!("node {id} was not rebuilt: {why}"))
+    KvError::failed(format!("node {id} was not rebuilt: {why}"))
 }
 
 fn busy() -> KvError {

@@ -92,9 +92,9 @@ fn lost_bytes(store: &Store, item: &ScanItem) -> Result<Option<Range<u64>>, Stor
 pub(crate) async fn confirm_loss(repairer: &Repairer, key: &Bytes, item: ScanItem) -> Result<(), KvError> {
     let core = &repairer.core;
     let id = VersionStamp::of(&item).id;
-    let refusal = |why: String| KvError::Failed(format!("the version is not lost: {why}"));
+    let refusal = |why: String| KvError::failed(format!("the version is not lost: {why}"));
     let store = core.store().clone();
-    let lost = in_store(Box::new(move || lost_bytes(&store, &item))).await.map_err(KvError::Failed)?;
+    let lost = in_store(Box::new(move || lost_bytes(&store, &item))).await.map_err(KvError::failed)?;
     let Range { start, end } = lost.ok_or_else(|| refusal(format!("node {} can read it", core.id())))?;
     let ask = |member: u64| async move {
         let key = key.clone();

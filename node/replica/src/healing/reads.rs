@@ -21,7 +21,7 @@ pub(crate) struct HealedRead {
     /// Time of the first failure.
     began: Option<Instant>,
     /// The last damage, and the number of rounds for it.
-    damage: String,
+    damage: kv_api::Reason,
     rounds: u32,
     last_round: Option<Healing>,
 }
@@ -37,11 +37,11 @@ impl HealedRead {
         let is_late = self.began.get_or_insert_with(Instant::now).elapsed() >= HEALING_TIME_MAX;
         match self.last_round {
             // The client asks another node.
-            Some(Healing::Delayed) => Err(KvError::Unavailable(format!("a repair waits for a scan: {why}"))),
+            Some(Healing::Delayed) => Err(KvError::unavailable(format!("a repair waits for a scan: {why}"))),
             Some(Healing::Alone) => Err(without_copy(store, Healing::Alone, &why)),
             Some(healing) if self.rounds >= ROUNDS_MAX => Err(without_copy(store, healing, &why)),
             _ if self.rounds == 0 && is_late => {
-                Err(KvError::Unavailable(format!("the read needs many copies from other nodes: {why}")))
+                Err(KvError::unavailable(format!("the read needs many copies from other nodes: {why}")))
             }
             _ => Ok(()),
         }
@@ -57,7 +57,7 @@ impl HealedRead {
 /// Returns the error for a read that the last round, with this result, has not helped.
 fn without_copy(store: &Store, healing: Healing, damage: &str) -> KvError {
     let why = format!("no other node has sent a copy: {damage}");
-    let passing = |reason: &str| KvError::Unavailable(format!("{}; {reason}", without_check_advice(&why)));
+    let passing = |reason: &str| KvError::unavailable(format!("{}; {reason}", without_check_advice(&why)));
     match healing {
         _ if may_return(store, damage) => passing("a value disk is absent, see `kvadmin disk list`"),
         Healing::Unsure => {
@@ -65,6 +65,6 @@ fn without_copy(store: &Store, healing: Healing, damage: &str) -> KvError {
         }
         // The copies of a lost disk displace each other.
         Healing::Done if names_missing_object(damage) => passing("it is safe to retry"),
-        _ => KvError::Corrupt(why),
+        _ => KvError::corrupt(why),
     }
 }

@@ -43,7 +43,7 @@ impl Timekeeper {
         self.core.wait_term_applied(term).await?;
         let now = self.core.time().stamp(Some(term));
         // If log time went back when this node became the leader, that must be durable before a value depends on it.
-        self.core.time().record_offsets().await.map_err(KvError::Unavailable)?;
+        self.core.time().record_offsets().await.map_err(KvError::unavailable)?;
         if self.core.leading_term() == Some(term) { Ok(now) } else { Err(self.core.not_leading()) }
     }
 
@@ -51,7 +51,7 @@ impl Timekeeper {
     pub(crate) async fn trust_clock(&self) -> Result<(), KvError> {
         let (log_time, clock) = (self.log_time().await?, self.core.time().wall_clock());
         if clock < log_time {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "log time is {} ahead of the leader's clock, and never goes back; times to live keep their \
                  length",
                 format_minutes(log_time - clock)
@@ -61,7 +61,7 @@ impl Timekeeper {
         // This timestamp entry sets log time on all nodes.
         self.core.write_timestamp().await?;
         // Clients see times of expiry by the recorded offsets.
-        self.core.time().record_offsets().await.map_err(KvError::Unavailable)
+        self.core.time().record_offsets().await.map_err(KvError::unavailable)
     }
 
     /// Records the clock offsets of this node when they change. While this node leads, also appends timestamp

@@ -336,22 +336,22 @@ impl MemberFacts {
     pub(crate) async fn switch_on(&self, feature: Feature) -> Result<(), KvError> {
         if !self.has_feature(feature) {
             // A damaged table may hide its key, whose revision tells since when the feature is on.
-            self.update().await.map_err(KvError::Unavailable)?;
+            self.update().await.map_err(KvError::unavailable)?;
         }
         if self.has_feature(feature) {
             return Ok(());
         }
-        self.check_members_have(feature).map_err(KvError::Failed)?;
+        self.check_members_have(feature).map_err(KvError::failed)?;
         tracing::info!(target: LOG, "all members support {}: it is switched on", feature.title);
         self.write_key(feature).await?;
-        self.update().await.map_err(KvError::Failed)
+        self.update().await.map_err(KvError::failed)
     }
 
     /// Switches a feature on for a request that needs it, unless it is on. The inner error says why it stays off.
     ///
     /// # Errors
     /// Another node leads, or this one is not ready. The request had no effect.
-    pub(crate) async fn require(&self, feature: Feature) -> Result<Result<(), String>, KvError> {
+    pub(crate) async fn require(&self, feature: Feature) -> Result<Result<(), kv_api::Reason>, KvError> {
         if self.has_feature(feature) {
             return Ok(Ok(()));
         }
@@ -370,15 +370,22 @@ impl MemberFacts {
     }
 
     /// Returns what [`Self::require`] would, but changes nothing.
-    pub(crate) async fn can_switch_on(&self, feature: Feature) -> Result<Result<(), String>, KvError> {
+    pub(crate) async fn can_switch_on(
+        &self,
+        feature: Feature,
+    ) -> Result<Result<(), kv_api::Reason>, KvError> {
         self.update_facts_for(feature).await?;
-        Ok(if self.has_feature(feature) { Ok(()) } else { self.check_members_have(feature) })
+        Ok(if self.has_feature(feature) {
+            Ok(())
+        } else {
+            self.check_members_have(feature).map_err(Into::into)
+        })
     }
 
     async fn update_facts_for(&self, feature: Feature) -> Result<(), KvError> {
         // An earlier leader may have switched it on.
         self.timekeeper.log_time().await?;
-        self.update().await.map_err(KvError::Unavailable)?;
+        self.update().await.map_err(KvError::unavailable)?;
         let is_open = self.bootstrap.stage() == Stage::Bootstrapped(BootstrapPhase::Open);
         // Before the first write, the members may have started only after the last question.
         if !self.has_feature(feature) && (!is_open || self.told.lock().is_empty()) {
@@ -478,7 +485,7 @@ impl MemberFacts {
             // The node may not run yet. It gets no vote until it has named all features.
             Told::NoAnswer(_) => Ok(()),
             told => match self.missing_in(Some(&told)) {
-                Some(missing) => Err(KvError::Invalid(format!(
+                Some(missing) => Err(KvError::invalid(format!(
                     "node {id} at {addr} runs an older version of kvnode, without the feature `{missing}` that this \
                      cluster uses: install the version of the other nodes there"
                 ))),

@@ -124,7 +124,7 @@ impl Joining {
                         continue;
                     }
                     // The cluster requires tokens. Without TLS, this node cannot prove that it is a node.
-                    Err(error) if error.denied_reason().is_some() => {
+                    Err(KvError::Denied(_)) => {
                         if self.core.admission().is_member() {
                             tracing::info!(target: LOG, "an administrator has added this node to the cluster");
                             return Ok(());
@@ -225,7 +225,7 @@ impl Joining {
     /// Returns true if the node at `address` refuses clients without a token.
     async fn node_requires_tokens(&self, address: &str) -> Result<bool, KvError> {
         let (_, members) = self.ask_for_members(address, Identity::Anonymous).await?;
-        Ok(members.is_err_and(|error| error.denied_reason().is_some()))
+        Ok(matches!(members, Err(KvError::Denied(_))))
     }
 
     /// Asks the node at `address` for its list of members. The outer error: no connection or no answer. The
@@ -274,5 +274,5 @@ impl Joining {
 }
 
 fn unavailable(error: impl std::fmt::Display) -> KvError {
-    KvError::Unavailable(error.to_string())
+    KvError::unavailable(error.to_string())
 }

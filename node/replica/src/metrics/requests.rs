@@ -129,7 +129,7 @@ fn kind_of_error(error: &KvError) -> &'static str {
     match error {
         KvError::NotLeader { .. } => "not_leader",
         KvError::TooLarge { .. } => "too_large",
-        KvError::Invalid(_) if error.denied_reason().is_some() => "denied",
+        KvError::Denied(_) => "denied",
         KvError::Invalid(_) => "invalid",
         KvError::Busy { .. } => "busy",
         KvError::SnapshotExpired => "snapshot_expired",

@@ -74,7 +74,7 @@ impl Bootstrap {
 
     /// Gate for [`Core::write`]. The first client write waits for the bootstrap.
     pub(crate) async fn gate(self: &Arc<Self>) -> Result<(), KvError> {
-        self.core.admission().check_unclaimed().map_err(KvError::Unavailable)?;
+        self.core.admission().check_unclaimed().map_err(KvError::unavailable)?;
         self.open_for_writes().await
     }
 
@@ -93,7 +93,7 @@ impl Bootstrap {
         // completed.
         let bootstrap = self.clone();
         let opening = spawn(async move { bootstrap.bootstrap_and_open().await });
-        opening.await.map_err(|error| KvError::Unavailable(error.to_string()))?
+        opening.await.map_err(|error| KvError::unavailable(error.to_string()))?
     }
 
     /// Returns true if a write need not wait: the cluster accepts writes, or this node does not lead.
@@ -117,7 +117,7 @@ impl Bootstrap {
             };
             match done {
                 Ok(()) => {}
-                Err(why) if Instant::now() >= until => return Err(KvError::Unavailable(why)),
+                Err(why) if Instant::now() >= until => return Err(KvError::unavailable(why)),
                 // Try again: this node may just have become leader, or a member may just have started.
                 Err(why) => {
                     tracing::debug!(target: LOG, why, "the cluster takes no writes yet");

@@ -55,7 +55,7 @@ impl<'a> CatchUp<'a> {
         tokio::select! {
             biased;
             done = work => Ok(done),
-            why = self.refusal() => Err(KvError::Unavailable(format!("{why}: send the request to another node"))),
+            why = self.refusal() => Err(KvError::unavailable(format!("{why}: send the request to another node"))),
         }
     }
 

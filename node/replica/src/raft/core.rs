@@ -223,9 +223,9 @@ impl Core {
         let _writing = self.writing.read().await;
         let time = self.time.stamp(self.leading_term());
         let watchdog = self.health.watchdog();
-        watchdog.check_answers().map_err(KvError::Unavailable)?;
+        watchdog.check_answers().map_err(KvError::unavailable)?;
         let written = watchdog.answer(self.raft.client_write(Command { time, ops })).await;
-        match written.map_err(KvError::Unknown)? {
+        match written.map_err(KvError::unknown)? {
             Ok(response) => Ok(response.data),
             Err(RaftError::APIError(error)) => Err(match error {
                 ClientWriteError::ForwardToLeader(_) => self.not_leading(),
@@ -234,9 +234,9 @@ impl Core {
                 ClientWriteError::LogEntryDiscarded(_) => {
                     KvError::Unknown("the leader changed while the write was under way".into())
                 }
-                other => KvError::Invalid(other.to_string()),
+                other => KvError::invalid(other.to_string()),
             }),
-            Err(RaftError::Fatal(fatal)) => Err(KvError::Unknown(format!("the node stopped: {fatal}"))),
+            Err(RaftError::Fatal(fatal)) => Err(KvError::unknown(format!("the node stopped: {fatal}"))),
         }
     }
 
@@ -328,13 +328,13 @@ impl Core {
     pub(super) async fn wait_for_state_machine(&self, index: u64) -> Result<(), KvError> {
         let wait = self.raft.wait(Some(READ_DEADLINE));
         let applied = self.health.watchdog().answer(wait.applied_index_at_least(Some(index), "a read")).await;
-        applied.map_err(KvError::Unavailable)?.map(drop).map_err(|error| match error {
+        applied.map_err(KvError::unavailable)?.map(drop).map_err(|error| match error {
             // Its text has all metrics of Raft.
-            WaitError::Timeout(..) => KvError::Unavailable(format!(
+            WaitError::Timeout(..) => KvError::unavailable(format!(
                 "node {} lags behind: it has not applied entry {index} within {READ_DEADLINE:?}",
                 self.node_id
             )),
-            WaitError::ShuttingDown => KvError::Unavailable(error.to_string()),
+            WaitError::ShuttingDown => KvError::unavailable(error.to_string()),
         })
     }
 
@@ -377,11 +377,11 @@ impl Core {
                     Some(vote) => leader.call(READ_DEADLINE, peer_call!(paired_read_index(vote))).await,
                     None => leader.call(READ_DEADLINE, peer_call!(read_index())).await,
                 };
-                let silent = |why| KvError::Unavailable(format!("the leader does not answer: {why}"));
+                let silent = |why| KvError::unavailable(format!("the leader does not answer: {why}"));
                 // The inner error is the answer of the leader.
                 let index = answer.map_err(silent)??.map(Position::from);
                 let checked = index.map_or(Ok(()), |at| self.comparison.check_read(at));
-                checked.map(|()| index).map_err(KvError::Unavailable)
+                checked.map(|()| index).map_err(KvError::unavailable)
             }
             other => Err(other),
         }
@@ -399,9 +399,9 @@ impl Core {
         let heartbeat_if_outdated = true;
         let confirmation = LinearizerOption::new(lease, heartbeat_if_outdated);
         let confirmed = self.health.watchdog().answer(self.raft.get_read_log_id(confirmation)).await;
-        match confirmed.map_err(KvError::Unavailable)? {
+        match confirmed.map_err(KvError::unavailable)? {
             Ok((id, _)) => {
-                self.admission().check_founded().map_err(KvError::Unavailable)?;
+                self.admission().check_founded().map_err(KvError::unavailable)?;
                 // Only after the call above: before it, the metrics may still show this node as a follower,
                 // and then log time would not advance.
                 self.advance_log_time().await;
@@ -413,7 +413,7 @@ impl Core {
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 Err(KvError::Unavailable("no majority of the members answers".into()))
             }
-            Err(RaftError::Fatal(fatal)) => Err(KvError::Unavailable(format!("the node stopped: {fatal}"))),
+            Err(RaftError::Fatal(fatal)) => Err(KvError::unavailable(format!("the node stopped: {fatal}"))),
         }
     }
 
@@ -471,7 +471,7 @@ impl Core {
                 applied.is_some_and(|id| id.committed_leader_id().term >= term) || now.current_term > term
             };
             let waited = wait.metrics(is_ready_or_replaced, "a new leader is ready").await;
-            waited.map_err(|error| KvError::Unavailable(error.to_string()))?;
+            waited.map_err(|error| KvError::unavailable(error.to_string()))?;
         }
         Ok(())
     }

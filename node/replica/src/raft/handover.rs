@@ -135,7 +135,7 @@ impl Handover {
             return Ok(());
         }
         self.check_successor(to).await?;
-        let failed = |why: &dyn std::fmt::Display| KvError::Failed(format!("node {to} does not lead: {why}"));
+        let failed = |why: &dyn std::fmt::Display| KvError::failed(format!("node {to} does not lead: {why}"));
         // Commit the writes in progress first, and let new ones wait for the next leader. If the transfer fails, a
         // node may be elected that lacks the last entries, and the outcome of these writes would be unknown.
         let _no_writes = timeout(WRITES_END_MAX, self.core.pause_writes()).await;
@@ -154,7 +154,7 @@ impl Handover {
     pub(super) async fn check_successor(&self, id: u64) -> Result<(), KvError> {
         let metrics = self.core.metrics();
         let members = metrics.membership_config.membership();
-        let invalid = |why: String| Err(KvError::Invalid(why));
+        let invalid = |why: String| Err(KvError::invalid(why));
         let Some(member) = members.get_node(&id) else {
             return invalid(format!("there is no node {id} in this cluster"));
         };

@@ -199,7 +199,7 @@ impl CurrentMembership<'_> {
     fn member(&self, id: u64) -> Result<&RaftMember, KvError> {
         let ids = || self.members.nodes().map(|(id, _)| id.to_string()).collect::<Vec<_>>().join(", ");
         let unknown =
-            || KvError::Invalid(format!("there is no node {id} in this cluster; its members are {}", ids()));
+            || KvError::invalid(format!("there is no node {id} in this cluster; its members are {}", ids()));
         self.members.get_node(&id).ok_or_else(unknown)
     }
 
@@ -215,7 +215,7 @@ impl CurrentMembership<'_> {
                 "the address of node {id} has more than {ADDRESS_BYTES_MAX} bytes: give HOST:PORT"
             ));
         }
-        let address: Address = addr.parse().map_err(|error| KvError::Invalid(format!("{error}")))?;
+        let address: Address = addr.parse().map_err(|error| KvError::invalid(format!("{error}")))?;
         if id == 0 {
             return invalid("node numbers start at 1".into());
         }
@@ -257,7 +257,7 @@ impl CurrentMembership<'_> {
         for group in [&remaining, &voters] {
             let silent: Vec<u64> = group.iter().copied().filter(|id| !self.answering.contains(id)).collect();
             if 2 * silent.len() >= group.len() {
-                return Err(KvError::Failed(format!(
+                return Err(KvError::failed(format!(
                     "the change needs a majority of nodes {group:?}, and {silent:?} do not answer: start \
                      them, or remove or replace them first. If a majority is lost for good, see `kvadmin recover`"
                 )));
@@ -266,7 +266,7 @@ impl CurrentMembership<'_> {
             let behind: Vec<u64> =
                 group.iter().copied().filter(|id| self.behind.contains(id) && !silent.contains(id)).collect();
             if 2 * (silent.len() + behind.len()) >= group.len() {
-                return Err(KvError::Failed(format!(
+                return Err(KvError::failed(format!(
                     "the change needs a majority of nodes {group:?}, and {behind:?} confirm no writes yet: wait until \
                      they have caught up. `kvadmin cluster health` shows why"
                 )));
@@ -288,7 +288,7 @@ async fn voters_behind(core: &Core, poll: &MemberPoll) -> BTreeSet<u64> {
 }
 
 fn invalid<T>(why: String) -> Result<T, KvError> {
-    Err(KvError::Invalid(why))
+    Err(KvError::invalid(why))
 }
 
 /// Returns the members for clients, as they are after member `id` has got this role.
@@ -355,7 +355,7 @@ pub(super) async fn change(
         return Err(core.not_leading());
     }
     tracing::info!(target: LOG, "changing the members: {change:?}");
-    core.change_membership(&membership, plan.steps, plan.retain).await.map_err(KvError::Unavailable)?;
+    core.change_membership(&membership, plan.steps, plan.retain).await.map_err(KvError::unavailable)?;
     Ok(done)
 }
 

@@ -134,7 +134,7 @@ impl<'a> GroupAttacher<'a> {
             let any = MappedGroup { addresses: vec![address.clone()], ..MappedGroup::default() };
             let found = self.links.call(&any, REPORT_TIME, group_call!(describe())).await;
             let found =
-                found.map_err(|error| KvError::Failed(format!("cannot reach group {id}: {error}")))?;
+                found.map_err(|error| KvError::failed(format!("cannot reach group {id}: {error}")))?;
             require!(
                 found
                     .member_of
@@ -245,7 +245,7 @@ impl<'a> GroupAttacher<'a> {
                 }
             };
             reset
-                .map_err(|error| KvError::Unknown(format!("group {id} may not be attached yet: {error}")))?;
+                .map_err(|error| KvError::unknown(format!("group {id} may not be attached yet: {error}")))?;
         }
         if self.accepts_loss {
             unmark(self.links, store, &map, &lost).await?;
@@ -297,9 +297,9 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<Reconciliation,
     let report = |id: &GroupId| {
         store.of(*id).map(|report| (*id, report)).map_err(|error| {
             let KvError::Failed(why) = error else { return error };
-            KvError::Failed(format!(
-                "{why}. Start it, name its copy as {id}=HOST:PORT, or give it up with --lost {id}"
-            ))
+            KvError::Failed(why.and(format_args!(
+                ". Start it, name its copy as {id}=HOST:PORT, or give it up with --lost {id}"
+            )))
         })
     };
     let mut reports = ids.map(report).collect::<Result<Vec<_>, KvError>>()?;
@@ -346,7 +346,7 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<Reconciliation,
     let missing = taken.complement();
     // Reports from different moments of a move may show a range in neither group, or in both.
     if let Some(id) = undisturbed.filter(|_| !claims.is_empty() || !missing.is_empty()) {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "group {id} takes part in a move: pause the planner, and try again when the move has ended"
         )));
     }

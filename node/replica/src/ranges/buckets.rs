@@ -274,7 +274,7 @@ impl BucketSharing {
                 _ => (peer.prepare_versions(context).await, "keep versions of objects"),
             };
             unless_unknown(answer, || {
-                Err(KvError::Failed(format!("its program cannot {ability}: upgrade it")))
+                Err(KvError::failed(format!("its program cannot {ability}: upgrade it")))
             })
         };
         self.links.call(group, CALL_TIME, call).await

@@ -25,7 +25,7 @@ macro_rules! require {
     ($holds:expr, $($text:tt)+) => {
         let holds: bool = $holds;
         if !holds {
-            return Err(KvError::Invalid(format!($($text)+)));
+            return Err(KvError::invalid(format!($($text)+)));
         }
     };
 }
@@ -49,7 +49,7 @@ pub(super) fn group_in(map: &StoreMap, id: GroupId) -> Result<&MappedGroup, KvEr
     map.settings
         .groups
         .get(&id)
-        .ok_or_else(|| KvError::Invalid(format!("there is no group {id}: see `kvadmin group list`")))
+        .ok_or_else(|| KvError::invalid(format!("there is no group {id}: see `kvadmin group list`")))
 }
 
 /// Applies a command that changes only the settings to the record of the first group.
@@ -128,7 +128,7 @@ fn allow(record: &mut GroupRecord, rule: &UnitRule) -> Result<(), KvError> {
 fn allow_all(UnitRules(rules): &mut UnitRules) -> Result<(), KvError> {
     // Clients know only the enforced rules, so its keys would fall under the new one.
     if let Some(tried) = rules.iter().find(|rule| !rule.is_enforced) {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "the rule for {} is not enforced: enforce or remove it first, see `kvadmin range list`",
             quoted(&tried.prefix)
         )));

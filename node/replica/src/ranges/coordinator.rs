@@ -44,7 +44,7 @@ const RETRY_TIMES: (Duration, Duration) = (Duration::from_secs(2), Duration::fro
 fn unreachable(error: KvError) -> KvError {
     match error {
         KvError::Unavailable(why) => {
-            KvError::Failed(format!("the new group must run, and have a leader: {why}"))
+            KvError::failed(format!("the new group must run, and have a leader: {why}"))
         }
         other => other,
     }
@@ -237,7 +237,7 @@ impl Coordinator {
         let learn = |record: &mut GroupRecord| {
             record.map.merge(store.map());
             if !group_in(&record.map, FIRST_GROUP)?.cluster.may_be(record.cluster) {
-                return Err(KvError::Failed(texts::GROUP_REPLACED.into()));
+                return Err(texts::replaced_group());
             }
             for (id, report) in store.answers().filter(|(_, report)| report.status.is_attached) {
                 if let Some(known) = record
@@ -309,7 +309,7 @@ impl Coordinator {
         check_removal(&store, id)?;
         // Once all others know that it is draining, none starts a move to it.
         self.change(|record| change_settings(record, &RangeCommand::Drain(id, true))).await?;
-        self.share(|other| other != id).await.map_err(KvError::Unknown)?;
+        self.share(|other| other != id).await.map_err(KvError::unknown)?;
         let store = self.collect(ReportDetail::Totals).await?;
         check_removal(&store, id)?;
         let remove = |record: &mut GroupRecord| {

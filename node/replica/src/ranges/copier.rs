@@ -410,7 +410,7 @@ impl<'a> RangeCopier<'a> {
         };
         let stored = last_key.lock().clone();
         let why = format!("{UNREADABLE_VALUE} {}: {error}", quoted(&object_of(&stored).unwrap_or(stored)));
-        Err(KvError::Failed(with_advice(self.group.store(), why).await))
+        Err(KvError::failed(with_advice(self.group.store(), why).await))
     }
 
     async fn send(&mut self, versions: Vec<MovedVersion>, bytes: u64) -> Result<LogTime, KvError> {
@@ -420,7 +420,7 @@ impl<'a> RangeCopier<'a> {
             let number = self.page_number;
             let sent = self.links.call(self.target, time, group_call!(page(ticket, number, versions))).await;
             let of_target =
-                |error| KvError::Failed(format!("group {} takes no more: {error}", ticket.planned.target));
+                |error| KvError::failed(format!("group {} takes no more: {error}", ticket.planned.target));
             if let Some(time) = sent.map_err(of_target)? {
                 return Ok(time);
             }

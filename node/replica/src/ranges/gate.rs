@@ -105,8 +105,8 @@ impl RangeGate {
             Some(_) => "`kvadmin range plan` shows whether keys move to other groups",
         };
         match error {
-            KvError::Failed(why) if Cause::of_failure(&why) == Some(Cause::DiskFull) => {
-                KvError::Failed(format!("{why}; {advice}"))
+            KvError::Failed(why) if why.cause() == Some(Cause::DiskFull) => {
+                KvError::Failed(why.and(format_args!("; {advice}")))
             }
             other => other,
         }

@@ -129,7 +129,7 @@ impl OwnGroup {
     /// Returns an error if this cluster is a copy of the group, or is replaced. Others may own its keys by now.
     pub(super) fn check_attached(&self, state: &GroupState) -> Result<(), KvError> {
         if self.is_replaced(state) {
-            return Err(KvError::Failed(GROUP_REPLACED.into()));
+            return Err(texts::replaced_group());
         }
         let GroupRecord { group, map, .. } = state.record();
         let is_alone = *group == FIRST_GROUP && map.settings.groups.len() == 1;
@@ -276,14 +276,14 @@ impl OwnGroup {
                     kv_lsm::cold::waiting(Patience::Background, || read(&store)).map_err(as_damage)
                 })
                 .await;
-                match result.map_err(|error| KvError::Unavailable(error.to_string()))? {
+                match result.map_err(|error| KvError::unavailable(error.to_string()))? {
                     Ok(found) => return Ok(found),
                     Err(error) => {
                         let why = error.public_text();
-                        let kind = if error.is_damage() { KvError::Corrupt } else { KvError::Unavailable };
+                        let kind = if error.is_damage() { KvError::corrupt } else { KvError::unavailable };
                         healed
                             .check(self.store(), kind(why.clone()))
-                            .map_err(|_| KvError::Unavailable(why))?;
+                            .map_err(|_| KvError::unavailable(why))?;
                         healed.note_round(self.raft.heal().await);
                     }
                 }

@@ -151,10 +151,13 @@ impl GroupLinks {
                          `kvadmin group attach N=HOST:PORT`"
                             .into()
                     }
-                    Err(AttemptFailure::Silence(why))
-                    | Ok(Err(KvError::Unavailable(why) | KvError::Unknown(why))) => {
+                    Err(AttemptFailure::Silence(why)) => {
                         turn_to(None);
                         why
+                    }
+                    Ok(Err(KvError::Unavailable(why) | KvError::Unknown(why))) => {
+                        turn_to(None);
+                        why.into()
                     }
                     Ok(answer) => {
                         if let Some(link) = self.links.lock().get_mut(&group.addresses) {
@@ -164,7 +167,7 @@ impl GroupLinks {
                     }
                 };
                 if Instant::now() + 2 * pause >= until {
-                    return Err(KvError::Unavailable(format!("{address}: {why}")));
+                    return Err(KvError::unavailable(format!("{address}: {why}")));
                 }
                 sleep(pause).await;
                 pause = PAUSES.1.min(2 * pause);

@@ -98,7 +98,7 @@ impl RangeMover {
         let PlannedMove { span, source, target } = planned.clone();
         let bytes = self.surveyor.weigh(state, span.clone()).await?;
         let object = self.group.read(move |store| cut_object(store, &span)).await?;
-        Err(KvError::Invalid(if bytes > space {
+        Err(KvError::invalid(if bytes > space {
             format!(
                 "group {target} has space for {} MiB, and {} needs {} MiB or more: move fewer keys, or choose another group",
                 space >> 20,
@@ -239,7 +239,7 @@ impl RangeMover {
             biased;
             () = unwanted => Err(NEW_LEADER.into()),
             sent = Box::pin(self.send(ticket, map)) => sent.map_err(|error| match error {
-                KvError::Failed(why) | KvError::Invalid(why) => why,
+                KvError::Failed(why) | KvError::Invalid(why) => why.into(),
                 other => other.to_string(),
             }),
         };
@@ -259,7 +259,7 @@ impl RangeMover {
         check_expiry_wait(&mut copier, reception.translate(group.raft().log_time().await?)).await?;
         group.update(|record, _| record.advance(ticket, MoveStep::Sending, Some(MoveStep::Frozen))).await?;
         let late = |_| {
-            KvError::Failed(format!("the last changes have not reached the target within {FROZEN_MAX:?}"))
+            KvError::failed(format!("the last changes have not reached the target within {FROZEN_MAX:?}"))
         };
         let completing = async {
             copier.last_round().await?;
@@ -320,7 +320,7 @@ impl RangeMover {
         if timeout(ROUNDS_TIME.0.max(begun.elapsed() * ROUNDS_TIME.1), rounds).await.unwrap_or(Ok(false))? {
             return Ok(());
         }
-        Err(KvError::Failed(format!(
+        Err(KvError::failed(format!(
             "clients write to the range faster than it moves, at {} KiB/s at most: raise `kvadmin range limit`",
             copier.rate() >> 10
         )))

@@ -84,7 +84,7 @@ impl Provisioner {
         provision: &Provision,
     ) -> Result<Option<String>, KvError> {
         if let Some(key) = &provision.key {
-            key.access_key.parse::<AccessKey>().map_err(KvError::Invalid)?;
+            key.access_key.parse::<AccessKey>().map_err(KvError::invalid)?;
         }
         let state = self.group.newest().await?;
         if let Some(state) = &state {

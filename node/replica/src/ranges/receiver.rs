@@ -53,7 +53,7 @@ impl RangeReceiver {
             record.map.merge(map);
             let (known, sender) = (group_in(&record.map, source)?, group_in(map, source)?);
             if record.map.store != map.store || !known.cluster.may_be(sender.cluster) {
-                return Err(KvError::Failed(format!("another cluster is group {source} now")));
+                return Err(KvError::failed(format!("another cluster is group {source} now")));
             }
             record.begin(ticket, reception)
         };
@@ -77,10 +77,10 @@ impl RangeReceiver {
             return Ok(Some(now));
         }
         if versions.iter().any(|version| matches!(version.content, MovedContent::Stamp(_))) {
-            group.raft().facts().require(VERSIONS).await?.map_err(KvError::Failed)?;
+            group.raft().facts().require(VERSIONS).await?.map_err(KvError::failed)?;
         }
         if versions.iter().any(|version| matches!(version.content, MovedContent::PartsOf(..))) {
-            group.raft().facts().require(SHARED_PARTS).await?.map_err(KvError::Failed)?;
+            group.raft().facts().require(SHARED_PARTS).await?.map_err(KvError::failed)?;
         }
         let (span, unchanged) = (ticket.planned.span.clone(), state.ownership().unchanged());
         let ops =

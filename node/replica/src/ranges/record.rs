@@ -146,7 +146,7 @@ impl GroupRecord {
     pub(super) fn start(&mut self, ticket: &MoveTicket) -> Result<(), KvError> {
         let span = &ticket.planned.span;
         if !self.claim.keys.covers(span) {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "group {} does not own all of {span}: try again",
                 self.group
             )));
@@ -168,7 +168,7 @@ impl GroupRecord {
         }
         let PlannedMove { span, target, .. } = &ticket.planned;
         if *target != self.group || self.claim.keys.within(span).next().is_some() {
-            return Err(KvError::Invalid(format!("group {} cannot receive {span}", self.group)));
+            return Err(KvError::invalid(format!("group {} cannot receive {span}", self.group)));
         }
         self.enter(ticket, MoveStep::Incoming(reception))
     }
@@ -267,7 +267,7 @@ impl MoveTicket {
 }
 
 pub(super) fn in_another_move(group: GroupId) -> KvError {
-    KvError::Invalid(format!(
+    KvError::invalid(format!(
         "group {group} takes part in another move: wait until `kvadmin range list` shows its end"
     ))
 }

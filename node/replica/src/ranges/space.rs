@@ -88,7 +88,7 @@ impl GroupSpace {
         if free >= least {
             return Ok(());
         }
-        Err(KvError::Failed(format!(
+        Err(KvError::failed(format!(
             "it keeps its last {} MiB for its clients: add a group, or free space",
             free >> 20
         )))

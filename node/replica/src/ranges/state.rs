@@ -105,7 +105,7 @@ impl GroupState {
 
     /// Returns the first operations of an entry that replaces the state `before` by this record.
     pub(super) fn change(before: Option<&Self>, record: &GroupRecord) -> Result<Vec<Op>, KvError> {
-        let detail = encode(record).map_err(|error| KvError::Failed(error.to_string()))?;
+        let detail = encode(record).map_err(|error| KvError::failed(error.to_string()))?;
         let writable: Vec<ScanRange> = record.served().spans().iter().map(scan_range).collect();
         Ok(Ownership::change(before.map(Self::ownership), &writable, record.revision_floor, &detail))
     }

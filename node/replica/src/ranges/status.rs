@@ -62,7 +62,7 @@ impl StoreReports {
         group_in(&self.map, id)?;
         let report =
             self.reports.get(&id).map_or(Err("it is new"), |report| report.as_ref().map_err(String::as_str));
-        report.map_err(|why| KvError::Failed(format!("group {id} must answer for this, and does not: {why}")))
+        report.map_err(|why| KvError::failed(format!("group {id} must answer for this, and does not: {why}")))
     }
 
     /// Keeps a group out of the next plan.
@@ -189,7 +189,7 @@ pub(super) async fn report_of(
 
 /// Returns the reason why a call to a group has failed.
 fn failure_text(error: KvError) -> String {
-    if let KvError::Unavailable(why) = error { why } else { error.to_string() }
+    if let KvError::Unavailable(why) = error { why.into() } else { error.to_string() }
 }
 
 pub(super) fn problem(kind: &str, message: String, command: Option<&str>) -> Problem {

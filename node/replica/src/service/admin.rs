@@ -122,7 +122,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
                 Ok(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) })
             }
             Err(reason) => {
-                Err(KvError::Failed(format!("segment {segment} cannot be collected now: {reason}")))
+                Err(KvError::failed(format!("segment {segment} cannot be collected now: {reason}")))
             }
         }
     }

@@ -87,7 +87,7 @@ impl BackupRecords {
         let change = match BackupRecord::after(before.clone(), event, self.now()) {
             Some(record) => {
                 // Older members would show the key to clients.
-                self.raft.facts().require(BACKUP_RECORDS).await?.map_err(KvError::Failed)?;
+                self.raft.facts().require(BACKUP_RECORDS).await?.map_err(KvError::failed)?;
                 deleted.extend(displaced(&records)?.map(key_of));
                 put(key_of(&target), record.encode().into())
             }
@@ -144,7 +144,7 @@ impl BackupRecords {
 fn check_texts(target: &str, event: &BackupEvent) -> Result<(), KvError> {
     let check = |what: &str, text: &str, bytes_max: usize| {
         if text.is_empty() || text.len() > bytes_max || text.contains(char::is_control) {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "the name of a {what} must have 1 to {bytes_max} bytes, and no control characters"
             )));
         }
@@ -163,7 +163,7 @@ fn displaced(others: &RecordsByTarget) -> Result<Option<&str>, KvError> {
     }
     let without_period = others.iter().filter(|(_, record)| record.every_seconds.is_none());
     let (oldest, _) = without_period.min_by_key(|(_, record)| record.since).ok_or_else(|| {
-        KvError::Failed(format!(
+        KvError::failed(format!(
             "the cluster already expects backups to {TARGETS_MAX} targets: remove one with `kvadmin backup forget`"
         ))
     })?;

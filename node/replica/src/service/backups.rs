@@ -77,7 +77,7 @@ pub(super) async fn catch_up(call: &ClientCall) -> Result<(), KvError> {
     call.raft.read_barrier().await.map_err(|error| match call.raft.check_caught_up() {
         // With `Unavailable`, the client would try the same node again for hours.
         Err(why) if call.raft.core().health().receives_snapshot() => {
-            KvError::Failed(format!("{why}: back up another node"))
+            KvError::failed(format!("{why}: back up another node"))
         }
         _ => error,
     })
@@ -156,7 +156,7 @@ pub(super) async fn read(
 ) -> Result<BackupPart, KvError> {
     let files = call.backups.get(backup, &call.memory)?;
     if length > READ_BYTES_MAX {
-        return Err(KvError::Invalid(format!("a read of {length} bytes; the maximum is {READ_BYTES_MAX}")));
+        return Err(KvError::invalid(format!("a read of {length} bytes; the maximum is {READ_BYTES_MAX}")));
     }
     call.memory.reserve(u64::from(length) + FRAME_BYTES_EXTRA).await;
     // This never fails, because the semaphore is never closed.
@@ -174,16 +174,16 @@ pub(super) async fn read(
         let has_disks = shared.store.options().cold.disks.is_some();
         Ok(match bytes {
             Err(StoreError::Damaged(why)) if has_disks && kv_lsm::cold::names_missing_object(&why) => {
-                Err(KvError::Failed(format!(
+                Err(KvError::failed(format!(
                     "{why}: see `kvadmin disk list`; mount its disk, wait for the refill, or back up another node"
                 )))
             }
             // The caller is an administrator, and may see the answer of the object storage. It repeats a read that is
             // `Unavailable`, which cannot help if a key or a right is missing.
             Err(error) if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {
-                Err(KvError::Failed(error.to_string()))
+                Err(KvError::failed(error.to_string()))
             }
-            Err(error) if error.object_error().is_some() => Err(KvError::Unavailable(error.to_string())),
+            Err(error) if error.object_error().is_some() => Err(KvError::unavailable(error.to_string())),
             bytes => {
                 Ok(bytes.map(|bytes| BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })?)
             }

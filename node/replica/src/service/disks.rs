@@ -70,7 +70,7 @@ pub(super) fn add_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
 
 fn required_set(shared: &Shared) -> Result<Arc<DiskSet>, KvError> {
     set_of(&shared.store).cloned().ok_or_else(|| {
-        KvError::Invalid(format!(
+        KvError::invalid(format!(
             "node {} has no value disks: list their directories in the setting value_dirs, and restart it",
             shared.raft.id()
         ))

@@ -146,7 +146,7 @@ pub(super) async fn piece(
     range: ByteRange,
 ) -> Result<Option<GetReply>, KvError> {
     if range.length > PIECE_BYTES_MAX.into() {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "a piece may have at most {PIECE_BYTES_MAX} bytes: ask for a shorter range"
         )));
     }

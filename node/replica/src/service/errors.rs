@@ -6,12 +6,12 @@ use kv_lsm::StoreError;
 /// Converts an error of the store. Any user may see the result.
 pub(super) fn to_wire(error: &StoreError) -> KvError {
     match error {
-        StoreError::Invalid(why) => KvError::Invalid(why.clone()),
+        StoreError::Invalid(why) => KvError::invalid(why.clone()),
         StoreError::Compacted { oldest, .. } => KvError::Compacted { oldest: *oldest },
         // The text of the variant names garbage collection, but reads and repairs are cancelled, too.
-        StoreError::Cancelled(why) => KvError::Unavailable(why.clone()),
-        damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
-        other => KvError::Unavailable(other.public_text()),
+        StoreError::Cancelled(why) => KvError::unavailable(why.clone()),
+        damage if damage.is_damage() => KvError::corrupt(damage.to_string()),
+        other => KvError::unavailable(other.public_text()),
     }
 }
 
@@ -22,7 +22,7 @@ pub(super) fn read_result<T>(
     match read {
         Ok(result) => result.map_err(|error| to_wire(&error)),
         Err(error) => {
-            Err(KvError::Unavailable(format!("internal task failed: {error}; it is safe to retry")))
+            Err(KvError::unavailable(format!("internal task failed: {error}; it is safe to retry")))
         }
     }
 }

@@ -46,7 +46,7 @@ pub(super) fn check_keys<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> Resul
         if let Some(what) = hidden(key) {
             // The key may fill a whole frame.
             let (start, more) = key.get(..200).map_or((&key[..], ""), |start| (start, "..."));
-            return Err(KvError::Invalid(format!("{}{more} is {what}", start.escape_ascii())));
+            return Err(KvError::invalid(format!("{}{more} is {what}", start.escape_ascii())));
         }
     }
     Ok(())

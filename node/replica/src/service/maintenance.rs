@@ -62,7 +62,7 @@ impl MaintenanceSlots {
                         tracing::warn!(target: LOG, %error, "{what}: not done");
                         Err(refused(&error))
                     }
-                    Err(error) => Err(KvError::Unknown(format!("{what} failed: {error}"))),
+                    Err(error) => Err(KvError::unknown(format!("{what} failed: {error}"))),
                 }
             })
             .await
@@ -148,9 +148,9 @@ pub(super) async fn verify_tables(shared: &Arc<Shared>) -> Result<TablesReport, 
 /// read: clients repeat an unavailable call at once, which does not help here.
 fn refused(error: &StoreError) -> KvError {
     match error {
-        StoreError::Invalid(why) => KvError::Invalid(why.clone()),
-        damage if damage.is_damage() => KvError::Corrupt(damage.to_string()),
-        other => KvError::Failed(other.to_string()),
+        StoreError::Invalid(why) => KvError::invalid(why.clone()),
+        damage if damage.is_damage() => KvError::corrupt(damage.to_string()),
+        other => KvError::failed(other.to_string()),
     }
 }
 

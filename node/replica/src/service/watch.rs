@@ -127,9 +127,9 @@ pub(super) fn check(shared: &Shared, request: &WatchRequest) -> Result<(), KvErr
     if shared.store.options().change_list_bytes == 0 {
         Err(KvError::Failed("watching is off on this node: engine.change_list_bytes is 0".into()))
     } else if request.wait_ms > WAIT_MS_MAX {
-        Err(KvError::Invalid(format!("a watch waits for at most {WAIT_MS_MAX} ms")))
+        Err(KvError::invalid(format!("a watch waits for at most {WAIT_MS_MAX} ms")))
     } else if request.value_bytes_max > Some(WATCHED_VALUE_BYTES_MAX) {
-        Err(KvError::Invalid(format!("a watch returns values of at most {WATCHED_VALUE_BYTES_MAX} bytes")))
+        Err(KvError::invalid(format!("a watch returns values of at most {WATCHED_VALUE_BYTES_MAX} bytes")))
     } else {
         Ok(())
     }

@@ -191,7 +191,7 @@ pub(crate) fn key_of(name: &str) -> Bytes {
 }
 
 pub(crate) fn too_many_users() -> KvError {
-    KvError::Invalid(format!("there are {USERS_MAX} users, which is the maximum: remove some"))
+    KvError::invalid(format!("there are {USERS_MAX} users, which is the maximum: remove some"))
 }
 
 #[cfg(test)]

@@ -210,13 +210,13 @@ impl History {
 
     fn encode(&self) -> Result<Bytes, KvError> {
         if self.admin_tokens.len() + self.buckets.len() > HISTORY_NAMES_MAX {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "settings can create {HISTORY_NAMES_MAX} buckets and administrators: use kvadmin or S3 for further ones"
             )));
         }
         postcard::to_stdvec(&(HISTORY_FORMAT, self))
             .map(Bytes::from)
-            .map_err(|error| KvError::Failed(error.to_string()))
+            .map_err(|error| KvError::failed(error.to_string()))
     }
 }
 

@@ -28,7 +28,7 @@ impl FromStr for AccessKey {
         }
         let user = User { name: text.into(), role: UserRole::Write, prefixes: Vec::new() };
         match user.validate() {
-            Err(kv_api::KvError::Invalid(why)) => Err(why),
+            Err(kv_api::KvError::Invalid(why)) => Err(why.into()),
             _ => Ok(Self(user.name)),
         }
     }

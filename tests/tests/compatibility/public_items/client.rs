@@ -32,8 +32,8 @@ fn client_put_stream<F, E: std::fmt::Display>(this: &kv_client::Client, key: imp
 fn client_delete_object<F>(this: &kv_client::Client, key: impl kv_client::IntoBytes<F>) { let _ = async move { let _: Result<kv_api::kv::Revision, kv_client::Error> = kv_client::Client::delete_object(this, key).await; }; }
 fn client_walk(this: &kv_client::Client, scan: kv_client::Scan) { let _ = kv_client::Client::walk(this, scan); }
 fn error_tls_variant(endpoint: String, reason: kv_api::transport::TlsError) -> kv_client::Error { kv_client::Error::Tls { endpoint, reason } }
-fn error_denied_variant(a0: String) -> kv_client::Error { kv_client::Error::Denied(a0) }
-fn error_content_variant(a0: String) -> kv_client::Error { kv_client::Error::Content(a0) }
+fn error_denied_variant(a0: String) -> kv_client::Error { kv_client::Error::Denied(a0.into()) }
+fn error_content_variant(a0: String) -> kv_client::Error { kv_client::Error::Content(a0.into()) }
 fn into_bytes_into_bytes<X: kv_client::IntoBytes<Form>, Form>(this: X) { let _: bytes::Bytes = <X as kv_client::IntoBytes<Form>>::into_bytes(this); }
 fn into_endpoints_into_endpoints<X: kv_client::IntoEndpoints<Form>, Form>(this: X) { let _: Vec<String> = <X as kv_client::IntoEndpoints<Form>>::into_endpoints(this); }
 has_traits!(kv_client::OneText: Send + Sync + std::fmt::Debug);

@@ -50,7 +50,7 @@ fn check_s3_user(user: &User) -> Result<(), KvError> {
         ));
     }
     if user.name == SecretKey::ANONYMOUS {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "the access key {} means \"no user\": choose another name",
             user.name
         )));
@@ -83,7 +83,7 @@ pub(in crate::service) async fn add_user(
     // An earlier attempt of this call may have added the user, and its answer was lost.
     match current_users(&call).await?.with_token(&record.token_hash()) {
         Some(found) if *found == user => Ok(()),
-        _ => Err(KvError::Invalid(format!(
+        _ => Err(KvError::invalid(format!(
             "there is already a user {name}: remove it, or choose another name"
         ))),
     }
@@ -97,7 +97,7 @@ pub(in crate::service) async fn rotate_user(
 ) -> Result<Option<OwnUser>, KvError> {
     let Some((record, revision)) = find_record(&call, name).await? else { return Ok(None) };
     if name.starts_with(NODE_ADMIN_PREFIX) {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "this token belongs to a node: delete {ADMIN_TOKEN} in its data directory, and restart it with s3.access_key"
         )));
     }
@@ -142,7 +142,7 @@ async fn replace_record(
         return Err(KvError::Busy { retry_after_ms: 1 });
     }
     call.ranges.coordinator().share_users().await.map_err(|why| {
-        KvError::Unknown(format!(
+        KvError::unknown(format!(
             "{part} is replaced, but {why}: such a group keeps the old one until it answers again"
         ))
     })?;
@@ -174,7 +174,7 @@ pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Res
     let ops = vec![WriteOp::Delete { key: key_of(name) }];
     let _ = write(call.clone(), WriteRequest { checks: vec![], ops }).await?;
     call.ranges.coordinator().share_users().await.map(|()| true).map_err(|why| {
-        KvError::Unknown(format!(
+        KvError::unknown(format!(
             "the user is removed, but {why}: such a group accepts the token until it answers again"
         ))
     })

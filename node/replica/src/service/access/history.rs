@@ -145,7 +145,7 @@ pub(in crate::service) fn check_retention_settings(
     }
     match after.retention_conflict() {
         None => Ok(()),
-        Some(why) if call.is_admin() => Err(KvError::Invalid(why)),
+        Some(why) if call.is_admin() => Err(KvError::invalid(why)),
         Some(why) => Err(KvError::denied(why)),
     }
 }

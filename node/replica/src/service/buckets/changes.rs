@@ -111,7 +111,7 @@ pub(in crate::service) async fn change(call: ClientCall, name: String, edit: &[u
         }
         stored?;
         call.ranges.buckets().share().await.map_err(|why| {
-            KvError::Unknown(format!(
+            KvError::unknown(format!(
                 "the setting is stored, but {why}: such a group keeps the old one until it answers again"
             ))
         })
@@ -199,7 +199,7 @@ fn check_total(table: &BucketTable, name: &str, settings: &BucketSettings) -> Re
     let extra_bytes: usize =
         other_extras.map(|(_, record)| record).chain(&settings.extras.encode()).map(Bytes::len).sum();
     if lengths.len() > BUCKETS_MAX || lengths.iter().sum::<usize>() + extra_bytes > ALL_BYTES_MAX {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "{BUCKETS_MAX} buckets may have settings, with {ALL_BYTES_MAX} bytes in all: remove some; `kvadmin bucket \
              list` shows them"
         )));

@@ -28,7 +28,7 @@ pub(super) async fn delete(call: &ClientCall, table: &BucketTable, name: &str) -
         if closed.stored().version() != table.stored().version() + 1 {
             return Err(KvError::Unavailable("the settings have changed; it is safe to retry".into()));
         }
-        sharing.share().await.map_err(KvError::Unavailable)?;
+        sharing.share().await.map_err(KvError::unavailable)?;
         sharing.check_is_empty(&objects).await?;
         sharing.change(closed.stored(), name, &BucketSettings::default()).await
     };

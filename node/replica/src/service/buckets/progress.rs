@@ -77,7 +77,7 @@ impl StoredProgress {
         call: &ClientCall,
         new: &BTreeMap<String, PassRecord>,
     ) -> Result<(), KvError> {
-        call.raft.facts().require(LIFECYCLE_PROGRESS).await?.map_err(KvError::Unavailable)?;
+        call.raft.facts().require(LIFECYCLE_PROGRESS).await?.map_err(KvError::unavailable)?;
         let removed = self.records.keys().filter(|bucket| !new.contains_key(*bucket));
         let mut ops = Vec::from_iter(removed.map(|bucket| Op::Delete { key: key_of(bucket) }));
         for (bucket, record) in

@@ -57,7 +57,7 @@ fn other_bytes(shared: &Shared, name: &str) -> Option<QuotaBytes> {
 
 /// Returns the error for a write that a failed count keeps out.
 fn uncountable(name: &str) -> KvError {
-    KvError::Failed(format!(
+    KvError::failed(format!(
         "the bucket {name} has a quota, but its keys cannot be counted, so it takes no further bytes: see `kvadmin cluster \
          health`"
     ))
@@ -141,7 +141,7 @@ impl Quotas {
             None if growth == QuotaBytes::default() => QuotaBytes::default(),
             None if bucket.has_failed() => return Err(uncountable(name)),
             None => {
-                return Err(KvError::Unavailable(format!(
+                return Err(KvError::unavailable(format!(
                     "the bucket {name} has a quota, and is still being counted in one of its groups: try again"
                 )));
             }

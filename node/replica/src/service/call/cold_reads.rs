@@ -115,7 +115,7 @@ impl ColdReads {
     }
 
     fn unavailable(&self, why: &dyn Display) -> KvError {
-        KvError::Unavailable(match self.disks {
+        KvError::unavailable(match self.disks {
             Some(_) => {
                 format!("the value is on a value disk: {why}; it is safe to retry, see `kvadmin disk list`")
             }

@@ -62,7 +62,7 @@ pub(in crate::service) async fn add(
     check_name(&name)?;
     check_position(&position)?;
     if prefix.len() > TEXT_BYTES_MAX {
-        return Err(KvError::Invalid(format!("the prefix of a feed has at most {TEXT_BYTES_MAX} bytes")));
+        return Err(KvError::invalid(format!("the prefix of a feed has at most {TEXT_BYTES_MAX} bytes")));
     }
     if prefix.starts_with(RESERVED_PREFIX) {
         return Err(KvError::Invalid(
@@ -90,7 +90,7 @@ pub(in crate::service) async fn add(
             Some(feed) if feed.record == FeedRecord { complete_at: feed.record.complete_at, ..record } => {
                 Ok(())
             }
-            Some(_) => Err(KvError::Invalid(format!(
+            Some(_) => Err(KvError::invalid(format!(
                 "there is already a feed {name}: remove it, or choose another name"
             ))),
         }

@@ -114,7 +114,7 @@ impl Feeds {
                 return Err(again());
             }
             let reading = call.read_store(move |store| table::read_written(store, &names));
-            reading.await.map_err(|error| KvError::Unknown(format!("cannot read the changed feed: {error}")))
+            reading.await.map_err(|error| KvError::unknown(format!("cannot read the changed feed: {error}")))
         };
         let written = writing.await.inspect_err(|_| self.known.lock().1 = None)?;
         let (table, _) = &mut *self.known.lock();
@@ -172,7 +172,7 @@ impl Feeds {
         let bytes = || table.values().map(|feed| feed.bytes).sum::<usize>() + more_bytes;
         if table.len() + added.len() > FEEDS_MAX + removed.len() || more_bytes > 0 && bytes() > ALL_BYTES_MAX
         {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "a store may have {FEEDS_MAX} feeds, with {ALL_BYTES_MAX} bytes in all: remove some; `kvadmin feed list` \
                  shows them"
             )));
@@ -197,7 +197,7 @@ fn check_position(position: &str) -> Result<(), KvError> {
     {
         return Ok(());
     }
-    Err(KvError::Invalid(format!(
+    Err(KvError::invalid(format!(
         "the position of a feed is that of a watch, with at most {POSITION_BYTES_MAX} bytes: use several feeds with \
          longer prefixes"
     )))

@@ -121,7 +121,7 @@ pub(in crate::service) async fn set(
         let user = call.user().map(|user| user.name.clone());
         if !webhooks.is_empty() {
             check_position(&position)?;
-            token_of(&call, user.as_deref(), &prefix).await?.map_err(KvError::Invalid)?;
+            token_of(&call, user.as_deref(), &prefix).await?.map_err(KvError::invalid)?;
         }
         let mut old = of_bucket(&call, &prefix);
         let new = FeedRecord { prefix, position, complete_at: now(&call), ..FeedRecord::default() };
@@ -168,7 +168,7 @@ fn check_rules(webhooks: &[WebhookRules]) -> Result<(), KvError> {
     for WebhookRules { webhook, rules } in webhooks {
         check_name(webhook)?;
         if rules.is_empty() || !names.insert(webhook) {
-            return Err(KvError::Invalid(format!(
+            return Err(KvError::invalid(format!(
                 "the webhook {webhook} must occur once, with at least one rule"
             )));
         }
@@ -179,7 +179,7 @@ fn check_rules(webhooks: &[WebhookRules]) -> Result<(), KvError> {
     };
     let mut rules = webhooks.iter().flat_map(|webhook| &webhook.rules);
     if rules.clone().count() > RULES_MAX || !rules.all(fits) {
-        return Err(KvError::Invalid(format!(
+        return Err(KvError::invalid(format!(
             "a bucket may have {RULES_MAX} notification rules, each with {EVENTS_MAX} events and texts of \
              {TEXT_BYTES_MAX} bytes"
         )));

@@ -61,7 +61,7 @@ pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Resu
         key: name.key.clone(),
         ttl_seconds: ttl.as_secs(),
     });
-    record.map(Bytes::from).map_err(|error| KvError::Failed(error.to_string()))
+    record.map(Bytes::from).map_err(|error| KvError::failed(error.to_string()))
 }
 
 /// An upload as the store has it.
@@ -122,7 +122,7 @@ fn each_upload(
 pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<UploadsReply, KvError> {
     let now = call.raft.log_time().await?;
     if let Err(why) = call.raft.facts().can_switch_on(PARTS).await? {
-        return Ok(UploadsReply::Off(why));
+        return Ok(UploadsReply::Off(why.into()));
     }
     let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;
     Ok(UploadsReply::Listed(listed.into_iter().map(|found| found.upload).collect()))
@@ -274,7 +274,7 @@ pub(super) async fn end_named(call: &ClientCall, name: UploadName) -> Result<(),
 }
 
 fn partly_ended(error: KvError) -> KvError {
-    KvError::Unknown(format!("parts of the upload are deleted, but perhaps not all: {error}"))
+    KvError::unknown(format!("parts of the upload are deleted, but perhaps not all: {error}"))
 }
 
 /// Deletes the parts and the record of an upload, as far as they exist. A joined value keeps its parts. Stops

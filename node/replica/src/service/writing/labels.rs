@@ -42,14 +42,14 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, encoded: &[u
     let Some(item) = call.while_served(KeySpan::of_key(&key), call.read_store(find)).await? else {
         return lost_keys::check_key(&call, &key).await.map(|()| false);
     };
-    let attributes = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
+    let attributes = Attributes::decode(&item.attributes()).map_err(KvError::failed)?;
     let before = ObjectLabels::of(&attributes);
     let after = acl_marks::edited(&call, &key, before.clone(), edit).await?;
     if after == before {
         return Ok(true);
     }
     if !call.buckets.current(&call).await?.is_prepared() {
-        return Err(texts::feature_off("this group has not learnt of bucket settings yet".into()));
+        return Err(texts::feature_off("this group has not learnt of bucket settings yet"));
     }
     let revision = item.client_revision();
     let unchanged = Condition::unchanged(key.clone(), Some(revision));
@@ -62,7 +62,7 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, encoded: &[u
     let etag_revision = before.etag_revision.or(before.digests.is_empty().then_some(revision));
     let attributes = ObjectLabels { etag_revision, ..after }.store_in(attributes).encode();
     Attributes::decode(&attributes)
-        .map_err(|why| KvError::Invalid(format!("with these tags and this ACL, {why}")))?;
+        .map_err(|why| KvError::invalid(format!("with these tags and this ACL, {why}")))?;
     let written_at = WriteTime::Kept(item.written_at());
     let (change, _turn) = same_value(&call, item, PutTtl::Keep).await?;
     write_tags(&call, unchanged, vec![change, KeyChange::Describe { key, attributes }], written_at).await

@@ -49,7 +49,7 @@ pub(super) async fn admit_lost(
             )
         };
         if etag(attributes) != etag(&item.attributes()) {
-            return Err(KvError::Invalid(format!("version {} had another content", format_id(id))));
+            return Err(KvError::invalid(format!("version {} had another content", format_id(id))));
         }
     }
     confirm_loss(call.raft.repairer(), key, item).await?;

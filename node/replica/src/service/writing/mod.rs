@@ -91,7 +91,7 @@ pub(crate) fn check_write(limits: &Limits, write: &AtomicWrite) -> Result<(), Kv
     check_keys(write.changes.iter().map(KeyChange::key))?;
     // Deletes may name any reserved key: earlier versions allowed users to write them.
     for change in write.changes.iter().filter(|change| change.stores_value()) {
-        check_not_reserved(change.key()).map_err(|error| KvError::Invalid(error.to_string()))?;
+        check_not_reserved(change.key()).map_err(|error| KvError::invalid(error.to_string()))?;
     }
     Ok(())
 }
@@ -160,7 +160,7 @@ pub(super) async fn write_once(
         return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual });
     }
     if let Err(why) = call.raft.facts().require(SESSIONS).await? {
-        return Ok(OnceReply::Off(why));
+        return Ok(OnceReply::Off(why.into()));
     }
     // Before the checks of disk space: a write that has happened must not be refused.
     if let Some(effect) = call.raft.find_write(&id).filter(|_| call.raft.is_leader()) {
@@ -387,7 +387,7 @@ async fn prepare_parts(
     call: &ClientCall,
     write: &AtomicWrite,
 ) -> Result<(WriteContext, Option<CountedWrite>), KvError> {
-    call.raft.facts().require(PARTS).await?.map_err(KvError::Failed)?;
+    call.raft.facts().require(PARTS).await?.map_err(KvError::failed)?;
     let needs_numbers = |change: &KeyChange| match change {
         KeyChange::BeginUpload { name } => is_multipart(name.number),
         _ => matches!(change, KeyChange::JoinPieces { .. }),
@@ -412,7 +412,7 @@ async fn prepare_parts(
             | KeyChange::Touch { .. }
             | KeyChange::PutPartsOf { .. } => {
                 if context.lists.len() == JOINS_MAX {
-                    return Err(KvError::Invalid(format!(
+                    return Err(KvError::invalid(format!(
                         "a write may have at most {JOINS_MAX} values in parts"
                     )));
                 }
@@ -440,7 +440,7 @@ async fn prepare_parts(
 }
 
 fn not_started(why: impl std::fmt::Display) -> KvError {
-    KvError::Unavailable(format!("write not started, so it is safe to retry: {why}"))
+    KvError::unavailable(format!("write not started, so it is safe to retry: {why}"))
 }
 
 async fn admit(shared: &Shared, write: &AtomicWrite) -> Result<(), KvError> {

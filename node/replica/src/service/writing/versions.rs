@@ -33,7 +33,7 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
     let is_retag =
         |change: &&KeyChange| matches!(change, KeyChange::EditVersion { edit: VersionEdit::Retag(_), .. });
     if write.changes.iter().filter(is_retag).count() > RETAGS_MAX {
-        return Err(KvError::Invalid(format!("a write may change the tags of {RETAGS_MAX} versions")));
+        return Err(KvError::invalid(format!("a write may change the tags of {RETAGS_MAX} versions")));
     }
     // Waits for the entries of earlier leaders, which may have changed the settings.
     call.raft.log_time().await?;
@@ -164,7 +164,7 @@ async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, edit: &[u8]) -> R
         refuse_objects_only(call, "change the tags of an old version").await?;
     }
     *id = stamp.id;
-    let before = Attributes::decode(&item.attributes()).map_err(KvError::Failed)?;
+    let before = Attributes::decode(&item.attributes()).map_err(KvError::failed)?;
     let former = ObjectLabels::of(&before);
     let mut labels = acl_marks::edited(call, &key, former.clone(), edit).await?;
     if labels != former {
@@ -172,7 +172,7 @@ async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, edit: &[u8]) -> R
     }
     let attributes = labels.store_in(before).encode();
     Attributes::decode(&attributes)
-        .map_err(|why| KvError::Invalid(format!("with these tags and this ACL, {why}")))?;
+        .map_err(|why| KvError::invalid(format!("with these tags and this ACL, {why}")))?;
     Ok(attributes)
 }
 

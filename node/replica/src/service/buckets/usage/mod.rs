@@ -230,7 +230,7 @@ impl BucketUses {
 
 fn names_of(prefixes: &[Bytes]) -> Result<Vec<&str>, KvError> {
     if prefixes.len() > SIZES_MAX {
-        return Err(KvError::Invalid(format!("ask for the sizes of at most {SIZES_MAX} buckets at a time")));
+        return Err(KvError::invalid(format!("ask for the sizes of at most {SIZES_MAX} buckets at a time")));
     }
     let names = prefixes.iter().map(|prefix| match split_key(prefix) {
         Some((name, [])) => check_name(name).map(|()| name),
