@@ -1,5 +1,22 @@
-//! Checks that programs which use the visible items of `kv-client` and `kv-lsm` still compile. The functions never run.
-#![allow(dead_code, clippy::let_underscore_future, reason = "the functions only have to compile")]
+//! Checks that programs which were written for commit 77e30fb1 still compile. The functions never run.
+//!
+//! [`client`] and [`lsm`] name each item that the documentation of `kv-client` and `kv-lsm` shows, with its types and
+//! traits. `cargo semver-checks` compares neither types nor the items that these crates export from others. A type that
+//! neither crate exports is written as `_`. The modules `uses_*` are written as programs are.
+//!
+//! If a line no longer compiles, programs of users break, too. Change it only together with a step in `docs/upgrade.md`.
+#![expect(
+    dead_code,
+    clippy::needless_update,
+    reason = "the functions only have to compile, also after a struct of options gets another field"
+)]
+#![allow(
+    clippy::type_complexity,
+    clippy::needless_lifetimes,
+    clippy::borrowed_box,
+    clippy::too_many_arguments,
+    reason = "the signatures are written out, so that a changed type is noticed"
+)]
 
 /// Checks that a type still implements these traits.
 macro_rules! has_traits {

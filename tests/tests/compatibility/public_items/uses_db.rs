@@ -1,4 +1,4 @@
-//! Calls of the embedded database, also those whose arguments got their type from the parameter in commit 9768bfed.
+//! Calls of the embedded database as programs write them, also with arguments that get their type from the parameter.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use kv_lsm::{
     AsDirectory, AsKey, Batch, Bytes, Db, Durability, Entries, Expect, IntoValue, KeyBounds, ManifestError,
-    ManifestState, Options, Position, Revision, ScanRange, SegmentMeta, SegmentRef, Snapshot, StoreError,
-    TableMeta, Value, Verified, VlogError, WriteBatch,
+    Options, Revision, ScanRange, SegmentRef, Snapshot, StoreError, TableMeta, Value, VlogError, WriteBatch,
 };
 
 type Result<T> = std::result::Result<T, StoreError>;
@@ -42,7 +41,7 @@ fn generic_arguments<D, K, V, R: AsRef<[u8]>>(
     Ok(db.range(range))
 }
 
-fn named_results(_: (TableMeta, SegmentRef, SegmentMeta, ManifestState, Position, Verified)) {}
+fn named_results(_: (TableMeta, SegmentRef)) {}
 fn named_errors(_: ManifestError, _: VlogError, key: Bytes, current: Option<Revision>) -> [StoreError; 2] {
     [StoreError::Refused { key, current }, StoreError::Closed]
 }
