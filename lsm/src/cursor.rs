@@ -10,9 +10,6 @@ use crate::key::{InternalValue, Seq, compare};
 use crate::parts::PartPointers;
 use crate::table::Filter;
 
-#[doc(hidden)]
-pub use crate::old_names::cursor::*;
-
 /// Cursor that moves forward over versions: by key bytewise, then newest first.
 ///
 /// A new cursor has no position; call a `seek` method first. After an error the cursor has no position,

@@ -7,9 +7,6 @@ use kv_vlog::{Expiry, LogTime, Op, OpValue, Pointer};
 
 use crate::error::StoreError;
 
-#[doc(hidden)]
-pub use crate::old_names::key::*;
-
 /// Sequence number of a version. The upper 48 bits are the index of its log entry, the lower 16 bits the
 /// number of the operation in that entry. So it is the same on all nodes.
 pub type Seq = u64;

@@ -218,7 +218,6 @@ mod log_clock;
 pub mod memtable;
 #[doc(hidden)]
 pub mod offline;
-mod old_names;
 mod options;
 mod parts;
 mod read;
@@ -230,12 +229,6 @@ mod store;
 pub mod table;
 #[doc(hidden)]
 pub mod transfer;
-
-/// Merging cursor.
-#[doc(hidden)]
-pub mod merge {
-    pub use crate::cursor::MergeCursor;
-}
 
 /// Restore: makes a copied data directory independent of the node and the cluster that it was copied from.
 #[doc(hidden)]
@@ -321,6 +314,3 @@ pub use store::{
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
-
-#[doc(hidden)]
-pub use old_names::store::*;

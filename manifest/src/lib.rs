@@ -45,13 +45,3 @@ pub use state::{InvalidEdit, ManifestState, SegmentKind, SegmentMeta};
 pub use tools::{
     LoggedChangeSet, ManifestDump, SalvagedManifest, current_manifest, dump_manifest, salvage_manifest,
 };
-
-#[doc(hidden)]
-#[deprecated(note = "use `ManifestState`")]
-pub type State = ManifestState;
-#[doc(hidden)]
-#[deprecated(note = "use `SegmentMeta`")]
-pub type SegmentState = SegmentMeta;
-#[doc(hidden)]
-#[deprecated(note = "use `DirectoryIdentity`")]
-pub type Place = DirectoryIdentity;

@@ -11,9 +11,6 @@ pub const CURRENT: &str = "CURRENT";
 pub const LOCK: &str = "LOCK";
 /// The file that distinguishes the directory from its copies ([`crate::DirectoryIdentity`]).
 pub const DIRECTORY_IDENTITY: &str = "PLACE";
-#[doc(hidden)]
-#[deprecated(note = "use `DIRECTORY_IDENTITY`")]
-pub const PLACE: &str = DIRECTORY_IDENTITY;
 /// The file that records how far log time is from the clocks of the machine (`kv_lsm::ClockOffsets`).
 pub const CLOCK: &str = "CLOCK";
 /// The file with the newest changes of a store that was closed, for watchers.

@@ -1,9 +1,8 @@
 //! kvnode: one node of the replicated key-value store for large values.
 //!
 //! Main modules, in the order in which a process uses them: [`config`] (settings), [`datadir`] (check and lock of
-//! the data directory), [`server`] (start and stop of the node), [`raft`] (replication), [`service`] (client
-//! requests), [`http`] and [`metrics`] (monitoring), [`tls`] (certificates), [`process`] (limits, signals and exit
-//! codes).
+//! the data directory), [`server`] (start and stop of the node), [`http`] (monitoring), [`tls`] (certificates),
+//! [`process`] (limits, signals and exit codes).
 //!
 //! This crate puts a node together from `kv-replica` (Raft and the services) and `kv-gateway` (HTTP and S3).
 
@@ -21,10 +20,5 @@ pub mod server;
 mod systemd;
 pub mod tls;
 
-#[doc(hidden)]
-pub use kv_api::blocking::{WorkStage, delay_blocking_work};
 #[cfg(fuzzing)]
 pub use kv_gateway::fuzzing;
-#[doc(hidden)]
-pub use kv_replica::FixedLimits;
-pub use kv_replica::{disk, metrics, raft, service};

@@ -37,7 +37,6 @@ pub mod format;
 mod gc;
 mod index;
 mod log;
-mod old_names;
 mod options;
 mod parts;
 mod read;
@@ -65,8 +64,6 @@ pub use format::header::{GroupHeader, HardState, SegmentHeader, SegmentIdentity}
 pub use gc::{UnpublishedSegment, ValueReader, ValueRecordHeader, ValueSegmentWriter, read_moves};
 pub use index::Appended;
 pub use log::{LogState, LogStats, Vlog};
-#[doc(hidden)]
-pub use old_names::*;
 pub use options::{
     Callback, NextFile, OnFatal, OpenedSegment, SealedSegment, SegmentCatalog, SegmentDescriptor,
     SegmentKind, VlogOptions,

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
-use kv_api::transport::tls::nodes::node_name;
+use kv_api::transport::tls::node_name;
 use kv_client::UserRole;
 use kv_objects::StorageUrl;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_api::ranges::FIRST_GROUP;
 use kv_api::transport::TlsContext;
-use kv_api::transport::tls::nodes::node_name;
+use kv_api::transport::tls::node_name;
 use kv_client::Tls;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,

@@ -34,6 +34,3 @@ pub use merge::{
 };
 pub use outputs::{Grandparent, NextTableIdentity, OutputTables};
 pub use pick::{CompactionKind, CompactionPlan, CompactionReason, is_satisfied, plan_compaction};
-
-#[doc(hidden)]
-pub use crate::old_names::compaction::*;

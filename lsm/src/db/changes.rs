@@ -181,7 +181,7 @@ impl Db {
     }
 
     /// Returns a batch that sets a key if `expect` holds, with the expiry of the expected revision.
-    pub(crate) fn batch_that_keeps_ttl(
+    fn batch_that_keeps_ttl(
         &self,
         key: &[u8],
         expect: Expect,

@@ -60,6 +60,3 @@ pub use usage::{ScannedUsage, UsageMismatch, audit, eligibility, file_usage};
 
 #[doc(hidden)]
 pub use crate::store::disk_map::ReclaimableBytes;
-
-#[doc(hidden)]
-pub use crate::old_names::gc::*;

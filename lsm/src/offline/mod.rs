@@ -59,9 +59,6 @@ use crate::store;
 pub use crate::table::KeyLoss;
 use crate::table::TableError;
 
-#[doc(hidden)]
-pub use crate::old_names::offline::*;
-
 /// Checks everything in a data directory. Takes no lock: if a node writes into the directory meanwhile, the
 /// report may list problems that do not exist. Checks the stubs of cold files, and skips their values.
 ///

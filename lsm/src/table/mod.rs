@@ -54,5 +54,3 @@ pub use writer::{TableOptions, TableSummary, TableWriter};
 
 pub use crate::cursor::Gap;
 pub use crate::error::TableError;
-#[doc(hidden)]
-pub use crate::old_names::table::*;

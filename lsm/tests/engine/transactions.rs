@@ -229,15 +229,12 @@ fn add_takes_all_numbers_of_64_bits_and_nothing_else() {
 
 /// Catches: a session that lives for ever once it is updated.
 #[test]
-#[expect(deprecated, reason = "the old name must keep the time to live, too")]
 fn updates_keep_the_time_to_live_unless_they_name_another() {
     let (db, executor) = stepped();
     let put = |key| Expect::Revision(db.put_with_ttl(key, "1", MINUTE).unwrap());
-    let [set, old_name, longer, ..] =
-        ["set", "old name", "longer", "update", "add", "touch", "longer update", "put"].map(put);
+    let [set, longer, ..] = ["set", "longer", "update", "add", "touch", "longer update", "put"].map(put);
     executor.advance(MINUTE / 2);
     db.compare_and_set("set", set, "2").unwrap();
-    db.put_if("old name", "2", old_name).unwrap();
     db.update("update", |_| "2").unwrap();
     db.add("add", 1).unwrap();
     db.compare_and_set_with_ttl("longer", longer, "2", MINUTE).unwrap();
@@ -249,7 +246,7 @@ fn updates_keep_the_time_to_live_unless_they_name_another() {
     );
     db.put("put", "2").unwrap();
     let keys = || db.range(..).map(|entry| entry.unwrap().0).collect::<Vec<_>>();
-    assert_eq!(keys().len(), 8);
+    assert_eq!(keys().len(), 7);
 
     executor.advance(MINUTE * 3 / 4);
     assert_eq!(keys(), ["longer", "longer update", "put", "touch"]);

@@ -35,7 +35,6 @@ pub mod listing;
 pub mod members;
 #[doc(hidden)]
 pub mod multipart;
-mod old_names;
 pub mod once;
 pub mod overview;
 #[doc(hidden)]
@@ -57,6 +56,4 @@ pub mod watch;
 pub use cause::Cause;
 pub use error::{KvError, Limit};
 pub use limits::{InvalidLimits, Limits};
-#[doc(hidden)]
-pub use old_names::{attachments, attachments as beside, backup, lists, membership};
 pub use reason::Reason;

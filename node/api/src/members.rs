@@ -8,10 +8,6 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "names of earlier versions")]
-pub use crate::old_names::{Founding, FoundingPhase};
-
 /// Role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

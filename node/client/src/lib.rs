@@ -75,7 +75,6 @@ mod group;
 pub mod manage;
 #[doc(hidden)]
 pub mod object;
-mod old_names;
 mod read;
 pub mod recipes;
 mod routing;

@@ -1,7 +1,7 @@
 //! One replica of a kvnode cluster: Raft on the storage engine, and the tarpc services that answer clients and other nodes.
 //!
 //! A request passes [`service`] (rights, limits, reads), `ranges` (ownership of keys) and [`raft`] (replication).
-//! This crate knows neither HTTP nor the settings of the program. Other programs use it through the crate `kvnode`.
+//! This crate knows neither HTTP nor the settings of the program. The crate `kvnode` adds them.
 
 pub mod address;
 pub mod disk;

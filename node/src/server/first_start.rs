@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::blocking::run_blocking;
 use kv_manifest::names::ADMIN_TOKEN;
+use kv_replica::service::Shared;
 use kv_replica::{ConfiguredKey, Provision, Provisioner};
 use kv_vfs::Vfs;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use super::admin_token;
 use crate::config::Settings;
 use crate::process::ExitError;
-use crate::service::Shared;
 
 /// Maximum time for which the job delays readiness. In a rolling upgrade, it succeeds only after the last node.
 const PATIENCE: Duration = Duration::from_secs(10);

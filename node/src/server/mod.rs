@@ -25,8 +25,11 @@ use kv_gateway::{BrowserRules, WebhookSender};
 pub use kv_gateway::{Webhook, WebhookTransport};
 use kv_manifest::names::LOCK;
 use kv_replica::check_certificates;
+use kv_replica::metrics::Metrics;
+use kv_replica::raft::RaftNode;
 #[doc(hidden)]
 pub use kv_replica::service::add_node_metrics;
+use kv_replica::service::{Shared, warn_about_tokens};
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
@@ -38,10 +41,7 @@ use crate::allocator;
 use crate::config::{Address, Settings, TlsSettings};
 use crate::datadir::{self, DataDirError};
 use crate::http::{self, HealthSource};
-use crate::metrics::Metrics;
 use crate::process::{ExitError, Shutdown};
-use crate::raft::RaftNode;
-use crate::service::{Shared, warn_about_tokens};
 use crate::systemd::Systemd;
 use crate::tls;
 use first_start::FirstStart;

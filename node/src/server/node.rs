@@ -17,6 +17,10 @@ use kv_gateway::{Gateway, WebhookSender, WebhookTransport};
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
+use kv_replica::disk::DiskGuard;
+use kv_replica::raft::features::{FEATURES, Feature, SESSIONS};
+use kv_replica::raft::{Join, NodeConfig, RaftNode, peer};
+use kv_replica::service::{self, Serving, Shared};
 use kv_replica::{FixedLimits, fatal};
 use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, Vfs};
 use kv_vlog::{OnFatal, VlogError};
@@ -30,12 +34,8 @@ use super::value_disks::ConfiguredDisks;
 use super::webhook_client::WebhookClient;
 use crate::config::{Cluster, Settings};
 use crate::datadir::{self, DataDir, DataDirError};
-use crate::disk::DiskGuard;
 use crate::idle_threads::ThriftyExecutor;
 use crate::process::{self, ExitError};
-use crate::raft::features::{FEATURES, Feature, SESSIONS};
-use crate::raft::{Join, NodeConfig, RaftNode, peer};
-use crate::service::{self, Serving, Shared};
 
 /// Environment of a node: files, time, threads and network. A simulation replaces it.
 #[derive(Clone)]
@@ -47,9 +47,7 @@ pub struct NodeEnvironment {
     /// Called with the reason when the node cannot continue, such as a failed write or a panic in Raft. The
     /// node must not answer requests after that.
     pub on_fatal: OnFatal,
-    /// Has no effect: a restarted leader never resumes its term.
-    pub resume_term: bool,
-    /// See [`NodeConfig::features`](crate::raft::NodeConfig::features).
+    /// See [`NodeConfig::features`](kv_replica::raft::NodeConfig::features).
     pub features: &'static [Feature],
     /// Limits that no setting changes.
     pub limits: FixedLimits,
@@ -68,7 +66,6 @@ impl NodeEnvironment {
             environment: Environment { vfs, clock, executor },
             dialer: Arc::new(TcpDialer),
             on_fatal: Arc::new(process::exit_on_fatal_error),
-            resume_term: false,
             features: FEATURES,
             limits: FixedLimits::default(),
             objects: None,
@@ -182,7 +179,6 @@ impl RunningNode {
             retained_log_bytes: settings.raft.retained_log_bytes,
             snapshot_bytes_per_second_max: settings.raft.snapshot_bytes_per_second_max,
             on_fatal: world.on_fatal.clone(),
-            resume_term: world.resume_term,
             features: world.features,
             limits: world.limits.clone(),
             disk: disk.clone(),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kvnode::service::Shared;
+use kv_replica::service::Shared;
 
 use crate::net::Host;
 

@@ -16,13 +16,14 @@ use kv_api::admin::Role;
 use kv_lsm::Environment;
 use kv_lsm::transfer::RoundLimits;
 use kv_proof::shelf::DiskShelf;
+use kv_replica::FixedLimits;
+use kv_replica::raft::features::FEATURES;
 use kv_vfs::Vfs;
 use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
+use kvnode::datadir;
 use kvnode::process::Code;
-use kvnode::raft::features::FEATURES;
 use kvnode::server::{NodeEnvironment, RunningNode};
-use kvnode::{FixedLimits, datadir};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -349,7 +350,6 @@ impl Cluster {
             environment: Environment { vfs: vfs.clone(), clock: Arc::new(machine.clock.clone()), executor },
             on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone(), exits),
             dialer: Arc::new(dialer),
-            resume_term: false,
             features,
             limits,
             objects,

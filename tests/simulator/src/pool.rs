@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use kvnode::{WorkStage, delay_blocking_work};
+use kv_api::blocking::{WorkStage, delay_blocking_work};
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use kv_replica::FixedLimits;
+use kv_replica::raft::features::TRANSFER;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, next_node, noise, wait};
-use kvnode::FixedLimits;
-use kvnode::raft::features::TRANSFER;
 
 fn with_short_log(world: &World) -> SimulatedCluster {
     with_short_segments(world).setting("raft.retained_log_bytes", "2MiB")

@@ -5,9 +5,9 @@ use std::time::Duration;
 use kv_api::buckets::BucketChange;
 use kv_api::members::MemberChange;
 use kv_client::{BucketCalls, UserRole};
+use kv_replica::raft::features::TRANSFER;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, PassedBytes, next_node, noise, wait};
-use kvnode::raft::features::TRANSFER;
 use tokio::time::{Instant, sleep};
 
 use crate::s3::node_with_bucket;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use kv_api::admin::{DamagedKeys, DamagedVersion};
+use kv_api::blocking::WorkStage;
 use kv_api::versions::parse_id;
 use kv_client::{Admin, Batch, Client, UserRole};
 use kv_simulator::{SimulatedCluster, SlowPool, simulate};
 use kv_tests::{next_node, noise, wait};
-use kvnode::WorkStage;
 use tokio::time::sleep;
 
 use crate::s3::node_with_bucket;

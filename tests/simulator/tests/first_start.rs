@@ -119,7 +119,7 @@ fn single_node_with_a_key_refuses_other_nodes_until_a_setting_allows_them() {
         let mut node = without_key(node);
         node.launch(1).await;
         let of_nodes =
-            || kvnode::service::services().into_iter().filter(|service| *service >= Service::PEER_FIRST);
+            || kv_replica::service::services().into_iter().filter(|service| *service >= Service::PEER_FIRST);
         for service in of_nodes() {
             let refused = connect(&*world.dialer(), &node.address(1), service).await;
             assert!(matches!(refused, Err(PreambleError::Refused(ConnectionRefusal::UnknownService))));

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kv_replica::raft::features::PAIRED_READS;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::next_node;
-use kvnode::raft::features::PAIRED_READS;
 use tokio::time::Instant;
 
 /// Time from one machine to another.

@@ -7,9 +7,9 @@ use futures::TryStreamExt as _;
 use futures::future::join_all;
 use kv_client::{Client, Error, Scan};
 use kv_lsm::cold;
+use kv_replica::FixedLimits;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{noise, wait};
-use kvnode::FixedLimits;
 use tokio::time::{Instant, sleep};
 
 const KEYS: u64 = 200;

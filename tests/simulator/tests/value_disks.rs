@@ -11,9 +11,9 @@ use kv_client::{Client, Error};
 use kv_lsm::cold;
 use kv_lsm::gc::{GcOptions, are_most_missing};
 use kv_proof::shelf::DiskCondition;
+use kv_replica::FixedLimits;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, next_node, noise, wait};
-use kvnode::FixedLimits;
 use tokio::time::{Instant, sleep};
 
 const KEYS: u64 = 240;

@@ -1,6 +1,5 @@
 //! Compatibility: directories of earlier versions, public items of the crates, commands and their output,
 //! reserved keys, examples in README.md, links in the documents.
-#![expect(deprecated, reason = "old functions must continue to work")]
 #![expect(
     clippy::unwrap_used,
     clippy::panic,

@@ -16,7 +16,7 @@ async fn puts_below_the_reserved_prefix_are_refused_by_every_command_and_call() 
         let in_batch = Batch::new().put("beside", "1").put(key, "1").delete("other");
         let results = [
             ("put", client.put(key, "1").await.map(drop)),
-            ("put_for", client.put_for(key, "1", Duration::from_secs(60)).await.map(drop)),
+            ("put_with_ttl", client.put_with_ttl(key, "1", Duration::from_secs(60)).await.map(drop)),
             ("write", client.write(in_batch).await.map(drop)),
             ("compare_and_set", client.compare_and_set(key, Expect::Absent, "1").await.map(drop)),
         ];

@@ -13,7 +13,7 @@ use kv_api::transport::message::{
 };
 use kv_lsm::VersionList;
 use kv_lsm::transfer::FillRecord;
-use kvnode::raft::peer::{PeerRequest, PeerResponse, TransferStep};
+use kv_replica::raft::peer::{PeerRequest, PeerResponse, TransferStep};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tarpc::ServerError;

@@ -91,7 +91,7 @@ async fn rules_and_dashboard_use_only_metrics_that_a_node_has() {
 /// Catches: a problem that pages nobody, or for which the runbook has no advice; a rule for one that no node reports.
 #[test]
 fn each_kind_of_problem_has_its_metric_alert_and_entry_in_the_runbook() {
-    let in_metrics = BTreeSet::from_iter(kvnode::metrics::PROBLEM_KINDS.iter().copied());
+    let in_metrics = BTreeSet::from_iter(kv_replica::metrics::PROBLEM_KINDS.iter().copied());
     let (_, table) = KVADMIN_PAGE.split_once("| kind | meaning |\n|---|---|\n").unwrap();
     let in_manual = table.lines().map_while(|row| row.strip_prefix("| `")?.split('`').next());
     assert_eq!(BTreeSet::from_iter(in_manual), in_metrics);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_vfs::op::OpKind;
+use kv_vfs::OpKind;
 use kv_vfs::{FaultVfs, ManualClock, RealVfs, SteppedExecutor};
 
 use crate::tests::{Home, append, put};

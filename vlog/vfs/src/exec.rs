@@ -1,8 +1,8 @@
 //! Clocks, background execution, and last messages of a process.
 //!
 //! All background work is done by [`Worker`]s, in small steps. In production, [`ThreadExecutor`] runs each worker on a
-//! thread of its own, which sleeps until the worker is woken. In simulations, [`SteppedExecutor`] runs all workers on
-//! the caller's thread, in a fixed order.
+//! thread of its own, which sleeps until the worker is woken. In simulations, [`SteppedExecutor`](crate::SteppedExecutor)
+//! runs all workers on the caller's thread, in a fixed order.
 //!
 //! A worker rarely blocks inside `step` until another worker is done. Normally `step` returns, and the other
 //! worker wakes this one.
@@ -15,9 +15,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
 use rustix::time::{ClockId, clock_gettime};
-
-// Also exported here for programs that were written for an earlier version.
-pub use crate::testing::stepped::SteppedExecutor;
 
 /// A source of time: wall time for timestamps, monotonic time for intervals, boot time for intervals in which
 /// the machine may be suspended, or the process may restart.

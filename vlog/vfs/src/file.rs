@@ -14,9 +14,6 @@ use std::thread::LocalKey;
 
 use rustix::io::Errno;
 
-// Also exported here for programs that were written for an earlier version.
-pub use crate::AlignedBuf;
-
 /// Kinds of file systems that differ in what a sync writes besides the data of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileSystem {
@@ -34,7 +31,7 @@ pub enum IoMode {
     /// Through the page cache. Any offsets, lengths and addresses are allowed.
     Buffered,
     /// Bypasses the page cache if the file system allows it, else like `Buffered` (see [`File::is_direct`]).
-    /// Offsets, lengths and addresses must be multiples of [`BLOCK`](crate::BLOCK); use [`AlignedBuf`].
+    /// Offsets, lengths and addresses must be multiples of [`BLOCK`](crate::BLOCK); use [`AlignedBuf`](crate::AlignedBuf).
     Direct,
 }
 

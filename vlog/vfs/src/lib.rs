@@ -80,19 +80,6 @@ pub mod mem {
     pub use crate::testing::crash::Survival;
     pub use crate::testing::disk::POWER_LOSS;
     pub use crate::testing::mem::{MemVfs, PendingOperation};
-    #[doc(hidden)]
-    #[deprecated(note = "use `PendingOperation`")]
-    pub type Moment<'a> = PendingOperation<'a>;
-}
-
-/// Clocks.
-pub mod clock {
-    pub use crate::exec::{Clock, ManualClock, SystemClock};
-}
-
-/// Descriptions of file operations.
-pub mod op {
-    pub use crate::{Op, OpKind};
 }
 
 /// Unit of direct I/O and of every aligned structure on disk, in bytes.
@@ -100,23 +87,3 @@ pub mod op {
 /// To change a part of a sector, a device may rewrite the whole sector, and lose all of it in a power
 /// failure. So data that must survive this never shares a block with data that is written later.
 pub const BLOCK: usize = 4096;
-
-#[doc(hidden)]
-#[deprecated(note = "use `Latch`")]
-pub type Gate = Latch;
-/// Old name of [`WorkerHandle`].
-#[doc(hidden)]
-pub use exec::WorkerHandle as Wake;
-#[doc(hidden)]
-#[deprecated(note = "use `PendingOperation`")]
-pub type Moment<'a> = PendingOperation<'a>;
-#[doc(hidden)]
-#[deprecated(note = "use `write_last_message`")]
-pub fn last_words(text: &str) {
-    write_last_message(text);
-}
-#[doc(hidden)]
-#[deprecated(note = "use `write_or_give_up`")]
-pub fn say(to: impl std::io::Write + Send + 'static, text: &str) -> std::io::Result<()> {
-    write_or_give_up(to, text)
-}

@@ -14,9 +14,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::cursor::Cursor;
+use crate::cursor::MergeCursor;
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
 use crate::memtable::Memtable;
-use crate::merge::MergeCursor;
 use crate::table::testing::{
     TestDir, Versions, collect, example_versions, identity, inline, lookup, pointer, version,
 };

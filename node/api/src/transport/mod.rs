@@ -47,9 +47,3 @@ pub use reply::{ReplyMemory, StreamedValue};
 pub use server::{Connection, RefusedRequests, ServeOptions, release_request_memory, run_to_end, serve};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotStats};
 pub use tls::{AllowedNodes, Tls, TlsAcceptor, TlsContext, TlsDialer, TlsError};
-
-#[doc(hidden)]
-#[expect(deprecated, reason = "names of earlier versions")]
-pub use crate::old_names::{Refusal, progress::Progress};
-#[doc(hidden)]
-pub use crate::old_names::{pace, progress, reply_memory};

@@ -18,9 +18,6 @@ use crate::Reason;
 use crate::cause::texts::strange_greeting;
 use crate::{Limits, members::BootstrapId, once::SessionGrant, users::Token};
 
-#[doc(hidden)]
-pub use crate::old_names::Refusal;
-
 /// First bytes in both directions. The line end reveals a proxy that converts line ends.
 pub const MAGIC: [u8; 8] = *b"KVNODE\r\n";
 /// Version of everything after the preamble: frames, messages, and the types in them.

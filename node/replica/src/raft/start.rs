@@ -67,8 +67,6 @@ pub struct NodeConfig {
     pub limits: crate::FixedLimits,
     /// Called when Raft has failed for good; the process must then end.
     pub on_fatal: OnFatal,
-    /// Has no effect: a restarted leader never resumes its term.
-    pub resume_term: bool,
     /// Admission of writes by free disk space.
     pub disk: DiskGuard,
     /// Features that this node supports: [`FEATURES`](super::features::FEATURES). A simulation gives fewer ones to

@@ -78,7 +78,6 @@ pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
         lease_reads: false,
         retained_log_bytes: u64::MAX,
         on_fatal: Arc::new(|_| {}),
-        resume_term: false,
         disk: DiskGuard::new(empty_reserve, &Default::default()),
         features: FEATURES,
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kvnode::raft::features::{FEATURES, ON_DEMAND};
-use kvnode::service::Shared;
+use kv_replica::raft::features::{FEATURES, ON_DEMAND};
+use kv_replica::service::Shared;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::check::{LOOK_MS, recorded_directory};

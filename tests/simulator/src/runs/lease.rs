@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_client::Client;
-use kvnode::service::Shared;
+use kv_replica::service::Shared;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, NODES};

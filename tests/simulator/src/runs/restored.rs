@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kvnode::raft::features::{FEATURES, ON_DEMAND};
-use kvnode::service::Shared;
+use kv_replica::raft::features::{FEATURES, ON_DEMAND};
+use kv_replica::service::Shared;
 use tokio::time::{Instant, sleep};
 
 use crate::check;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
+use kv_replica::service::Shared;
 use kv_vfs::Vfs;
-use kvnode::service::Shared;
 use tokio::time::{Instant, sleep};
 
 use crate::check;

@@ -9,14 +9,14 @@ use kv_client::{Bytes, Client, NodeStatus};
 use kv_lsm::gc::{Eligibility, file_usage};
 use kv_lsm::{ScanRange, Store};
 use kv_proof::shelf::DiskShelf;
+use kv_replica::FixedLimits;
+use kv_replica::metrics::Metrics;
+use kv_replica::raft::features::Feature;
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
 use kv_tests::{metric, wait};
 use kv_vfs::MemObjects;
-use kvnode::FixedLimits;
 use kvnode::config::Settings;
-use kvnode::metrics::Metrics;
-use kvnode::raft::features::Feature;
 use kvnode::server::add_node_metrics;
 use tokio::task::JoinSet;
 
@@ -255,7 +255,7 @@ impl SimulatedCluster {
     #[must_use]
     pub fn webhook_feeds(&self, id: Host) -> Vec<kv_api::feeds::WebhookFeed> {
         let node = self.machines.running().lock().get(&id).cloned().expect("a running node");
-        kvnode::service::gateway_host(node, Default::default()).webhook_feeds().borrow().clone()
+        kv_replica::service::gateway_host(node, Default::default()).webhook_feeds().borrow().clone()
     }
 
     /// Returns the disk of a node, to fill, copy or damage it.

@@ -7,11 +7,11 @@ use kv_api::buckets::{
 };
 use kv_api::ranges::RangeCommand;
 use kv_client::{Attributes, Batch, BucketCalls, Client, Error, Ttl, UserRole};
+use kv_replica::raft::features::BUCKET_EXTRAS;
 use kv_simulator::{SimulatedCluster, simulate};
 use kv_tests::http::{HttpAnswer, HttpClient};
 use kv_tests::s3::{S3Client, complete};
 use kv_tests::{IDS, noise, wait};
-use kvnode::raft::features::BUCKET_EXTRAS;
 
 use super::groups::divided_shop;
 use super::{change, read_policy, tagging, writer};

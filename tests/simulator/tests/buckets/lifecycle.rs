@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::blocking::WorkStage;
 use kv_api::buckets::{BucketChange, LifecycleRule};
 use kv_api::ranges::{GroupId, KeySpan, RangeCommand};
 use kv_client::{Batch, Client, Revision, Scan};
 use kv_simulator::{SlowPool, simulate};
 use kv_tests::s3::{begin, complete};
 use kv_tests::{noise, wait};
-use kvnode::WorkStage;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};

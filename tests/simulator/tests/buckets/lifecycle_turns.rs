@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use kv_api::blocking::WorkStage;
 use kv_api::buckets::{BucketChange, Expiration, LifecycleRule};
 use kv_client::{Batch, BucketCalls, Client, Scan};
+use kv_replica::raft::features::LIFECYCLE_PROGRESS;
 use kv_simulator::{SimulatedCluster, SlowPool, World, simulate};
 use kv_tests::wait;
-use kvnode::WorkStage;
-use kvnode::raft::features::LIFECYCLE_PROGRESS;
 use tokio::time::sleep;
 
 const HOUR: Duration = Duration::from_secs(30);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kv_api::blocking::WorkStage;
 use kv_api::buckets::{BucketChange, BucketSettings, DAY_SECONDS, LifecycleRule};
 use kv_client::manage::bucket_status;
 use kv_client::{Client, Token, User, UserRole};
@@ -9,7 +10,6 @@ use kv_simulator::{SimulatedCluster, SlowPool, simulate};
 use kv_tests::http::{HttpAnswer, HttpClient};
 use kv_tests::s3::S3Client;
 use kv_tests::{next_node, wait};
-use kvnode::WorkStage;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 

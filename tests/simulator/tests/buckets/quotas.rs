@@ -1,12 +1,12 @@
 //! Quotas.
 
 use futures::future::join_all;
+use kv_api::blocking::WorkStage;
 use kv_api::buckets::BucketChange;
 use kv_client::{Batch, BucketCalls, Cause, UserRole};
 use kv_simulator::{SlowPool, simulate};
 use kv_tests::s3::begin;
 use kv_tests::{next_node, noise, wait};
-use kvnode::WorkStage;
 
 use super::{change, read_policy};
 use crate::s3::node_with_bucket;

@@ -267,6 +267,7 @@ impl Transcript {
 
 async fn transcript(node: &Node, requests: &[&str], token: &str) -> Transcript {
     // reqwest needs it, also without TLS. Another test of this program may have installed it.
+    #[expect(deprecated, reason = "the same provider as for nodes")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let (long, long_key) = ("0123456789".repeat(512 << 10), "k".repeat(2_000));
     let mut transcript = Transcript::default();

@@ -97,7 +97,7 @@ async fn write(client: &Client, steps: Vec<Step>, list: &mut List) {
                 (key, value, revision)
             }
             PutFor(key, value, time) => {
-                let revision = client.put_for(key.clone(), value.clone(), time).await.unwrap();
+                let revision = client.put_with_ttl(key.clone(), value.clone(), time).await.unwrap();
                 (key, value, revision)
             }
             Delete(key) => {
@@ -229,7 +229,7 @@ fn embedded(out: &Path) {
                     (key, value, revision)
                 }
                 PutFor(key, value, time) => {
-                    let revision = db.put_for(&key, value.clone(), time).unwrap();
+                    let revision = db.put_with_ttl(&key, value.clone(), time).unwrap();
                     (key, value, revision)
                 }
                 Delete(key) => {
@@ -252,7 +252,7 @@ fn embedded(out: &Path) {
         } else {
             let mut batch = WriteBatch::default();
             batch.put(b"batched", "1").delete(b"notes/0").durability(Durability::Batched);
-            let kv_lsm::Applied::Done { revision } = db.write(batch).unwrap() else { panic!("refused") };
+            let kv_lsm::WriteOutcome::Done { revision } = db.write(batch).unwrap() else { panic!("refused") };
             db.sync().unwrap();
             list.put(b"batched", Entry::new(b"1", revision, None));
             list.delete(b"notes/0");

@@ -22,11 +22,14 @@ fi
 mkdir -p "$tree/tests/tests/directories"
 cp "$here"/{list,record,stores}.rs "$tree/tests/tests/directories/"
 cat >"$tree/tests/tests/directories/main.rs" <<'END'
-#![allow(deprecated, dead_code, clippy::unwrap_used, clippy::panic, reason = "as in the tests of this version")]
+#![allow(dead_code, clippy::unwrap_used, clippy::panic, reason = "as in the tests of this version")]
 mod list;
 mod record;
 mod stores;
 END
+if ! git -C "$here" merge-base --is-ancestor 9768bfed "$commit"; then
+    sed -i 's/put_with_ttl/put_for/; s/kv_lsm::WriteOutcome/kv_lsm::Applied/' "$tree/tests/tests/directories/record.rs"
+fi
 if git -C "$here" merge-base --is-ancestor 2bea7820 "$commit"; then
     cp "$here/record_features.rs" "$tree/tests/tests/directories/"
     echo 'mod record_features;' >>"$tree/tests/tests/directories/main.rs"

@@ -25,9 +25,6 @@ pub use certificates::Tls;
 pub use context::TlsContext;
 pub use stream::{TlsAcceptor, TlsDialer};
 
-#[doc(hidden)]
-pub use crate::old_names::{acceptor, dialer, error, nodes};
-
 /// First byte of a TLS connection: the type of a handshake record. No other protocol of a node begins with
 /// it.
 pub(super) const HANDSHAKE: u8 = 0x16;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kv_lsm::{Snapshot, Store, StoreError};
-use kvnode::metrics::Metrics;
-use kvnode::service::Shared;
+use kv_replica::metrics::Metrics;
+use kv_replica::service::Shared;
 use tokio::task::JoinSet;
 
 use super::model::KeyModel;

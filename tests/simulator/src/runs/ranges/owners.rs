@@ -6,7 +6,7 @@ use std::time::Duration;
 use kv_api::ranges::{GroupId, KeySpan, MovePhase, SpanSet};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{Ownership, ScanRange};
-use kvnode::service::Shared;
+use kv_replica::service::Shared;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use kv_api::blocking::WorkStage;
 use kv_api::kv::KvClient;
 use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest, WriteId};
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapStamp, MovePhase, NOT_OWNED, RangeCommand};
 use kv_api::transport::client::connect;
 use kv_api::transport::{ClientTransport, Service, context};
 use kv_client::{Batch, Client, Scan};
-use kvnode::WorkStage;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use kv_api::admin::{BackupFile, READ_BYTES_MAX};
 use kv_client::{Admin, Error};
+use kv_replica::service::Shared;
 use kv_vfs::{MemVfs, Vfs};
-use kvnode::service::Shared;
 use tokio::time::{interval, sleep};
 
 use super::scale::{COPY_BYTES_PER_SECOND, DAY, DISK_BYTES};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvnode::service::Shared;
+use kv_replica::service::Shared;
 use tokio::time::{Instant, sleep};
 
 use super::scale::{DAY, DISK_BYTES, HOUR};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kv_lsm::gc::GcOptions;
 use kv_lsm::transfer::RoundLimits;
-use kvnode::FixedLimits;
+use kv_replica::FixedLimits;
 
 pub const DAY: Duration = Duration::from_secs(600);
 pub const HOUR: Duration = Duration::from_secs(DAY.as_secs() / 24);

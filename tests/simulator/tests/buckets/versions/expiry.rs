@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use kv_api::blocking::WorkStage;
 use kv_api::buckets::LifecycleRule;
 use kv_client::Batch;
 use kv_simulator::{SlowPool, simulate};
 use kv_tests::wait;
-use kvnode::WorkStage;
 use tokio::time::sleep;
 
 use super::*;

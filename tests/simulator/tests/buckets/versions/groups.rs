@@ -1,11 +1,11 @@
 //! Versions in several groups, during an upgrade, and during the deletion of their bucket.
 
+use kv_api::blocking::WorkStage;
 use kv_api::ranges::RangeCommand;
 use kv_api::versions::KeptUsage;
 use kv_client::{BucketCalls, Cause};
 use kv_simulator::{SlowPool, simulate};
 use kv_tests::{PassedBytes, wait};
-use kvnode::WorkStage;
 
 use super::*;
 use crate::buckets::groups::divided_shop;

@@ -6,10 +6,10 @@ use kv_api::users::UserChange;
 use kv_api::versions::{LockMode, ObjectLock, ObjectRetention, VersionEdit, VersionTerms};
 use kv_client::{Batch, BucketCalls, Cause, Error, UserRole};
 use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
+use kv_replica::raft::features::RIGHTS;
 use kv_simulator::{World, simulate};
 use kv_tests::s3::{begin, complete};
 use kv_tests::wait;
-use kvnode::raft::features::RIGHTS;
 
 use super::*;
 use crate::buckets::groups::divided_shop;

@@ -91,7 +91,7 @@ fn rebuild_needs_one_round() {
         put(&s3, "a", "new").await;
         versions.insert(0, "new".into());
         let leader = cluster.leader().await;
-        cluster.wait_for_feature(leader, kvnode::raft::features::TRANSFER).await;
+        cluster.wait_for_feature(leader, kv_replica::raft::features::TRANSFER).await;
         cluster.client().admin().rebuild_node(next_node(leader)).await.unwrap();
         assert_eq!(world.log().matches("a round of a transfer begins").count(), 1);
         assert!(history(&cluster.client_of(next_node(leader)), "shop/a").await == versions);
