@@ -29,7 +29,7 @@ pub struct FillRecord {
     pub value: StoredValue,
     /// Write time of the version, which its record does not have.
     pub written_at: Option<u32>,
-    /// For a kept version, its hidden key. Older senders also name an owner for a part, which does not count.
+    /// For a kept version, its hidden key. A part has none: versions may share it.
     pub owner: Option<Bytes>,
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::TransferMark;
-use kv_vlog::{PartList, Position, UploadId};
+use kv_vlog::{PartList, Position};
 
 use super::choice::RoundTotals;
 use super::fill::FillRecord;
@@ -14,7 +14,7 @@ use crate::compaction::pause::CompactionPause;
 use crate::compaction::repair::ListedVersion;
 use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
-use crate::key::{InternalValue, MAX_KEY, Seq, pointer, value_pointer};
+use crate::key::{InternalValue, MAX_KEY, pointer, value_pointer};
 use crate::parts::PartPointers;
 use crate::store::received_tables::ReceivedTables;
 use crate::store::received_values::ReceivedValues;
@@ -146,11 +146,7 @@ impl IncomingTransfer {
             value
                 .verify(&key)
                 .map_err(|why| StoreError::Received(format!("version {seq} of a key: {why}")))?;
-            // An older sender names one owner for a part, and repeats the part for each version that shares it.
-            let staged_key = owner.as_ref().filter(|_| UploadId::of_key(&key).is_none()).unwrap_or(&key);
-            if batch.names.ends_with(staged_key, seq, written_at) {
-                continue;
-            }
+            let staged_key = owner.as_ref().unwrap_or(&key);
             let has_many_names = batch.names.is_full();
             if has_many_names || batch.values.is_full_for(&key, &value) {
                 batch.values.end_and_move_segment(&self.store.shared)?;
@@ -295,12 +291,6 @@ impl UnsortedNames {
 
     fn is_full(&self) -> bool {
         self.bytes >= NAMES_BYTES_MAX
-    }
-
-    fn ends_with(&self, key: &Bytes, seq: Seq, written_at: Option<u32>) -> bool {
-        self.names
-            .last()
-            .is_some_and(|(last_key, last)| (last_key, last.seq, last.written_at) == (key, seq, written_at))
     }
 
     /// Writes the values to tables of their own.

@@ -106,9 +106,7 @@ impl LocalValues {
         let mut own_parts = own_parts.iter().flat_map(PartPointers::iter);
         for part in &list.parts {
             let of_version = own_parts.next().map(|own| LocalValue::of_part(own.seq, own.pointer));
-            // An older program has staged a part under the key of its version.
-            let candidates = [of_version, staged.get(&part.seq).cloned()];
-            found.push(match candidates.into_iter().flatten().find(|value| self.is_part(part, value)) {
+            found.push(match of_version.filter(|value| self.is_part(part, value)) {
                 Some(value) => Some(value),
                 None => self.find_under_own_key(trusted, list, part)?,
             });

@@ -100,16 +100,6 @@ impl LocalRound {
         Ok(sent_bytes)
     }
 
-    /// Sends all values, each as the records that `change` makes of it.
-    pub fn send_changed(&mut self, change: impl Fn(FillRecord) -> Vec<FillRecord>) -> Result<(), StoreError> {
-        while let page = self.fill.next_page()?
-            && !page.is_empty()
-        {
-            self.incoming.store_values(page.into_iter().flat_map(&change).collect())?;
-        }
-        Ok(())
-    }
-
     /// Makes the sent values durable.
     pub fn save(&mut self) -> Result<(), StoreError> {
         self.incoming.save()

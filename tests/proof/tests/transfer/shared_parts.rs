@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use kv_lsm::keeping::{
-    KeepRefusal, KeepRule, NULL_VERSION, VersionStamp, find_version, history_of, kept_key, list_to_share,
-};
-use kv_lsm::transfer::{FillRecord, RoundLimits, distrust};
+use kv_lsm::keeping::{KeepRefusal, KeepRule, VersionStamp, find_version, history_of, list_to_share};
+use kv_lsm::transfer::{RoundLimits, distrust};
 use kv_lsm::{DiskPart, WriteOutcome};
 use kv_proof::dice::key;
 use kv_proof::leader::join;
@@ -132,21 +130,6 @@ fn parts_are_found_in_any_version_of_their_object() {
     for member in [has_current, has_hidden, has_staged] {
         assert_eq!(member.catch_up(&leader), 0);
     }
-}
-
-/// Catches: a node that never catches up with a leader of an older version.
-#[test]
-fn part_that_an_older_sender_repeats_for_one_owner_is_stored_once() {
-    let (leader, new) = (leader_with_shared_parts(), Member::empty());
-    let mut round = new.survey(&leader);
-    let repeat_parts = |record: FillRecord| match UploadId::of_key(&record.key) {
-        Some(_) => vec![FillRecord { owner: Some(kept_key(&key(0), NULL_VERSION)), ..record }; 4],
-        None => vec![record],
-    };
-    round.send_changed(repeat_parts).unwrap();
-    round.adopt(|| {}).unwrap().install(&new.store).unwrap();
-    new.assert_equals(&leader);
-    assert_eq!(new.received_values(), 3 * PARTS);
 }
 
 /// Catches: the copy of a damaged part that is sent for each version, or for only one of them.
