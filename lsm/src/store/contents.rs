@@ -1,4 +1,4 @@
-//! Reads of an exported state for other replicas: pages of a snapshot, single versions, and hashes of ranges.
+//! Reads of an exported state: pages of its records, single versions, and hashes of ranges.
 
 use bytes::Bytes;
 use kv_vlog::{Codec, Expiry, StoredValue};
@@ -177,18 +177,6 @@ impl StateExport {
         Ok(page)
     }
 
-    /// Returns the size of all pages in bytes, more exactly than [`StateExport::bytes`]. Reads all tables.
-    ///
-    /// # Errors
-    /// Damage; a failed read.
-    pub fn count_bytes(&self) -> Result<u64, StoreError> {
-        self.scan(ScanRange::default())?.try_fold(0, |sum, item| {
-            let item = item?;
-            let parts = item.parts().into_iter().flat_map(|parts| parts.iter());
-            Ok(sum + item_bytes(&item) as u64 + parts.map(|part| u64::from(part.pointer.length)).sum::<u64>())
-        })
-    }
-
     /// Returns the existing keys of a range, in order.
     pub(crate) fn scan(&self, range: ScanRange) -> Result<Scan, StoreError> {
         let ViewAt(view, seq) = self.keys();
@@ -324,7 +312,6 @@ impl StateExport {
             }
             hash.update(&key);
             hash.update(&value);
-            // Members of earlier versions must compute the same hash for versions without metadata.
             if !item.metadata().is_empty() {
                 hash.update(&item.metadata().encode());
             }

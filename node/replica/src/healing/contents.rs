@@ -27,7 +27,7 @@ use super::losses::advice_for_first_loss;
 use crate::members::MemberPoll;
 use crate::members::state::rebuild_command;
 use crate::raft::peer::wire::ComparisonStep;
-use crate::raft::peer::{CallError, PeerConnection, peer_call};
+use crate::raft::peer::{PeerConnection, peer_call};
 use crate::raft::{Core, DIFFERS, Handover, problem_of};
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -50,7 +50,7 @@ const HASH_DEADLINE: Duration = Duration::from_secs(60);
 const STEP_DEADLINE: Duration = Duration::from_secs(10);
 /// Maximum time for which writes wait if the other voters do not confirm them without the member that is rebuilt.
 const WITHHOLD_MAX: Duration = Duration::from_secs(2);
-/// Time between two checks whether the snapshot of a rebuild has failed.
+/// Time between two checks whether the transfer of a rebuild has failed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of such checks that find a failure, after which a rebuild reports it.
 const FAILED_CHECKS_MAX: u32 = 10;
@@ -83,13 +83,8 @@ impl Comparing<'_> {
         let ask = |(id, member): &(u64, PeerConnection)| {
             let (id, member, step) = (*id, member.clone(), step(*id));
             async move {
-                match member.call(deadline, peer_call!(compare(step))).await {
-                    Ok(answer) => Ok((id, answer)),
-                    Err(CallError::UnknownCall(_)) => {
-                        Err(format!("node {id} runs an older version of kvnode"))
-                    }
-                    Err(error) => Err(format!("node {id}: {error}")),
-                }
+                let answer = member.call(deadline, peer_call!(compare(step))).await;
+                answer.map(|answer| (id, answer)).map_err(|error| format!("node {id}: {error}"))
             }
         };
         join_all(self.others.iter().map(ask)).await.into_iter().collect()
@@ -118,10 +113,8 @@ impl Comparing<'_> {
         let ask = |(id, member): &(u64, PeerConnection)| {
             let (id, member, from) = (*id, member.clone(), from.clone());
             async move {
-                match member.call(HASH_DEADLINE, peer_call!(range_end(index, from))).await {
-                    Err(CallError::UnknownCall(_)) => Ok(None),
-                    end => end.map_err(|error| format!("node {id}: {error}")),
-                }
+                let end = member.call(HASH_DEADLINE, peer_call!(range_end(index, from))).await;
+                end.map_err(|error| format!("node {id}: {error}"))
             }
         };
         let own = self.contents.range_end(index, from.clone());
@@ -283,7 +276,7 @@ impl Contents {
         Problem { command, ..problem_of(id, DIFFERS, message) }
     }
 
-    /// Forgets the result of the last comparison, because a snapshot has replaced the contents.
+    /// Forgets the result of the last comparison, because a transfer has replaced the contents.
     pub(crate) fn forget_comparison(&self) {
         self.core.health().set_problems(PART, Vec::new());
     }
@@ -313,7 +306,7 @@ impl Contents {
         self.check_transfer(id)
             .await
             .map_err(|why| not_rebuilt(id, format!("{why}; nothing was changed")))?;
-        let withheld = self.core.peers().transfers.withhold_entries(id);
+        let withheld = self.core.peers().withholding.begin(id);
         let unconfirmed = "without it, no majority confirms writes; see `kvadmin cluster health`";
         let written = timeout(WITHHOLD_MAX, self.core.write_timestamp()).await;
         written.map_err(|_| not_rebuilt(id, unconfirmed))??;
@@ -321,16 +314,15 @@ impl Contents {
         let last = store.applied().map_or(0, |at| at.index);
         let flushed = run_blocking(move || store.flush()).await.map_err(|panic| not_rebuilt(id, panic))?;
         flushed.map_err(|error| not_rebuilt(id, error))?;
-        if self.core.peers().transfers.begin_rebuild(id, term) {
-            let member = self.core.peers().separate(id);
-            member
-                .call(STEP_DEADLINE, peer_call!(distrust(last)))
-                .await
-                .map_err(|error| not_rebuilt(id, error))?;
-        }
+        // Otherwise the transfer would reuse the values that it must replace.
+        let member = self.core.peers().separate(id);
+        member
+            .call(STEP_DEADLINE, peer_call!(distrust(last)))
+            .await
+            .map_err(|error| not_rebuilt(id, error))?;
         self.core.purge_early(last, Some(id)).await;
         drop((withheld, job));
-        tracing::info!(target: LOG, "node {id} is rebuilt from a snapshot");
+        tracing::info!(target: LOG, "node {id} is rebuilt by a transfer");
         self.wait_installed(id, term, last).await
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -17,10 +18,8 @@ use tokio::time::{Instant, timeout};
 
 use super::losses::has_absent_disk;
 use super::{ANSWER_DEADLINE, FAILED_TIME_MAX};
-use crate::members::facts::MemberFacts;
 use crate::members::state::Members;
 use crate::raft::Core;
-use crate::raft::features::PAIRED_READS;
 use crate::raft::peer::wire::{SentValue, SentValues, WantedValues};
 use crate::raft::peer::{CallError, PeerConnection, peer_call};
 
@@ -30,8 +29,6 @@ const LOG: &str = "kvnode::raft::healing";
 const PAGES_MAX: usize = 4;
 /// Approximate maximum length of the values of one [`ValueFetcher::fetch`], in bytes.
 pub(super) const BATCH_BYTES_MAX: u64 = PAGES_MAX as u64 * WantedValues::BYTES_MAX;
-/// Number of calls `value` that replace one call `values`, for an older member.
-const SINGLE_CALLS_MAX: usize = 8;
 /// Time without a fetch after which new connections are opened. The member may have restarted unnoticed.
 const IDLE_MAX: Duration = Duration::from_secs(1);
 /// Time for which a member is asked last after a failed or slow call.
@@ -63,6 +60,21 @@ pub(crate) async fn send_values(
         Ok(None) | Err(_) => SentValue::Unreadable,
     };
     Ok(SentValues(found.map_err(|panic| panic.to_string())?.into_iter().zip(entries).map(answer).collect()))
+}
+
+async fn ask_for(member: &PeerConnection, wanted: WantedValues) -> Result<SentValues, CallError> {
+    member.call_while_moving(ANSWER_DEADLINE, peer_call!(values(wanted))).await
+}
+
+/// Asks a member for one value. `None` proves no loss: the member may only be unable to read the value now.
+pub(super) async fn copy_from(
+    member: &PeerConnection,
+    key: Bytes,
+    revision: u64,
+) -> Result<Option<ExportRecord>, CallError> {
+    let SentValues(sent) = ask_for(member, WantedValues(vec![(key, revision)])).await?;
+    let Some(SentValue::Record(record)) = sent.into_iter().next() else { return Ok(None) };
+    Ok(record.unpack().ok())
 }
 
 /// Returns the index of the log entry that has written this revision.
@@ -122,7 +134,6 @@ struct Source {
 pub(super) struct ValueFetcher {
     core: Arc<Core>,
     members: Arc<Members>,
-    facts: Arc<MemberFacts>,
     /// End of the last fetch, and its connections.
     connections: Mutex<(Instant, BTreeMap<u64, PeerConnection>)>,
     /// Time of the last failed or slow call to each member.
@@ -132,9 +143,9 @@ pub(super) struct ValueFetcher {
 }
 
 impl ValueFetcher {
-    pub(super) fn new(core: Arc<Core>, members: Arc<Members>, facts: Arc<MemberFacts>) -> Self {
+    pub(super) fn new(core: Arc<Core>, members: Arc<Members>) -> Self {
         let connections = Mutex::new((Instant::now(), BTreeMap::new()));
-        Self { core, members, facts, connections, suspects: Mutex::default(), pages: AtomicUsize::new(0) }
+        Self { core, members, connections, suspects: Mutex::default(), pages: AtomicUsize::new(0) }
     }
 
     /// Passes these values to the sink. Each is asked of one member after the other. After `patience` without an answer, the
@@ -228,9 +239,10 @@ impl ValueFetcher {
             let open = page.open_from(next);
             let Some(connection) = connection.as_ref().filter(|_| !open.is_empty()) else { break };
             let began = Instant::now();
-            match self.call(id, connection, &open).await {
-                Ok(sent) if !sent.is_empty() => {
-                    // An older member that lags, or whose storage hangs, would take this long for every few values.
+            let names = open.iter().map(|(_, value)| (value.owner.clone(), value.revision));
+            match ask_for(connection, WantedValues(names.collect())).await {
+                Ok(SentValues(sent)) if !sent.is_empty() => {
+                    // A member that lags, or whose storage hangs, would delay each further call as long.
                     let is_stuck = began.elapsed() >= FAILED_TIME_MAX
                         && sent.iter().all(|value| matches!(value, SentValue::Unreadable));
                     let answered = Vec::from_iter(open.into_iter().zip(sent));
@@ -255,37 +267,6 @@ impl ValueFetcher {
             has_unanswered = true;
         }
         page.result.lock().doubted.extend(has_unanswered.then_some(id));
-    }
-
-    /// Returns the answers for the first ones of these values.
-    async fn call(
-        &self,
-        id: u64,
-        member: &PeerConnection,
-        values: &[(usize, DamagedValue)],
-    ) -> Result<Vec<SentValue>, CallError> {
-        let names = || values.iter().map(|(_, value)| (value.owner.clone(), value.revision));
-        // That feature is older than the call.
-        if !self.facts.lacks(id, PAIRED_READS) {
-            let wanted = WantedValues(names().collect());
-            match member.call_while_moving(ANSWER_DEADLINE, peer_call!(values(wanted))).await {
-                Err(CallError::UnknownCall(_)) => {}
-                sent => return sent.map(|SentValues(sent)| sent),
-            }
-        }
-        let mut calls = Vec::new();
-        for (key, revision) in names().take(SINGLE_CALLS_MAX) {
-            calls.push(async move {
-                member.call_while_moving(ANSWER_DEADLINE, peer_call!(value(key, revision))).await
-            });
-        }
-        let answer = |found: Result<Option<_>, CallError>| match found {
-            Ok(found) => Ok(found.map_or(SentValue::Lacking, SentValue::Record)),
-            // Such a member gives the same error for a lost value as for an outage.
-            Err(CallError::Declined(_)) => Ok(SentValue::Unreadable),
-            Err(error) => Err(error),
-        };
-        join_all(calls).await.into_iter().map(answer).collect()
     }
 }
 

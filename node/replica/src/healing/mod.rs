@@ -37,11 +37,10 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::contents::{Contents, PIN_MAX};
-use self::fetch::ValueFetcher;
+use self::fetch::{ValueFetcher, copy_from};
 use self::refill::Refill;
 use self::requests::{Healing, REQUESTS_MAX, RoundRequest, RoundRequests};
 use self::values::ValueRounds;
-use crate::members::facts::MemberFacts;
 use crate::members::state::Members;
 use crate::raft::peer::wire::{VersionRange, WireEntry};
 use crate::raft::peer::{CallError, PeerConnection, peer_call};
@@ -163,10 +162,7 @@ impl Round<'_> {
     async fn fetch_value(&mut self, key: &Bytes, revision: u64) -> Option<ExportRecord> {
         let ask = |member: PeerConnection| {
             let key = key.clone();
-            async move {
-                let asking = member.call_while_moving(ANSWER_DEADLINE, peer_call!(value(key, revision)));
-                Ok(asking.await?.and_then(|found| found.unpack().ok()))
-            }
+            async move { copy_from(&member, key, revision).await }
         };
         self.ask(ask).await
     }
@@ -255,15 +251,8 @@ impl Round<'_> {
         let ask = |member: PeerConnection| {
             let range = range.clone();
             async move {
-                let same_range = range.clone();
                 let asking =
-                    member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions_with_metadata(same_range)));
-                match asking.await {
-                    // Such a member answers only if it has applied `range.applied`. No version has metadata then.
-                    Err(CallError::UnknownCall(_)) => {}
-                    page => return page.map(|page| page.try_into().ok()),
-                }
-                let asking = member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions(range)));
+                    member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions_with_metadata(range)));
                 asking.await.map(|page| page.try_into().ok())
             }
         };
@@ -293,7 +282,6 @@ struct RepairCounts {
 pub(crate) struct Repairer {
     core: Arc<Core>,
     members: Arc<Members>,
-    facts: Arc<MemberFacts>,
     counts: RepairCounts,
     /// Held while files of values are written anew.
     rewriting: Mutex<()>,
@@ -301,10 +289,9 @@ pub(crate) struct Repairer {
 }
 
 impl Repairer {
-    pub(crate) fn new(core: Arc<Core>, members: Arc<Members>, facts: Arc<MemberFacts>) -> Self {
-        let refill =
-            Refill::new(core.clone(), ValueFetcher::new(core.clone(), members.clone(), facts.clone()));
-        Self { core, members, facts, counts: RepairCounts::default(), rewriting: Mutex::default(), refill }
+    pub(crate) fn new(core: Arc<Core>, members: Arc<Members>) -> Self {
+        let refill = Refill::new(core.clone(), ValueFetcher::new(core.clone(), members.clone()));
+        Self { core, members, counts: RepairCounts::default(), rewriting: Mutex::default(), refill }
     }
 
     pub(crate) fn refill(&self) -> &Refill {
@@ -343,7 +330,7 @@ impl Repairer {
     pub(crate) async fn run(self: Arc<Self>, requests: RoundRequests) {
         let RoundRequests { mut of_state, mut of_entries } = requests;
         let repairing_state = async {
-            let fetcher = ValueFetcher::new(self.core.clone(), self.members.clone(), self.facts.clone());
+            let fetcher = ValueFetcher::new(self.core.clone(), self.members.clone());
             let mut values = ValueRounds::new(self.core.store().clone(), fetcher, &self.counts.values);
             let mut failed_tables = BTreeMap::new();
             loop {
@@ -459,13 +446,7 @@ async fn with_values(core: &Core, mut result: EntryResult) -> Option<EntryResult
     let (missing, mut result) = run_blocking(search).await.ok()?;
     for (key, revision) in missing {
         for id in core.others() {
-            let key = key.clone();
-            let sent = core
-                .peers()
-                .separate(id)
-                .call_while_moving(ANSWER_DEADLINE, peer_call!(value(key, revision)))
-                .await;
-            let copy = sent.ok().flatten().and_then(|copy| copy.unpack().ok());
+            let copy = copy_from(&core.peers().separate(id), key.clone(), revision).await.ok().flatten();
             if copy.is_some_and(|copy| result.add_value(copy).is_ok()) {
                 break;
             }

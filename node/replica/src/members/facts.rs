@@ -1,8 +1,7 @@
 //! What a node does with the facts of the other members: it switches on features that all of them support, and reports
 //! members whose logs differ.
 //!
-//! Each node asks all members once per second. A member of commit 9768bfed does not know the call, and counts as a
-//! member without any feature.
+//! Each node asks all members once per second.
 //!
 //! The logs are compared by their running checksums ([`kv_lsm::Store::log_checksums`]). Two members that have applied
 //! different entries have different data from there on, although Raft sees equal terms and indexes. This can happen after all
@@ -26,14 +25,14 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{Compression, Op, OpValue, StoredValue};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::state::{command, rebuild_command};
 use crate::identity::{BootstrapPhase, Stage};
 use crate::log_time::Timekeeper;
 use crate::raft::features::{
-    BUCKET_EXTRAS, BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PAIRED_READS, PREFIX,
-    PROVISIONING, RIGHTS, TRANSFER,
+    BUCKET_EXTRAS, BUCKETS, Feature, LOG_CHECKSUM, LOST_KEYS, MENDING, ON_DEMAND, PREFIX, PROVISIONING,
+    RIGHTS,
 };
 use crate::raft::peer::{CallError, StatusReport, peer_call};
 use crate::raft::transfer::progress::TransferFigures;
@@ -46,9 +45,6 @@ const LOG: &str = "kvnode::raft::facts";
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
 /// The same while a request waits for a feature. Without the answer, it would fail, or do without the feature.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(2);
-/// Time until a member that does not know the call is asked again. The member counts each such call as a malformed
-/// request.
-const OLD_VERSION_INTERVAL: Duration = Duration::from_secs(10);
 /// Time between two rounds of [`MemberFacts::run`].
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum length of the document in bytes. Today's documents have at most a few KiB.
@@ -71,7 +67,7 @@ pub(crate) struct Facts {
     /// True while the node is behind.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_behind: bool,
-    /// Progress of the members to which the node sends a transfer or a snapshot.
+    /// Progress of the members to which the node sends a transfer.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub transfers: BTreeMap<u64, TransferFigures>,
     /// Paths of the value disks that the node is emptying, with their progress.
@@ -152,8 +148,6 @@ impl Facts {
 enum Told {
     /// The member has answered.
     Facts(Facts),
-    /// The member runs a version that does not know the call, and was asked at this time.
-    Nothing(Instant),
     /// No answer, for this reason.
     NoAnswer(String),
 }
@@ -169,7 +163,6 @@ impl Told {
         let late = |_| Err(CallError::Unreachable("no answer in time".into()));
         match timeout(deadline, call).await.unwrap_or_else(late) {
             Ok(document) => Facts::decode(&document).map_or_else(Self::NoAnswer, Self::Facts),
-            Err(CallError::UnknownCall(_)) => Self::Nothing(Instant::now()),
             Err(error) => Self::NoAnswer(error.to_string()),
         }
     }
@@ -201,16 +194,6 @@ impl SwitchedOn {
         }
         Ok(Self { names, changes })
     }
-
-    /// Tells Raft, which exists before the facts do, which messages it may send.
-    fn announce(&self, core: &Core) {
-        if self.names.contains(TRANSFER.name) {
-            core.peers().transfers.switch_on();
-        }
-        if self.names.contains(PAIRED_READS.name) {
-            core.paired_reads().switch_on();
-        }
-    }
 }
 
 /// Facts of all members, and the features that are on.
@@ -241,7 +224,6 @@ impl MemberFacts {
         on: SwitchedOn,
         system_changes: Arc<AtomicU64>,
     ) -> Self {
-        on.announce(&core);
         let (on, (told, switching, figures)) = (on.into(), Default::default());
         Self {
             core,
@@ -287,14 +269,6 @@ impl MemberFacts {
         self.core.addresses().into_iter().map(facts).collect()
     }
 
-    /// Returns true if the last answer of a member shows that it does not support a feature.
-    pub(crate) fn lacks(&self, id: u64, feature: Feature) -> bool {
-        self.told
-            .lock()
-            .get(&id)
-            .is_some_and(|told| !matches!(told, Told::NoAnswer(_)) && !told.has(feature.name))
-    }
-
     /// Returns the last figures of each member.
     pub(crate) fn figures(&self) -> BTreeMap<u64, Option<Figures>> {
         let figures = |facts: Facts| Some(*facts.figures?);
@@ -303,9 +277,7 @@ impl MemberFacts {
 
     /// Asks all members for their facts, in parallel, and remembers the answers.
     async fn ask_for_facts(&self, deadline: Duration) {
-        let known = self.told.lock().clone();
-        let known = &known;
-        let ask = |(id, _)| async move { (id, self.ask_member(id, known.get(&id), deadline).await) };
+        let ask = |(id, _)| async move { (id, self.ask_member(id, deadline).await) };
         let told = join_all(self.core.addresses().into_iter().map(ask)).await;
         if !told.iter().any(|(_, told)| matches!(told, Told::NoAnswer(_))) {
             self.has_waited.store(false, Ordering::Relaxed);
@@ -313,18 +285,14 @@ impl MemberFacts {
         *self.told.lock() = told.into_iter().collect();
     }
 
-    async fn ask_member(&self, id: u64, last: Option<&Told>, deadline: Duration) -> Told {
-        match last {
-            Some(Told::Nothing(asked)) if asked.elapsed() < OLD_VERSION_INTERVAL => Told::Nothing(*asked),
-            _ if id == self.core.id() => Told::Facts(self.own()),
-            _ => {
-                // A call that times out ends all calls on its connection, and those on the shared one wait less.
-                let peers = self.core.peers();
-                let connection =
-                    if deadline > ANSWER_DEADLINE { peers.separate(id) } else { peers.control(id) };
-                Told::by(deadline, connection.call(deadline, peer_call!(facts()))).await
-            }
+    async fn ask_member(&self, id: u64, deadline: Duration) -> Told {
+        if id == self.core.id() {
+            return Told::Facts(self.own());
         }
+        // A call that times out ends all calls on its connection, and those on the shared one wait less.
+        let peers = self.core.peers();
+        let connection = if deadline > ANSWER_DEADLINE { peers.separate(id) } else { peers.control(id) };
+        Told::by(deadline, connection.call(deadline, peer_call!(facts()))).await
     }
 
     /// Returns true if the feature is on: all members support it, and entries of the log may use it.
@@ -427,7 +395,7 @@ impl MemberFacts {
         let reason = |(id, addr): (u64, String)| {
             let why = match told.get(&id) {
                 Some(told) if told.has(feature.name) => return None,
-                Some(Told::Facts(_) | Told::Nothing(_)) => "runs an older version of kvnode",
+                Some(Told::Facts(_)) => "runs an older version of kvnode",
                 Some(Told::NoAnswer(_)) => "does not answer",
                 None => "has not been asked yet",
             };
@@ -497,7 +465,7 @@ impl MemberFacts {
     /// Returns the reason why a member stays without a vote, if it lacks a feature that is on.
     pub(crate) fn why_features_are_missing(&self, id: u64) -> Option<String> {
         let told = self.told.lock().clone();
-        let Some(told @ (Told::Facts(_) | Told::Nothing(_))) = told.get(&id) else { return None };
+        let Some(told @ Told::Facts(_)) = told.get(&id) else { return None };
         let missing = self.missing_in(Some(told))?;
         Some(format!(
             "it runs an older version of kvnode, without the feature `{missing}` that this cluster uses; install the \
@@ -517,7 +485,7 @@ impl MemberFacts {
         notices
     }
 
-    /// Returns the members that receive a transfer or a snapshot, with their progress.
+    /// Returns the members that receive a transfer, with their progress.
     pub(super) fn transfers(&self) -> Vec<Problem> {
         let all: BTreeMap<_, _> =
             self.last_facts().into_values().flatten().flat_map(|facts| facts.transfers).collect();
@@ -587,7 +555,7 @@ impl MemberFacts {
     fn compare_logs(&self) {
         let checksums = self.told.lock().clone().into_iter().filter_map(|(id, told)| match told {
             Told::Facts(facts) => Some((id, facts.checksums)),
-            Told::Nothing(_) | Told::NoAnswer(_) => None,
+            Told::NoAnswer(_) => None,
         });
         let difference = compare_checksums(&checksums.collect());
         let Some(Difference { index, differing, majority }) = &difference else {
@@ -623,7 +591,6 @@ impl MemberFacts {
         }
         let names = read_names(self.core.store()).await.map_err(|error| error.to_string())?;
         let on = SwitchedOn { names, changes };
-        on.announce(&self.core);
         *self.on.lock() = on;
         Ok(())
     }

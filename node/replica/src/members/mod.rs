@@ -141,7 +141,7 @@ impl MemberPoll {
         if status.role == Role::Leader {
             problems.extend(self.members.refusals(&self.answers.lock()));
         }
-        // Only this node knows its lag. As a problem, that also reaches members of older versions.
+        // Only this node knows its lag.
         let has_no_vote = |problem: &Problem| {
             problem.node == Some(status.id) && ["joining", "copy"].contains(&&*problem.kind)
         };

@@ -374,7 +374,7 @@ fn refusal(Answer { id, addr, .. }: &Answer, state: &State) -> Problem {
     problem_of(*id, "refuses", format!("node {id} at {addr} {state}"))
 }
 
-/// Returns true if a member lacks entries which the leader has purged. It is then behind, which an older version does not report.
+/// Returns true if a member lacks entries which the leader has purged. It is then behind, even before its transfer has begun.
 pub(super) fn lacks_purged_entries(member: &Answer, leader: &Answer) -> bool {
     matches!((&member.report, &leader.report), (Ok(own), Ok(leader)) if own.durable_next < leader.status.first_log)
 }

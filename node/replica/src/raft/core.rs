@@ -24,7 +24,7 @@ use super::admission::Admission;
 use super::catch_up::CatchUp;
 use super::health::Health;
 use super::joint::JointChange;
-use super::paired_reads::{self, PairedReads};
+use super::paired_reads;
 use super::peer::wire::WireVote;
 use super::peer::{Peers, peer_call};
 use super::restored::Comparison;
@@ -74,7 +74,6 @@ pub(crate) struct Core {
     read_indexes: ReadIndexes,
     /// Rounds that ask another node, which leads, for the read index.
     read_indexes_of_leader: ReadIndexes,
-    paired_reads: PairedReads,
     /// Shared by the writes in progress; exclusive during [`Self::pause_writes`].
     writing: RwLock<()>,
     /// Held while a timestamp entry is in progress.
@@ -98,7 +97,6 @@ impl Core {
             read_lease: read_lease(config),
             read_indexes: Combiner::one_at_a_time(),
             read_indexes_of_leader: Combiner::one_at_a_time(),
-            paired_reads: PairedReads::default(),
             writing: RwLock::default(),
             timestamp_in_progress: Arc::default(),
         }
@@ -110,10 +108,6 @@ impl Core {
 
     pub(crate) fn store(&self) -> &Arc<Store> {
         &self.peers.store
-    }
-
-    pub(crate) fn paired_reads(&self) -> &PairedReads {
-        &self.paired_reads
     }
 
     pub(crate) fn peers(&self) -> &Peers {
@@ -373,7 +367,7 @@ impl Core {
         match self.not_leading() {
             KvError::NotLeader { leader: Some((id, _)) } if id != self.node_id => {
                 let leader = self.peers.control(id);
-                let answer = match self.paired_reads.vote(self) {
+                let answer = match paired_reads::own_vote(self) {
                     Some(vote) => leader.call(READ_DEADLINE, peer_call!(paired_read_index(vote))).await,
                     None => leader.call(READ_DEADLINE, peer_call!(read_index())).await,
                 };

@@ -2,7 +2,7 @@
 //!
 //! Each request of a leader, heartbeats included, announces the last committed entry. A node that has applied this entry
 //! has all that was committed at the time of the request. Its *lag* is the time since the newest such request. A time
-//! covers long entries, slow disks and slow links alike, and needs no message that older leaders lack.
+//! covers long entries, slow disks and slow links alike.
 //!
 //! ```text
 //!            lag <= 1 timeout                   lag > 5 timeouts, or a transfer

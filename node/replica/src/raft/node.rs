@@ -31,9 +31,10 @@ use super::directories::{Directories, Observed};
 use super::features::Feature;
 use super::handover::Handover;
 use super::health::{round_trip_ms_max, send_heartbeats};
+use super::log_holds::LogHolds;
 use super::membership;
 use super::peer::server::Responder;
-use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, SnapshotTransfers};
+use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, Withholding};
 use super::retention::{LeaderFirstEntry, LogLimit, PurgeFloor, Retention};
 use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
 use super::storage::{LogStore, StateMachine};
@@ -119,7 +120,8 @@ impl RaftNode {
             contacts: Contacts::default(),
             control: Arc::default(),
             deferral: Deferral::default(),
-            transfers: SnapshotTransfers::default(),
+            log_holds: LogHolds::default(),
+            withholding: Withholding::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
             round_limits: config.limits.round,
         };
@@ -147,7 +149,7 @@ impl RaftNode {
             leader_first_entry: leader_first_entry.clone(),
             receiving: receiving.clone(),
             transfer: transfer.clone(),
-            holds: peers.transfers.log_holds.clone(),
+            holds: peers.log_holds.clone(),
             disk: config.disk.clone(),
             pending_purge,
             on_fatal: config.on_fatal.clone(),
@@ -175,7 +177,7 @@ impl RaftNode {
         let poll =
             Arc::new(MemberPoll::new(core.clone(), members.clone(), directories.clone(), facts.clone()));
         let handover = Arc::new(Handover::new(core.clone(), poll.clone()));
-        let repairer = Arc::new(Repairer::new(core.clone(), members, facts.clone()));
+        let repairer = Arc::new(Repairer::new(core.clone(), members));
         let contents =
             Arc::new(Contents::new(core.clone(), poll.clone(), handover.clone(), repairer.clone()));
         let responder = Arc::new(Responder {

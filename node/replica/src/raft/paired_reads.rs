@@ -9,7 +9,6 @@
 //! Each election needs one of the two, and a vote is in the log before it is answered. So the proof needs no clock.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::ServerState;
 
@@ -17,24 +16,10 @@ use super::Core;
 use super::peer::wire::{WireVote, from_wire_vote, to_wire_vote};
 use super::types::from_vlog_vote;
 
-/// The follower's side of these reads.
-#[derive(Debug, Default)]
-pub(crate) struct PairedReads {
-    is_switched_on: AtomicBool,
-}
-
-impl PairedReads {
-    /// Notes that the feature [`PAIRED_READS`](super::features::PAIRED_READS) is on.
-    pub(crate) fn switch_on(&self) {
-        self.is_switched_on.store(true, Ordering::Release);
-    }
-
-    /// Returns the vote to send for reads that began before this call; `None` if the leader may not know the message.
-    pub(super) fn vote(&self, core: &Core) -> Option<WireVote> {
-        // Not from the metrics, which may lag behind a vote that is already granted.
-        let vote = self.is_switched_on.load(Ordering::Acquire).then(|| core.store().log().vote())??;
-        from_vlog_vote(vote).ok().map(|vote| to_wire_vote(&vote))
-    }
+/// Returns the vote that a follower sends for reads that began before this call; `None` if its log has none.
+pub(super) fn own_vote(core: &Core) -> Option<WireVote> {
+    // Not from the metrics, which may lag behind a vote that is already granted.
+    from_vlog_vote(core.store().log().vote()?).ok().map(|vote| to_wire_vote(&vote))
 }
 
 /// Returns true if this node leads under the vote of `follower`, and the two are a majority.

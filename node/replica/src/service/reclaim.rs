@@ -109,7 +109,7 @@ async fn purge_log(raft: &RaftNode, store: &Store) -> Vec<u64> {
         sleep(4 * CHECK_INTERVAL).await;
     }
     // A member that is being rebuilt has applied entries that it will need again.
-    let first_held = raft.core().peers().transfers.log_holds.first_needed();
+    let first_held = raft.core().peers().log_holds.first_needed();
     let first_needed = applied.values().map(|index| index + 1).chain(first_held).min().unwrap_or(0);
     if let Some(last) = store.purge_candidate_below(first_needed, keep_bytes) {
         raft.core().purge_early(last.index, None).await;

@@ -1,6 +1,6 @@
 //! Communication between nodes: messages, connections, and the service that answers.
 //!
-//! Votes, heartbeats, entries and snapshots have separate connections, because small messages must not wait
+//! Votes, heartbeats, entries and transfers have separate connections, because small messages must not wait
 //! for large ones.
 
 pub(crate) mod connection;
@@ -10,6 +10,7 @@ pub mod server;
 pub(crate) mod snapshot;
 pub(crate) mod tls;
 pub(crate) mod wire;
+mod withholding;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +21,9 @@ use parking_lot::Mutex;
 pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection, peer_call};
 pub(crate) use deferral::Deferral;
 pub(crate) use network::Peers;
-pub(crate) use snapshot::{SnapshotReceiver, SnapshotTransfers};
+pub(crate) use snapshot::SnapshotReceiver;
 pub use wire::{Peer, PeerRequest, PeerResponse, StatusReport, TransferStep, WireVote};
+pub(crate) use withholding::Withholding;
 
 use super::admission::Admission;
 

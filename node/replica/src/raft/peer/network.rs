@@ -28,21 +28,21 @@ use super::connection::{
     CallError, Contact, Contacts, OpenConnection, PeerConnection, PeerTarget, peer_call,
 };
 use super::deferral::Deferral;
-use super::snapshot::{RESUME_MAX, SnapshotTransfers, TransferTarget, send_snapshot};
 use super::wire::{
     AppendEntries, AppendEntriesReply, RequestVote, SnapshotBegun, SnapshotHead, TransferLeadership,
     WireEntry, WirePosition, WireVote, from_wire_vote, to_wire_vote,
 };
-use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS};
+use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS, Withholding};
 use crate::disk::DiskGuard;
 use crate::healing::requests::Healer;
 use crate::identity::RaftMember;
 use crate::raft::admission::Admission;
-use crate::raft::log_holds::LogHold;
+use crate::raft::log_holds::{LogHold, LogHolds};
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
 use crate::raft::transfer::progress::ProgressReport;
 use crate::raft::transfer::sender::RoundSender;
+use crate::raft::transfer::target::{RESUME_MAX, TransferTarget};
 use crate::raft::types::{RaftLogId, RaftVote, TypeConfig, encode_stored_membership, log_id, position};
 
 const LOG: &str = "kvnode::raft::peer::network";
@@ -67,8 +67,9 @@ pub(crate) struct Peers {
     /// connection, so that a candidate has open connections for its vote requests.
     pub control: Arc<Mutex<BTreeMap<u64, PeerConnection>>>,
     pub deferral: Deferral,
-    pub transfers: SnapshotTransfers,
-    /// Maximum rate at which a snapshot is sent, in bytes per second; 0: unlimited.
+    pub log_holds: LogHolds,
+    pub withholding: Withholding,
+    /// Maximum rate at which a transfer is sent, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,
     pub round_limits: RoundLimits,
 }
@@ -250,21 +251,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return Err(local_error("there is nothing to send yet").into());
         };
         let (membership_at, blob) = encode_stored_membership(&meta.last_membership).map_err(local_error)?;
-        let log_hold = self.leader.peers.transfers.log_holds.begin(self.leader.member, at.index());
+        let log_hold = self.leader.peers.log_holds.begin(self.leader.member, at.index());
         let head = SnapshotHead {
             vote: to_wire_vote(&vote),
             at: position(&at).into(),
             time: export.time(),
             membership: (membership_at.map(WirePosition::from), blob),
         };
-        let Leader { member, peers, contact } = &*self.leader;
+        let Leader { member, contact, .. } = &*self.leader;
         let mut report = self.unfinished.take().unwrap_or_else(|| ProgressReport::begin(contact.clone()));
         let began = report.elapsed();
-        let is_transfer = peers.transfers.is_transfer(*member, vote.leader_id.term);
         let mut cancel = std::pin::pin!(cancel);
         let sent = tokio::select! {
             closed = &mut cancel => return Err(closed.into()),
-            sent = send_state(&self.snapshots, is_transfer, head, *export, &log_hold, &mut report) => sent,
+            sent = send_round(&self.snapshots, head, *export, &log_hold, &mut report) => sent,
         };
         // For the contact, a snapshot counts as a request with entries.
         let has_entries = true;
@@ -272,7 +272,6 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             Ok(Some(answered)) => {
                 tracing::info!(target: LOG, node = member, seconds = report.elapsed().as_secs(), "a transfer has ended");
                 log_hold.keep_until_caught_up();
-                peers.transfers.end_rebuild(*member);
                 contact.record_accepted(has_entries);
                 Ok(SnapshotResponse::new(vote_of_member(answered, &vote, *member)))
             }
@@ -312,28 +311,18 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
-/// Sends a round of a transfer, or a whole snapshot. Returns the vote of the member; `None` if further rounds must follow.
-async fn send_state(
+/// Sends a round of a transfer. Returns the vote of the member; `None` if further rounds must follow.
+async fn send_round(
     target: &TransferTarget,
-    is_transfer: bool,
     head: SnapshotHead,
     export: StateExport,
     log_hold: &LogHold,
     report: &mut ProgressReport,
 ) -> Result<Option<WireVote>, CallError> {
-    if is_transfer {
-        let head = head.clone();
-        match target.connection.call(ENTRIES_DEADLINE, peer_call!(begin_transfer(head))).await {
-            Ok(SnapshotBegun::Transfer(round)) => {
-                return RoundSender::new(target, round, report).run(export, log_hold).await;
-            }
-            Ok(SnapshotBegun::HigherVote(vote)) => return Ok(Some(vote)),
-            // A new member may run an older version. It gets no vote then.
-            Err(CallError::UnknownCall(_)) => {}
-            Err(error) => return Err(error),
-        }
+    match target.connection.call(ENTRIES_DEADLINE, peer_call!(begin_transfer(head))).await? {
+        SnapshotBegun::Transfer(round) => RoundSender::new(target, round, report).run(export, log_hold).await,
+        SnapshotBegun::HigherVote(vote) => Ok(Some(vote)),
     }
-    send_snapshot(target, head, export, report).await.map(Some)
 }
 
 /// Reason for the end of a stream whose next entry is purged, or soon will be.
@@ -420,7 +409,7 @@ async fn append_in_stream(
     rpc: AppendEntriesRequest<TypeConfig>,
 ) -> (StreamAnswer, bool) {
     let previous = rpc.prev_log_id;
-    if !rpc.entries.is_empty() && leader.peers.transfers.withholds_entries(leader.member) {
+    if !rpc.entries.is_empty() && leader.peers.withholding.covers(leader.member) {
         return (Err(unreachable("the follower is rebuilt: it gets a snapshot")), false);
     }
     // Requests without entries are still sent: heartbeats must continue while the follower receives a

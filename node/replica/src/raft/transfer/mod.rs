@@ -7,3 +7,4 @@
 pub(crate) mod progress;
 pub(crate) mod receiver;
 pub(crate) mod sender;
+pub(crate) mod target;

@@ -1,4 +1,4 @@
-//! Progress of the transfer or snapshot that a member receives, for operators.
+//! Progress of the transfer that a member receives, for operators.
 
 use std::fmt;
 use std::time::Duration;

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::progress::ProgressReport;
+use super::target::{RESUME_MAX, SendingPace, TransferTarget};
 use crate::raft::log_holds::LogHold;
-use crate::raft::peer::snapshot::{END_DEADLINE, RESUME_INTERVAL, RESUME_MAX, SendingPace, TransferTarget};
 use crate::raft::peer::wire::{StepAnswer, TransferEnd, TransferStep, WireVote};
 use crate::raft::peer::{CallError, peer_call};
 
@@ -20,6 +20,10 @@ const LOG: &str = "kvnode::raft::transfer::sender";
 
 /// Maximum time without a moving byte in which the member must do a step with a page. It may sync a segment and a batch.
 const PAGE_DEADLINE: Duration = Duration::from_secs(30);
+/// The same for steps in which the member makes all that it has received durable.
+const END_DEADLINE: Duration = Duration::from_secs(600);
+/// Time between two attempts to reach an unreachable member.
+const RESUME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One round, which the member has begun.
 pub(crate) struct RoundSender<'a> {
