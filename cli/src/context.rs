@@ -136,12 +136,7 @@ impl Context {
                         let (node, endpoint) = (client.admin().on(endpoint), endpoint.clone());
                         Box::pin(async move {
                             tokio::time::sleep(TURN * turn).await;
-                            let id = match node.cluster_health().await {
-                                // An older node does not have this call.
-                                Err(Error::Protocol { .. }) => node.stats().await?.node_id,
-                                health => health?.node_id,
-                            };
-                            Ok::<_, Error>((id, endpoint))
+                            Ok::<_, Error>((node.cluster_health().await?.node_id, endpoint))
                         })
                     };
                     futures::future::select_ok((0..).zip(&self.global.endpoints).map(ask)).await?.0

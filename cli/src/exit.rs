@@ -126,16 +126,6 @@ pub fn failure_with_advice(error: Error, advice: &str) -> Failure {
     if may_go_on { Failure::new(failure.exit, format!("{text}; {advice}")) } else { failure }
 }
 
-/// Converts the error of a call that older nodes do not have.
-pub fn failure_of_new_call(error: Error) -> Failure {
-    match error {
-        Error::Protocol { .. } => {
-            Failure::error(format!("the node is older than this command: upgrade it ({error})"))
-        }
-        error => error.into(),
-    }
-}
-
 impl From<EditRefusal> for Failure {
     fn from(refusal: EditRefusal) -> Self {
         match refusal {
@@ -177,6 +167,7 @@ mod tests {
             (too_large, 1, "kvadmin import"),
             (Error::Corrupt("file 5".into()), 6, "file 5"),
             (Error::Denied("needs write".into()), 5, "access denied: needs write"),
+            (Error::Protocol { endpoint: endpoint(), what: "unknown request".into() }, 1, "same version"),
             (Error::SnapshotExpired, 1, "start the scan again"),
             (Error::Compacted { oldest: 9 }, 1, "revision is 9. The settings engine.keep_versions"),
         ] {

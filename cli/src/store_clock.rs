@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use kv_client::Client;
 use serde::Deserialize;
 
-use crate::exit::{Failure, failure_of_new_call};
+use crate::exit::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLLS_MAX: u32 = 300;
@@ -54,7 +54,7 @@ pub async fn present_ms(client: &Client) -> Result<u64, Failure> {
 
 async fn overview_ms(client: &Client) -> Result<u64, Failure> {
     let recount = false;
-    let overview = client.admin().overview(recount).await.map_err(failure_of_new_call)?;
+    let overview = client.admin().overview(recount).await?;
     serde_json::from_str(&overview)
         .map(|Dated { at_ms }| at_ms)
         .map_err(|error| Failure::error(format!("cannot read the time of the node: {error}")))

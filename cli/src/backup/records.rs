@@ -11,7 +11,7 @@ use kv_vfs::RealVfs;
 
 use super::Catalogue;
 use crate::context::Context;
-use crate::exit::{Failure, failure_of_new_call};
+use crate::exit::Failure;
 use crate::progress::message;
 
 /// An event, and its group; `None`: the cluster in `--endpoints`.
@@ -121,7 +121,7 @@ impl RecordedTarget {
                         Some(group) => client.of_group(group).await?.admin(),
                         None => client.admin(),
                     };
-                    admin.record_backup(&self.0, &event).await.map_err(failure_of_new_call)
+                    admin.record_backup(&self.0, &event).await.map_err(Failure::from)
                 };
                 told.await.map_err(|failure: Failure| match group {
                     Some(group) => failure.of(format!("group {group}")),

@@ -201,7 +201,7 @@ impl BackupSource {
 
     /// Lets the node free the files whose names precede `file`.
     pub async fn release_before(&self, file: &str) {
-        // If this fails, for example on a node of an earlier version, the node keeps them until the end.
+        // If this fails, the node keeps them until the end.
         let _ = self.admin_within(END_TIMEOUT).release_backup(self.pinned.backup, file).await;
     }
 

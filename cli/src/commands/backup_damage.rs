@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use kv_client::Error;
 use serde_json::{Value, json};
 
 use super::scrub::{key_lines, keys_json};
@@ -21,8 +20,7 @@ pub(super) async fn warn(sources: &[BackupSource]) -> Vec<Value> {
         let admin = source.admin_within(TIMEOUT);
         let report = match admin.scrub(false).await {
             Ok(report) if !report.damages.is_empty() => report,
-            // An older node does not have the call.
-            Ok(_) | Err(Error::Protocol { .. }) => continue,
+            Ok(_) => continue,
             Err(error) => {
                 message(&format!("cannot ask the node whether it has damage: {error}"));
                 continue;

@@ -6,7 +6,7 @@ use kv_client::{Browse, BrowseEntry, KeyInfo};
 use serde::Serialize;
 
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, JsonArray, Output, TextTable};
 use crate::progress::message;
 use crate::{args, keys, views};
@@ -34,7 +34,7 @@ pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failu
     let (mut entries, out) = (client.browse(browse), &mut context.out);
     let (mut rows, mut is_empty, mut has_parts) = (Rows::begin(out, args), true, false);
     while !out.is_closed()
-        && let Some(entry) = entries.try_next().await.map_err(failure_of_new_call)?
+        && let Some(entry) = entries.try_next().await?
     {
         rows.add(out, &entry)?;
         is_empty = false;

@@ -11,7 +11,7 @@ use kv_api::admin::{
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::problems_of_other_groups;
 use kv_api::ranges::FIRST_GROUP;
-use kv_client::{Admin, Cause, Client, Error};
+use kv_client::{Admin, Cause, Client};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -134,12 +134,7 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
     let health = context.ask_each(&client, ask, is_current);
     let (status, health, versions) = futures::future::join3(status, health, versions(&client)).await;
     let status = status?;
-    let problems = match health {
-        Ok(health) => health.problems,
-        // An older node does not have the call `cluster_health`.
-        Err(Error::Protocol { .. }) => problems_of(&status),
-        Err(error) => return Err(error.into()),
-    };
+    let problems = health?.problems;
     if context.out.is_json() {
         let ClusterStatus { cluster_id, leader_id, nodes } = &status;
         let nodes = nodes.iter().map(|node| NodeJson { node, version: versions.get(&node.id) }).collect();
@@ -156,7 +151,7 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
     Ok(if is_working { Exit::Ok } else { Exit::Unhealthy })
 }
 
-/// Returns the version of each member that has told it. An older or a slow node gives none, and the status is still shown.
+/// Returns the version of each member that has told it. A slow node gives none, and the status is still shown.
 async fn versions(client: &Client) -> BTreeMap<u64, String> {
     const WAIT_MAX: Duration = Duration::from_secs(2);
     let admin = client.admin();
@@ -180,17 +175,15 @@ async fn health(ignored_kinds: &[String], context: &mut Context) -> Result<Exit,
     let client = context.client()?;
     let health = context.ask_each(&client, ask, is_current);
     let (health, notices) = futures::future::join(health, client.admin().notices()).await;
-    // An older node does not have the call `notices`.
-    let mut notices = notices.unwrap_or_default();
-    let mut health = health.map_err(|error| {
-        let is_old = matches!(error, Error::Protocol { .. });
-        let failure = Failure::from(error);
-        if is_old {
-            failure.and("; the node is older than this command: ask `kvadmin cluster status`")
-        } else {
-            failure
+    let mut health = health?;
+    let mut notices = match notices {
+        // The problems matter most when nodes answer badly, and the command fails anyway.
+        Err(error) if health.problems.iter().any(|problem| !ignored_kinds.contains(&problem.kind)) => {
+            message(&format!("the node has not told its notes: {error}"));
+            Vec::new()
         }
-    })?;
+        notices => notices?,
+    };
     if context.global.group.is_none()
         && let Some(store) = client.admin().store_status().await?
     {
@@ -265,19 +258,6 @@ fn is_removed(problems: &[Problem]) -> bool {
     let is_refusal = |problem: &&Problem| Cause::of_problem(problem) == Some(Cause::NotAMember);
     // A single message proves nothing: it can also say that the answering node refuses a removed one.
     problems.iter().filter(is_refusal).count() > 1
-}
-
-/// Derives problems from the status, for an older node that does not have the call `cluster_health`.
-fn problems_of(status: &ClusterStatus) -> Vec<Problem> {
-    let problem = |node, kind: &str, message| Problem { node, kind: kind.into(), message, command: None };
-    let no_leader = || {
-        let message = "there is no leader: writes wait until a majority of the nodes is up";
-        problem(None, "no-quorum", message.to_owned())
-    };
-    let down = status.nodes.iter().filter(|node| node.role == Role::Down).map(|node| {
-        problem(Some(node.id), "down", format!("node {} at {} does not answer", node.id, node.addr))
-    });
-    status.leader_id.is_none().then(no_leader).into_iter().chain(down).collect()
 }
 
 fn show_problems(problems: &[Problem], context: &mut Context) -> Result<(), Failure> {

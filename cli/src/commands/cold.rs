@@ -20,7 +20,7 @@ use serde_json::json;
 use super::node::on_nodes;
 use crate::args::{Cold, ColdLocation};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::progress::message;
@@ -62,11 +62,11 @@ pub async fn run(command: Cold, context: &mut Context) -> Result<Exit, Failure> 
 }
 
 fn decode(answer: Result<String, Error>) -> Result<ColdDocument, Failure> {
-    let status = serde_json::from_str(&answer.map_err(failure_of_new_call)?);
+    let status = serde_json::from_str(&answer?);
     status.map_err(|error| Failure::error(format!("the status of the cold files is unreadable: {error}")))
 }
 
-/// Returns the status of a node. A node of a version without cold files has none.
+/// Returns the status of a node.
 ///
 /// # Errors
 /// The node does not answer.
@@ -75,10 +75,7 @@ pub async fn status_of(node: &Admin, with_files: bool) -> Result<ColdStatus, Fai
 }
 
 async fn document_of(node: &Admin, with_files: bool) -> Result<ColdDocument, Failure> {
-    match node.cold_status(with_files).await {
-        Err(Error::Protocol { .. }) => Ok(ColdDocument::default()),
-        answer => decode(answer),
-    }
+    decode(node.cold_status(with_files).await)
 }
 
 /// Returns the segment files of a node or of the data directory `dir`, by number. Empty if none is cold or can move.
@@ -169,9 +166,7 @@ fn status_lines(ColdDocument { status, has_value_disks }: &ColdDocument) -> Vec<
     if status.paused {
         lines.push("all files were recalled: none moves until the node restarts".into());
     }
-    // Older nodes have the error in the message of the problem.
-    let is_new = |why: &&String| !status.problems.iter().any(|problem| problem.message.contains(*why));
-    lines.extend(status.last_error.iter().filter(is_new).map(|why| format!("last error: {why}")));
+    lines.extend(status.last_error.iter().map(|why| format!("last error: {why}")));
     for problem in &status.problems {
         lines.push(format!("{}: {}", problem.kind, problem.message));
         lines.extend(problem.command.iter().map(|command| format!("  run: {command}")));
@@ -181,9 +176,8 @@ fn status_lines(ColdDocument { status, has_value_disks }: &ColdDocument) -> Vec<
 
 async fn recall(files: Option<&[u64]>, context: &mut Context) -> Result<Exit, Failure> {
     let done = context.long_request(async |admin| admin.recall(files).await).await?;
-    let report = done.map_err(|error| match error {
-        Error::Protocol { .. } => failure_of_new_call(error),
-        error => failure_with_advice(error, "the node may still be working on it: see `kvadmin cold status`"),
+    let report = done.map_err(|error| {
+        failure_with_advice(error, "the node may still be working on it: see `kvadmin cold status`")
     })?;
     let RecallReport { node_id, files, bytes, kept_objects } = report;
     let text = format!("node {node_id}: recalled {}, {}", count(files, "file"), short_size(bytes));

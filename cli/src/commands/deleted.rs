@@ -8,7 +8,7 @@ use kv_client::{BrowseVersions, VersionCalls};
 use serde::Serialize;
 
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, JsonArray, TextTable};
 use crate::progress::message;
 use crate::{args, keys, views};
@@ -37,8 +37,7 @@ pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failu
         TextTable::new(&[("KEY", Align::Left), ("DELETED", Align::Left), ("MARKER", Align::Left)]);
     let mut is_empty = true;
     while !out.is_closed()
-        && let Some(ObjectVersion { stored, facts, .. }) =
-            markers.try_next().await.map_err(failure_of_new_call)?
+        && let Some(ObjectVersion { stored, facts, .. }) = markers.try_next().await?
     {
         let marker = facts.shown_id();
         if out.is_json() {

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use kv_api::disks::{DiskChange, ListedDisk, NodeDisks, short_time, states};
 use kv_api::overview::short_size;
-use kv_client::{Admin, Error};
+use kv_client::Admin;
 use serde_json::json;
 
 use crate::args::{DiskAction, Nodes};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::groups::members::{StoreMember, member_name, report_failure};
 use crate::output::{Align, TextTable, wrap};
 
@@ -28,7 +28,7 @@ pub async fn run(command: DiskAction, context: &mut Context) -> Result<Exit, Fai
 }
 
 async fn disks_of(node: &Admin) -> Result<NodeDisks, Failure> {
-    let disks = serde_json::from_str(&node.disks().await.map_err(failure_of_new_call)?);
+    let disks = serde_json::from_str(&node.disks().await?);
     disks.map_err(|error| Failure::error(format!("the list of the disks is unreadable: {error}")))
 }
 
@@ -108,10 +108,9 @@ async fn change(change: &DiskChange, path: &str, context: &mut Context) -> Resul
         return Err(Failure::new(Exit::Usage, why));
     }
     let (id, node) = context.chosen_node().await?;
-    node.change_disks(change).await.map_err(|error| match error {
-        Error::Protocol { .. } => failure_of_new_call(error),
-        error => failure_with_advice(error, "see `kvadmin disk list`").of(format!("node {id}")),
-    })?;
+    node.change_disks(change)
+        .await
+        .map_err(|error| failure_with_advice(error, "see `kvadmin disk list`").of(format!("node {id}")))?;
     let listed = disks_of(&node).await.map_err(|failure| failure.and("; the change itself is done"))?;
     let disk = listed.disks.iter().find(|disk| Path::new(&disk.path) == Path::new(path));
     // The node forgets a retired disk that its settings do not name.

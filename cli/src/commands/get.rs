@@ -11,7 +11,7 @@ use kv_client::{Client, Error, Value, VersionCalls};
 use serde::Serialize;
 
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::Base64;
 use crate::progress::message;
 use crate::tree::download::{ATTEMPTS, is_replaced, write_all};
@@ -146,14 +146,12 @@ async fn read(client: &Client, key: Bytes, args: &args::Get) -> Result<Option<(V
     let (offset, length) = (args.offset.unwrap_or(0), args.length.unwrap_or(u64::MAX));
     let range = offset..offset.saturating_add(length);
     let found = match (args.version, args.revision) {
-        (Some(id), _) => match VersionCalls::new(client)
-            .open(key.clone(), VersionChoice::Id(id), range)
-            .await
-            .map_err(failure_of_new_call)?
-        {
-            Some((facts, value)) if !facts.is_marker => Some(value),
-            marker => return Err(no_such_version(&key, id, marker.is_some())),
-        },
+        (Some(id), _) => {
+            match VersionCalls::new(client).open(key.clone(), VersionChoice::Id(id), range).await? {
+                Some((facts, value)) if !facts.is_marker => Some(value),
+                marker => return Err(no_such_version(&key, id, marker.is_some())),
+            }
+        }
         (None, None) => client.get_stream_range(key, range).await?,
         (None, Some(revision)) => client.get_stream_at(key, revision, range).await?,
     };

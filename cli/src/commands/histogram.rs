@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures::TryStreamExt as _;
-use kv_api::overview::{OverviewDocument, short_size};
-use kv_client::{Client, Error, Scan};
+use kv_api::overview::short_size;
+use kv_client::{Client, Scan};
 use serde::Serialize;
 
 use crate::context::Context;
@@ -130,13 +130,6 @@ pub async fn run(args: &args::Du, context: &mut Context) -> Result<Exit, Failure
 
 async fn threshold_of_node(client: &Client) -> Result<Option<u64>, Failure> {
     let recount = false;
-    let document = match client.admin().overview(recount).await {
-        Err(Error::Protocol { .. }) => None,
-        json => serde_json::from_str::<OverviewDocument>(&json?).ok(),
-    };
-    let threshold = document.and_then(|document| document.separate_values_from_bytes);
-    if threshold.is_none() {
-        message("note: this node is too old to tell its threshold, engine.separate_values_from_bytes");
-    }
-    Ok(threshold)
+    let (overview, json) = super::top::overview(&client.admin(), recount).await?;
+    Ok(super::top::document_of(overview, &json).separate_values_from_bytes)
 }

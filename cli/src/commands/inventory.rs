@@ -16,7 +16,7 @@ use super::key_versions::{NewestVersions, advice_from_bucket};
 use super::node::require_attributes;
 use super::version_sizes::VersionSizes;
 use crate::context::{Context, SHORT_REQUEST_INTERVAL};
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::views::{self, count};
@@ -110,7 +110,7 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         message(&format!("the sums lack the keys of group {group}: {failure}"));
     }
     let exit = if owners.silent.is_empty() { Exit::Ok } else { Exit::Unreachable };
-    let (PrefixUsage { groups, other_groups, total, largest }, old) = usage.map_err(failure_of_new_call)?;
+    let (PrefixUsage { groups, other_groups, total, largest }, old) = usage?;
     if total.keys == 0 && old.is_empty() && exit == Exit::Ok {
         keys::refuse_wildcard(prefix)?;
     }
@@ -213,7 +213,7 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
     if args.long {
         require_attributes(&client, key).await?;
     }
-    let history = client.admin().key_history(key, args.limit).await.map_err(failure_of_new_call)?;
+    let history = client.admin().key_history(key, args.limit).await?;
     let KeyHistory { revisions, count: all, value_bytes, keep } = &history;
     let versions = NewestVersions::read(&client, key, args.limit).await?;
     if revisions.is_empty() && versions.is_none() {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::args::{self, Key};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::groups::members::{StoreMember, report_failure};
 use crate::keys::{self, Range};
 use crate::local;
@@ -29,7 +29,7 @@ const REPEAT: &str = "the node may still be working on it; you can repeat the co
 /// The node is older, or does not answer.
 pub async fn require_attributes(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
     match client.browse(Browse::prefix(prefix).limit(1)).try_next().await {
-        Err(error) if error.cause() != Some(kv_client::Cause::KeysLost) => Err(failure_of_new_call(error)),
+        Err(error) if error.cause() != Some(kv_client::Cause::KeysLost) => Err(error.into()),
         _ => Ok(()),
     }
 }

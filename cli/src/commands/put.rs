@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::node::require_attributes;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::local::{self, PIECE_BYTES, Source};
 use crate::progress::{ProgressLine, Unit, message};
 use crate::question::{confirm, is_at_terminal};
@@ -224,12 +224,12 @@ async fn refuse_pattern(client: &Client, key: &[u8]) -> Result<(), Failure> {
 async fn remove_version(key: Bytes, id: u64, is_lost: bool, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.patient_client()?;
     let calls = VersionCalls::new(&client);
-    let found = calls.info(key.clone(), VersionChoice::Id(id)).await.map_err(failure_of_new_call)?;
+    let found = calls.info(key.clone(), VersionChoice::Id(id)).await?;
     // By its number: meanwhile, a client may write another null version.
     let (VersionFacts { id, .. }, _) = found.ok_or_else(|| no_such_version(&key, id, false))?;
     let edit =
         if is_lost { VersionEdit::Discard } else { VersionEdit::Remove { bypasses_governance: false } };
-    let revision = calls.edit(key, id, edit).await.map_err(failure_of_new_call)?;
+    let revision = calls.edit(key, id, edit).await?;
     context.out.result(&Deleted { revision: Some(revision), deleted: None }, &revision.to_string())?;
     Ok(Exit::Ok)
 }

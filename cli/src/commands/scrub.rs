@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kv_api::admin::{DamagedInterval, DamagedKeys, DamagedVersion, ScrubReport};
 use kv_api::overview::short_size;
 use kv_api::versions::format_id;
-use kv_client::{Admin, Error};
+use kv_client::Admin;
 use kv_vlog::UploadId;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ struct ScrubJson<'a> {
 /// Runs the command.
 ///
 /// # Errors
-/// No node answers, or its version does not know the call.
+/// No node answers.
 pub async fn run(command: &args::Scrub, context: &mut Context) -> Result<Exit, Failure> {
     let (args::Scrub::Status(nodes) | args::Scrub::Run(nodes)) = command;
     let run = matches!(command, args::Scrub::Run(_));
@@ -54,9 +54,6 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     lines.retain(|line| seen.insert(line.clone()));
     match &keys {
         Ok(keys) => lines.extend(key_lines(keys)),
-        Err(Error::Protocol { .. }) => {
-            lines.push("this version of the node does not name damaged keys".into())
-        }
         Err(error) => lines.push(format!("the node has not named the damaged keys: {error}")),
     }
     let found = match (*damaged, damages.is_empty()) {

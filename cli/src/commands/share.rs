@@ -9,7 +9,7 @@ use serde_json::json;
 use super::stat::no_such_key;
 use crate::args::{Origin, Share};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::progress::message;
 use crate::views;
 
@@ -19,7 +19,7 @@ use crate::views;
 /// The user is no S3 user, there is no such object, or no node answers.
 pub async fn run(args: Share, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
-    let user = own_user(&client).await.map_err(failure_of_new_call)?;
+    let user = own_user(&client).await?;
     let signer = Presigner::new(user, context.token()?).map_err(failure)?;
     let origin = match args.url {
         Some(origin) => origin,

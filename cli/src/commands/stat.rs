@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::args::Stat;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::Base64;
 use crate::versions::{is_plain, no_such_version, version_json, version_lines};
 use crate::{keys, views};
@@ -38,7 +38,7 @@ pub async fn run(args: Stat, context: &mut Context) -> Result<Exit, Failure> {
 }
 
 async fn of_current(client: &Client, key: Bytes) -> Result<(KeyDetails, Option<VersionFacts>), Failure> {
-    let details = KeyDetails::read(client, key.clone()).await.map_err(failure_of_new_call)?;
+    let details = KeyDetails::read(client, key.clone()).await?;
     let latest = match VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await {
         // An older node keeps no versions.
         Err(Error::Protocol { .. }) => None,
@@ -59,10 +59,7 @@ async fn of_version(
     key: Bytes,
     id: u64,
 ) -> Result<(KeyDetails, Option<VersionFacts>), Failure> {
-    let found = VersionCalls::new(client)
-        .info(key.clone(), VersionChoice::Id(id))
-        .await
-        .map_err(failure_of_new_call)?;
+    let found = VersionCalls::new(client).info(key.clone(), VersionChoice::Id(id)).await?;
     let (facts, stored) = match found {
         Some((facts, stored)) if !facts.is_marker => (facts, stored),
         marker => return Err(no_such_version(&key, id, marker.is_some())),

@@ -23,11 +23,11 @@ pub async fn run(args: &args::Stats, nodes: args::Nodes, context: &mut Context) 
 async fn show(args: &args::Stats, nodes: args::Nodes, context: &mut Context) -> Result<Exit, Failure> {
     let (id, node) = context.chosen_node().await?;
     let stats = node.stats().await?;
-    // An older node does not have these calls.
-    let (kept, recount) = (node.kept_data().await.ok(), true);
-    let disk_use = super::top::overview(&node, recount).await.ok().and_then(|(overview, _)| overview.disk);
+    let kept = node.kept_data().await?;
+    let recount = true;
+    let disk_use = super::top::overview(&node, recount).await?.0.disk;
     if context.out.is_json() {
-        context.out.json(&StatsJson { stats: &stats, kept: kept.as_deref(), disk_use: disk_use.as_ref() })?;
+        context.out.json(&StatsJson { stats: &stats, kept: &kept, disk_use: disk_use.as_ref() })?;
         return Ok(Exit::Ok);
     }
     if nodes.all_nodes {
@@ -45,7 +45,7 @@ async fn show(args: &args::Stats, nodes: args::Nodes, context: &mut Context) -> 
     levels(&stats.levels, &mut context.out)?;
     context.out.line("")?;
     figures(&stats, args.all, &mut context.out)?;
-    if let Some(kept) = kept.filter(|kept| !kept.is_empty()) {
+    if !kept.is_empty() {
         context.out.line("")?;
         kept_data(&kept, &mut context.out)?;
     }
@@ -64,8 +64,7 @@ async fn show(args: &args::Stats, nodes: args::Nodes, context: &mut Context) -> 
 struct StatsJson<'a> {
     #[serde(flatten)]
     stats: &'a Stats,
-    /// `None` if the node is of a version that does not tell this.
-    kept: Option<&'a [KeptData]>,
+    kept: &'a [KeptData],
     disk_use: Option<&'a DiskOverview>,
 }
 

@@ -10,7 +10,7 @@ use kv_vlog::UploadId;
 use serde_json::{Value, json};
 
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::question::confirm;
@@ -88,7 +88,7 @@ async fn abort(client: &Client, uploads: &[UnfinishedUpload], is_confirmed: bool
 /// Ends the uploads in which the node knows of damage. It finds them by their hidden keys, because their records may be lost.
 async fn abort_damaged(context: &mut Context) -> Result<Exit, Failure> {
     let (_, node) = context.chosen_node().await?;
-    let damaged = node.damaged_keys().await.map_err(failure_of_new_call)?;
+    let damaged = node.damaged_keys().await?;
     let keys = damaged.values.into_iter().map(|value| value.key);
     let uploads = BTreeMap::from_iter(keys.filter_map(|key| Some((UploadId::of_key(&key)?.0, key))));
     let client = context.client()?;

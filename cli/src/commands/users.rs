@@ -5,13 +5,13 @@ use std::path::Path;
 
 use kv_api::users::UserChange;
 use kv_client::manage::{SpecialUsers, UserExtras, demotes, last_administrator, user_warnings};
-use kv_client::{Client, Error, Token, User, UserRole};
+use kv_client::{Client, Token, User, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::local::SecretFile;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::{message, warn};
@@ -92,14 +92,14 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
 
 /// Adds a user, and returns the token.
 async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<String, Failure> {
-    let UserExtras { s3, bypass_governance, objects_only } = extras;
     let token = Token::new(rand::random());
     let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
-    client.admin().add_user_with(user, extras, &token).await.map_err(|error| match error {
-        Error::Protocol { .. } if s3 || bypass_governance || objects_only => failure_of_new_call(error),
-        error => failure_with_advice(error, advice),
-    })?;
-    if s3 {
+    client
+        .admin()
+        .add_user_with(user, extras, &token)
+        .await
+        .map_err(|error| failure_with_advice(error, advice))?;
+    if extras.s3 {
         message(&format!("for S3 clients, the access key is {}, and the secret key is the token", user.name));
         message("the cluster and its backups store this token: protect their files");
     }
@@ -126,10 +126,11 @@ async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Res
     }
     // Before the change, by which the caller may demote itself.
     let before = SpecialUsers::read(client).await?.extras_of(name);
-    let changed = client.admin().change_user(name, &change).await.map_err(|error| match error {
-        Error::Protocol { .. } => failure_of_new_call(error),
-        error => failure_with_advice(error, "you can repeat the command"),
-    })?;
+    let changed = client
+        .admin()
+        .change_user(name, &change)
+        .await
+        .map_err(|error| failure_with_advice(error, "you can repeat the command"))?;
     let changed = changed.ok_or_else(|| no_such_user(name))?;
     let user = &changed.user;
     let extras = before.after(&change, &changed);
@@ -216,7 +217,7 @@ async fn rotate(
             if let Some(path) = out {
                 RealVfs.remove(path)?;
             }
-            return Err(unchanged.map_or_else(failure_of_new_call, |_| no_such_user(name)));
+            return Err(unchanged.map_or_else(Failure::from, |_| no_such_user(name)));
         }
     };
     if rotated.has_secret_key {

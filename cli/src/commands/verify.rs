@@ -9,7 +9,7 @@ use super::cold::status_of;
 use super::node::on_nodes;
 use crate::args::Verify;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::progress::message;
 use crate::views::count;
 
@@ -37,10 +37,7 @@ pub async fn run(args: Verify, context: &mut Context) -> Result<Exit, Failure> {
 pub async fn segments(cold: bool, context: &mut Context) -> Result<VerifyReport, Failure> {
     let (_, node) = context.chosen_node().await?;
     if cold {
-        return context
-            .long_request(async |admin| admin.verify_cold().await)
-            .await?
-            .map_err(failure_of_new_call);
+        return Ok(context.long_request(async |admin| admin.verify_cold().await).await??);
     }
     let report = context.long_request(async |admin| admin.verify().await).await??;
     note_skipped(files_in_object_storage(&node).await?);

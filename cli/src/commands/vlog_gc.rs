@@ -17,7 +17,7 @@ use super::node::on_nodes;
 use super::{cold, reclaim};
 use crate::args::{Gc, NumberOrFile};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::offline::{OfflineDirectory, failure};
 use crate::output::{Align, TextTable};
 use crate::views;
@@ -354,8 +354,7 @@ async fn collect_segment(named: &NumberOrFile, context: &Context) -> Result<GcRu
             format!("there is no segment {segment}: see `kvadmin vlog list`"),
         ));
     }
-    let collected = context.long_request(async |admin| admin.collect_segment(segment).await).await?;
-    collected.map_err(failure_of_new_call)
+    Ok(context.long_request(async |admin| admin.collect_segment(segment).await).await??)
 }
 
 async fn collect(id: u64, segment: Option<&NumberOrFile>, context: &mut Context) -> Result<Exit, Failure> {

@@ -11,7 +11,7 @@ use kv_api::ranges::{FIRST_GROUP, GroupId, GroupStatus, KeySpan, PlannedMove, Ra
 use kv_client::Client;
 
 use crate::context::{Context, first_answering};
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::keys;
 use crate::output::Base64;
 
@@ -39,10 +39,7 @@ pub fn change(client: &Client, command: RangeCommand) -> LocalBoxFuture<'_, Resu
 
 /// Adds advice to the error of a command for the first group.
 pub fn failure_of_change(error: kv_client::Error) -> Failure {
-    match error {
-        kv_client::Error::Protocol { .. } => failure_of_new_call(error),
-        error => failure_with_advice(error, "you can repeat the command"),
-    }
+    failure_with_advice(error, "you can repeat the command")
 }
 
 /// Returns the groups that have answered.

@@ -34,8 +34,6 @@ pub struct State {
     /// Address at which the node listens.
     pub address: String,
     pub keys: FakeKeys,
-    /// If true, the node cannot decode requests for lists with attributes, for users of S3, and for ranges.
-    pub is_old: bool,
     pub limits: Limits,
     pub leaderless: bool,
     /// Requested changes of the members, each with its `dry_run`.

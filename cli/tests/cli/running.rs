@@ -5,17 +5,6 @@ use kv_api::Limits;
 use crate::node::Node;
 use crate::run::kvadmin;
 
-/// Catches: a report that fails as a whole, because an older node does not know the call for the keys.
-#[test]
-fn older_node_still_reports_its_damaged_files() {
-    let node = Node::start(Limits::default());
-    node.state().is_old = true;
-    let text = kvadmin(&node, ["scrub", "status"]).stdout(6);
-    assert!(text.contains("damaged: 00000007.seg") && text.contains("does not name damaged keys"), "{text}");
-    assert!(kvadmin(&node, ["scrub", "status", "-o", "json"]).json(6)["keys"].is_null());
-    assert!(kvadmin(&node, ["vlog", "gc", "run", "17"]).failure(1).contains("upgrade it"));
-}
-
 /// Catches: success for a segment that stays; the number of a file that is taken for that of a segment.
 #[test]
 fn one_segment_is_collected_or_the_command_fails() {

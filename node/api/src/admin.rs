@@ -333,24 +333,19 @@ pub trait Admin {
     /// may equal `old`. The cluster then refuses the old data directory.
     async fn replace_node(old: u64, new: u64, address: String) -> Result<(), KvError>;
     /// Makes a checkpoint like `checkpoint`, but copies every file, so that `dir` can be on any file system
-    /// of the machine. Nodes of the oldest supported version do not support it.
+    /// of the machine.
     async fn copy_checkpoint(dir: String) -> Result<CheckpointReport, KvError>;
     /// Sets log time to the clock of this node, which must be the leader, however far ahead the clock is.
-    /// Nodes of the oldest supported version do not support it.
     async fn trust_clock() -> Result<(), KvError>;
-    /// Returns the members that this node knows. Nodes of the oldest supported version do not support it.
+    /// Returns the members that this node knows.
     async fn members() -> Result<Vec<Member>, KvError>;
-    /// Changes the members; with `dry_run`, only returns what would change. Nodes of the oldest supported
-    /// version do not support it.
+    /// Changes the members; with `dry_run`, only returns what would change.
     async fn change_members(change: MemberChange, dry_run: bool) -> Result<MembersChange, KvError>;
-    /// Adds a user, whose token has this hash. Repeating the call changes nothing. Nodes of the oldest
-    /// supported version do not support it.
+    /// Adds a user, whose token has this hash. Repeating the call changes nothing.
     async fn add_user(user: User, token: TokenHash) -> Result<(), KvError>;
-    /// Returns all users, in the order of their names. Nodes of the oldest supported version do not support
-    /// it.
+    /// Returns all users, in the order of their names.
     async fn users() -> Result<Vec<User>, KvError>;
-    /// Removes a user; false: there was none with this name. Nodes of the oldest supported version do not
-    /// support it.
+    /// Removes a user; false: there was none with this name.
     async fn remove_user(name: String) -> Result<bool, KvError>;
     /// Pins the current files of this node, so that the caller can copy them. The copy contains all writes
     /// that were acknowledged before the call.
@@ -362,38 +357,32 @@ pub trait Admin {
     async fn read_backup(backup: u64, file: String, offset: u64, length: u32) -> Result<BackupPart, KvError>;
     /// Releases the files of a backup.
     async fn end_backup(backup: u64) -> Result<(), KvError>;
-    /// Returns messages that are no problems, such as the members for which a new feature waits. Nodes of commit
-    /// 9768bfed do not support it.
+    /// Returns messages that are no problems, such as the age of the last backup.
     async fn notices() -> Result<Vec<Problem>, KvError>;
-    /// Returns what this node keeps on its disk besides its current data, and for whom. Nodes of commit 9768bfed do not
-    /// support it.
+    /// Returns what this node keeps on its disk besides its current data, and for whom.
     async fn kept_data() -> Result<Vec<KeptData>, KvError>;
     /// Returns what the verification of stored files has found since the start of the node. With `run`, verifies all
-    /// files now, repairs what is damaged with copies from other nodes, and returns the result of this run. Nodes of the
-    /// oldest supported version do not support it.
+    /// files now, repairs what is damaged with copies from other nodes, and returns the result of this run.
     async fn scrub(run: bool) -> Result<ScrubReport, KvError>;
-    /// Compares the contents of all members, range by range. This node must be the leader. Nodes of commit 9768bfed do
-    /// not support it.
+    /// Compares the contents of all members, range by range. This node must be the leader.
     async fn compare_contents() -> Result<ContentsReport, KvError>;
-    /// Replaces the contents of the running member `id` by those of this node, which must be the leader. Nodes of commit
-    /// 9768bfed do not support it.
+    /// Replaces the contents of the running member `id` by those of this node, which must be the leader.
     async fn rebuild_node(id: u64) -> Result<(), KvError>;
     /// Returns an [`Overview`](crate::overview::Overview) as JSON. With `recount`, the node counts its live data first,
-    /// if that is quick. Nodes of commit 9768bfed do not support it.
+    /// if that is quick.
     async fn overview(recount: bool) -> Result<String, KvError>;
-    /// Returns the sizes of the keys with a prefix, in at most `limit` groups. Nodes of commit 9768bfed do not support it.
+    /// Returns the sizes of the keys with a prefix, in at most `limit` groups.
     async fn prefix_usage(prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError>;
-    /// Returns the newest `limit` revisions of a key. Nodes of commit 9768bfed do not support it.
+    /// Returns the newest `limit` revisions of a key.
     async fn key_history(key: Bytes, limit: u32) -> Result<KeyHistory, KvError>;
-    /// Returns a [`ColdStatus`](crate::cold::ColdStatus) as JSON; with `with_files`, it lists all segment files. Nodes of
-    /// commit 9768bfed do not support it.
+    /// Returns a [`ColdStatus`](crate::cold::ColdStatus) as JSON; with `with_files`, it lists all segment files.
     async fn cold_status(with_files: bool) -> Result<String, KvError>;
     /// Moves the cold files with these numbers back to the disk; `None`: all. The work continues if the caller
-    /// disconnects. Nodes of commit 9768bfed do not support it.
+    /// disconnects.
     async fn recall(files: Option<Vec<u64>>) -> Result<RecallReport, KvError>;
-    /// Like `verify`, which skips cold files, but also reads all objects. Nodes of commit 9768bfed do not support it.
+    /// Like `verify`, which skips cold files, but also reads all objects.
     async fn verify_cold() -> Result<VerifyReport, KvError>;
-    /// Like `add_user`, for a user who may also sign S3 requests. Nodes of commit 2bea7820 do not support it.
+    /// Like `add_user`, for a user who may also sign S3 requests.
     async fn add_s3_user(user: User, secret: SecretKey) -> Result<(), KvError>;
     /// Changes groups, rules or moves. Only the leader of the first group accepts this call.
     async fn change_ranges(command: crate::ranges::RangeCommand) -> Result<(), KvError>;
@@ -404,14 +393,11 @@ pub trait Admin {
     /// Like `prefix_usage`, for those of `keys` that the group owns, until its ranges change. Also returns the keys that it
     /// has covered.
     async fn range_usage(prefix: Bytes, keys: SpanSet) -> Result<(PrefixUsage, SpanSet), KvError>;
-    /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running. Nodes of
-    /// commit 7dcde7b8 do not support it.
+    /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running.
     async fn release_backup(backup: u64, before: String) -> Result<(), KvError>;
-    /// Like `change_ranges`, but returns the keys that an `Attach` has found lost, where that call fails for them. Nodes of
-    /// commit 7dcde7b8 do not support it.
+    /// Like `change_ranges`, but returns the keys that an `Attach` has found lost, where that call fails for them.
     async fn attach_groups(command: crate::ranges::RangeCommand) -> Result<SpanSet, KvError>;
-    /// Adds a user who may bypass a retention of the mode governance; with a secret key, an S3 user. Nodes of commit
-    /// 7dcde7b8 do not support it, nor the following calls.
+    /// Adds a user who may bypass a retention of the mode governance; with a secret key, an S3 user.
     async fn add_bypassing_user(
         user: User,
         token: TokenHash,
@@ -421,8 +407,7 @@ pub trait Admin {
     async fn bypassing_users() -> Result<Vec<String>, KvError>;
     /// Replaces the token of a user, and returns the user; `None`: there is none with this name.
     async fn rotate_user(name: String, token: SecretKey) -> Result<Option<OwnUser>, KvError>;
-    /// Returns the keys that the known damage of this node concerns. Nodes of commit fe6043cd do not support it, nor the
-    /// following calls.
+    /// Returns the keys that the known damage of this node concerns.
     async fn damaged_keys() -> Result<DamagedKeys, KvError>;
     /// Collects the file that has the values of a segment, whatever its garbage is. Fails with the reason if GC cannot take it.
     async fn collect_segment(segment: u64) -> Result<GcRun, KvError>;

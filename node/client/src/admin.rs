@@ -86,15 +86,15 @@ impl Admin {
     /// Returns the problems of the cluster that are known to the node, or to a member that the node can reach.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn cluster_health(&self) -> Result<ClusterHealth, Error> {
         self.call(&|| AdminRequest::ClusterHealth {}, reply!(ClusterHealth)).await
     }
 
-    /// Returns messages that are no problems, such as the members for which a new feature waits.
+    /// Returns messages that are no problems, such as the age of the last backup.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn notices(&self) -> Result<Vec<Problem>, Error> {
         self.call(&|| AdminRequest::Notices {}, reply!(Notices)).await
     }
@@ -102,7 +102,7 @@ impl Admin {
     /// Returns what the node keeps on its disk besides its current data, and for whom.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn kept_data(&self) -> Result<Vec<KeptData>, Error> {
         self.call(&|| AdminRequest::KeptData {}, reply!(KeptData)).await
     }
@@ -111,7 +111,7 @@ impl Admin {
     /// `recount`, the node counts its live data first, if that is quick.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn overview(&self, recount: bool) -> Result<String, Error> {
         self.call(&|| AdminRequest::Overview { recount }, reply!(Overview)).await
     }
@@ -120,7 +120,7 @@ impl Admin {
     /// these keys, which may take long: see [`Client::with_deadline`]. With [ranges](crate#ranges), one node of each group does.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn prefix_usage(&self, prefix: &[u8], limit: u32) -> Result<PrefixUsage, Error> {
         self.usage_within(prefix, KeySpan::prefix(prefix).into(), limit).await
     }
@@ -170,7 +170,7 @@ impl Admin {
     /// Returns the newest `limit` revisions of a key that the node can read, at most 1,000.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn key_history(&self, key: &[u8], limit: u32) -> Result<KeyHistory, Error> {
         let until = self.client.until();
         let call = |owner: Arc<PlacedRange>| async move {
@@ -221,18 +221,14 @@ impl Admin {
     /// See [`Error`].
     #[doc(hidden)]
     pub async fn store_status(&self) -> Result<Option<StoreStatus>, Error> {
-        match self.call(&|| AdminRequest::StoreStatus {}, reply!(StoreStatus)).await {
-            // The node does not know the call.
-            Err(Error::Protocol { .. }) => Ok(None),
-            status => status,
-        }
+        self.call(&|| AdminRequest::StoreStatus {}, reply!(StoreStatus)).await
     }
 
     /// Returns the [`ColdStatus`](kv_api::cold::ColdStatus) of the node as JSON; with `with_files`, it lists all segment
     /// files.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn cold_status(&self, with_files: bool) -> Result<String, Error> {
         self.call(&|| AdminRequest::ColdStatus { with_files }, reply!(ColdStatus)).await
     }
@@ -251,7 +247,7 @@ impl Admin {
     /// Returns the [`NodeDisks`](kv_api::disks::NodeDisks) of the node as JSON.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn disks(&self) -> Result<String, Error> {
         self.call(&|| AdminRequest::Disks {}, reply!(Disks)).await
@@ -290,7 +286,7 @@ impl Admin {
     /// That takes long: see [`Client::with_deadline`]. The node continues after the deadline.
     ///
     /// # Errors
-    /// See [`Error`]; [`Error::Protocol`] if the node is of a version that does not know this call.
+    /// See [`Error`].
     pub async fn scrub(&self, run: bool) -> Result<ScrubReport, Error> {
         // A node that scrubs is silent for long. With `Repeat::Read`, the other nodes would begin, too.
         let repeat = if run { Repeat::WriteOnce } else { Repeat::Read };
@@ -300,7 +296,7 @@ impl Admin {
     /// Returns the keys that the known damage of the node concerns.
     ///
     /// # Errors
-    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn damaged_keys(&self) -> Result<DamagedKeys, Error> {
         self.call(&|| AdminRequest::DamagedKeys {}, reply!(DamagedKeys)).await
@@ -328,7 +324,7 @@ impl Admin {
     }
 
     /// Sets log time to the clock of the leader, however far ahead the clock is. Keys that have expired by
-    /// this clock are then deleted. Nodes of the oldest supported version do not support this.
+    /// this clock are then deleted.
     ///
     /// # Errors
     /// See [`Error`].
@@ -352,8 +348,7 @@ impl Admin {
         self.ask_for_change(&request, reply!(ReplaceNode)).await
     }
 
-    /// Returns the members that the node knows; without [`Admin::on`], those that the leader knows. Nodes of
-    /// the oldest supported version do not support this.
+    /// Returns the members that the node knows; without [`Admin::on`], those that the leader knows.
     ///
     /// # Errors
     /// See [`Error`].
@@ -364,8 +359,7 @@ impl Admin {
     }
 
     /// Changes the members; with `dry_run`, only returns what would change. Returns when the change is
-    /// recorded. A joining node gets its vote later: [`Admin::members`] shows this. Nodes of the oldest
-    /// supported version do not support this.
+    /// recorded. A joining node gets its vote later: [`Admin::members`] shows this.
     ///
     /// # Errors
     /// See [`Error`]; [`Error::Invalid`] with the reason if the cluster refuses the change.
@@ -379,7 +373,7 @@ impl Admin {
     }
 
     /// Adds a user, and returns the new token with which the user connects. The cluster stores only its hash,
-    /// so it cannot be read again. Nodes of the oldest supported version do not support this.
+    /// so it cannot be read again.
     ///
     /// # Errors
     /// See [`Error`]; [`Error::Invalid`] if there is a user with this name.
@@ -412,7 +406,7 @@ impl Admin {
     /// Returns the names of the users of [`Admin::add_bypassing_user`].
     ///
     /// # Errors
-    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn bypassing_users(&self) -> Result<Vec<String>, Error> {
         self.call(&|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
@@ -422,7 +416,7 @@ impl Admin {
     /// `is_for_s3`: as with [`Admin::add_s3_user`].
     ///
     /// # Errors
-    /// See [`Admin::add_s3_user`]; [`Error::Protocol`] from an older node.
+    /// See [`Admin::add_s3_user`].
     #[doc(hidden)]
     pub async fn add_objects_only_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
         self.add_with_new_token(
@@ -472,7 +466,7 @@ impl Admin {
     /// Returns the names of the objects-only users.
     ///
     /// # Errors
-    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn objects_only_users(&self) -> Result<Vec<String>, Error> {
         self.call(&|| AdminRequest::ObjectsOnlyUsers {}, reply!(ObjectsOnlyUsers)).await
@@ -481,7 +475,7 @@ impl Admin {
     /// Changes the rights of a user, also on its open connections. Returns the user; `None`: there is none with this name.
     ///
     /// # Errors
-    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn change_user(&self, name: &str, change: &UserChange) -> Result<Option<OwnUser>, Error> {
         let request = || AdminRequest::ChangeUser { name: name.into(), change: change.clone() };
@@ -492,15 +486,14 @@ impl Admin {
     /// token, so that it is not lost with an answer.
     ///
     /// # Errors
-    /// [`Error::Protocol`] from an older node. Otherwise see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn rotate_user(&self, name: &str, token: &Token) -> Result<Option<OwnUser>, Error> {
         let request = || AdminRequest::RotateUser { name: name.into(), token: SecretKey::new(token) };
         self.ask_first_group(Repeat::WriteOnce, &request, reply!(RotateUser)).await
     }
 
-    /// Returns all users, in the order of their names. Nodes of the oldest supported version do not support
-    /// this.
+    /// Returns all users, in the order of their names.
     ///
     /// # Errors
     /// See [`Error`].
@@ -509,7 +502,6 @@ impl Admin {
     }
 
     /// Removes a user, whose open connections then lose their rights. Returns false if there is no such user.
-    /// Nodes of the oldest supported version do not support this.
     ///
     /// # Errors
     /// See [`Error`].
@@ -584,7 +576,7 @@ impl Admin {
     /// Collects the file that has the values of a segment, whatever its garbage is.
     ///
     /// # Errors
-    /// [`Error::Failed`] with the reason if GC cannot take the file; [`Error::Protocol`] from an older node.
+    /// [`Error::Failed`] with the reason if GC cannot take the file.
     #[doc(hidden)]
     pub async fn collect_segment(&self, segment: u64) -> Result<GcRun, Error> {
         // With `Repeat::Read`, the other nodes would collect their segments of this number, too.
@@ -633,7 +625,7 @@ impl Admin {
     }
 
     /// Creates a checkpoint like [`Admin::checkpoint`], but copies every file, so that `dir` can be on any
-    /// file system of the machine. Nodes of the oldest supported version do not support this.
+    /// file system of the machine.
     ///
     /// # Errors
     /// See [`Error`].
@@ -653,7 +645,7 @@ impl Admin {
     }
 
     /// Pins the current files of the node, so that they can be copied. The other calls for this backup must
-    /// go to the same node: see [`Admin::on`]. Nodes of the oldest supported version do not support this.
+    /// go to the same node: see [`Admin::on`].
     ///
     /// # Errors
     /// See [`Error`]. A store with several groups refuses this call: use `kvadmin backup create`.
@@ -699,7 +691,7 @@ impl Admin {
     /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running.
     ///
     /// # Errors
-    /// See [`Error`]. Nodes of commit 7dcde7b8 do not support this call.
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn release_backup(&self, backup: u64, before: &str) -> Result<(), Error> {
         let request = || AdminRequest::ReleaseBackup { backup, before: before.to_owned() };
@@ -718,7 +710,7 @@ impl Admin {
     /// Changes the record of the backups to a target in this client's group, and returns the record before.
     ///
     /// # Errors
-    /// [`Error::Protocol`] from an older node; [`Error::Failed`] if another member is older. Otherwise see [`Error`].
+    /// See [`Error`].
     #[doc(hidden)]
     pub async fn record_backup(
         &self,

@@ -18,7 +18,7 @@ use kv_client::{BucketCalls, BucketStatus, Client, Error};
 use self::view::SizedBucket;
 use crate::args;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::progress::{ProgressLine, Style, Unit, message, warn};
 use crate::question::confirm;
 use crate::views::count;
@@ -36,7 +36,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             return view::created(&bucket.name, is_new, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::List => {
-            let buckets = BucketCalls::new(&client).list_in_full(None).await.map_err(failure_of_new_call)?;
+            let buckets = BucketCalls::new(&client).list_in_full(None).await?;
             return view::list(&with_sizes(&client, buckets).await, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::Show(bucket) => {
@@ -90,8 +90,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             bucket.name
         }
     };
-    let changed =
-        SizedBucket { status: bucket_status(&client, &name).await.map_err(failure_of_new_call)?, size: None };
+    let changed = SizedBucket { status: bucket_status(&client, &name).await?, size: None };
     view::show(&changed, &mut context.out).map(|()| Exit::Ok)
 }
 
@@ -116,7 +115,7 @@ async fn with_sizes(client: &Client, buckets: Vec<BucketStatus>) -> Vec<SizedBuc
 
 /// Refuses a bucket that does not exist, so that a misspelt name changes nothing.
 async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
-    existing_bucket(client, name).await.map_err(failure_of_new_call)?.ok_or_else(|| {
+    existing_bucket(client, name).await?.ok_or_else(|| {
         let why = format!("there is no bucket {name}: create it with `kvadmin bucket create {name}`");
         Failure::new(Exit::NotFound, why)
     })
@@ -124,7 +123,7 @@ async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
 
 /// Writes the empty key `NAME/` unless it exists, as `CreateBucket` of S3 does. Returns true if the bucket is new.
 async fn create(client: &Client, name: &str) -> Result<bool, Failure> {
-    let existed = existing_bucket(client, name).await.map_err(failure_of_new_call)?.is_some();
+    let existed = existing_bucket(client, name).await?.is_some();
     if !existed && !is_bucket_name(name) {
         return Err(Failure::new(
             Exit::Usage,
@@ -178,9 +177,8 @@ async fn change(
     if !losses.is_empty() && !is_confirmed {
         confirm(&losses.join(", and ")).await?;
     }
-    let warning = plan.commit(client).await.map_err(|error| match error {
-        Error::Protocol { .. } => failure_of_new_call(error),
-        _ => failure_with_advice(error, &format!("`kvadmin bucket show {name}` shows which settings hold")),
+    let warning = plan.commit(client).await.map_err(|error| {
+        failure_with_advice(error, &format!("`kvadmin bucket show {name}` shows which settings hold"))
     })?;
     warn(warning.map(String::from));
     Ok(())

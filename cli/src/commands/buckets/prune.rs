@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::removal::VersionRemover;
 use crate::args::PruneBucket;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::key_failures::KeyFailures;
 use crate::keys;
 use crate::progress::{ProgressLine, Style, Unit, message, warn};
@@ -118,7 +118,7 @@ pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exi
         age: args.older_than.unwrap_or_default().as_secs(),
     };
     if !args.yes {
-        let planned = preview(&client, &scope, context.progress()).await.map_err(failure_of_new_call)?;
+        let planned = preview(&client, &scope, context.progress()).await?;
         if planned.versions > 0 {
             message(&format!("to remove permanently: {}", planned.text()));
             confirm("remove them").await?;
@@ -206,7 +206,7 @@ impl Pruner<'_> {
         let mut ages = VersionAges::default();
         let mut deferred = Vec::new();
         let mut listed = self.scope.list(self.client, self.progress);
-        while let Some(version) = listed.try_next().await.map_err(failure_of_new_call)? {
+        while let Some(version) = listed.try_next().await? {
             if version.is_latest {
                 self.add(deferred.drain(..)).await?;
             }
@@ -229,7 +229,7 @@ impl Pruner<'_> {
         let mut idle = VecDeque::<ObjectVersion>::new();
         let mut has_more = false;
         let mut listed = self.scope.list(self.client, self.progress);
-        while let Some(version) = listed.try_next().await.map_err(failure_of_new_call)? {
+        while let Some(version) = listed.try_next().await? {
             if idle.front().is_some_and(|marker| marker.stored.key != version.stored.key) {
                 has_more |= idle.len() == MARKERS_MAX;
                 self.add(idle.drain(..)).await?;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::args::{FeedAction, Key};
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call, failure_with_advice};
+use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::question::confirm;
@@ -182,7 +182,6 @@ fn no_such_feed(name: &str) -> Failure {
 
 fn failure_of_change(error: Error) -> Failure {
     match error {
-        Error::Protocol { .. } => failure_of_new_call(error),
         Error::Refused { .. } => {
             Failure::error("the feed has changed meanwhile, so nothing was done: see `kvadmin feed list`")
         }

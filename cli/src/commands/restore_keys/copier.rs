@@ -22,7 +22,7 @@ use tokio::sync::{OnceCell, mpsc};
 use super::summary::Done;
 use crate::backup::losses::BackupLosses;
 use crate::backup::on_demand::OnDemandCopy;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::key_failures::KeyFailures;
 use crate::local::blocking;
 use crate::offline::failure;
@@ -218,7 +218,7 @@ impl Copier {
                         message(&format!("{}: {error}", keys::format(key)));
                         return Ok((Done::Refused, bytes));
                     }
-                    Err(error) => return Err(failure_of_new_call(error)),
+                    Err(error) => return Err(error.into()),
                 }
             }
             Err(Failure::error(BUSY))

@@ -24,7 +24,7 @@ use super::copier::{ATTEMPTS, BUSY, Copier, now};
 use super::merge::{ComparedVersion, PAGE_VERSIONS, UNUSED_ID, VersionMerge, VersionPlace, lock_edits};
 use super::summary::{Done, VersionCounts};
 use super::unmended::is_readable;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::keys;
 use crate::progress::message;
 use crate::stored::kept::facts_of;
@@ -40,11 +40,7 @@ pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
     let prefixes =
         rules.by_prefix().keys().filter(|prefix| wanted.within(&KeySpan::prefix(prefix)).next().is_some());
     for (name, _) in prefixes.filter_map(|prefix| split_key(prefix)) {
-        if own_user(client)
-            .await
-            .map_err(failure_of_new_call)?
-            .is_some_and(|own| own.user.role != UserRole::Admin)
-        {
+        if own_user(client).await?.is_some_and(|own| own.user.role != UserRole::Admin) {
             return Err(Failure::new(
                 Exit::Refused,
                 format!("the versions of {name} need the role admin. {ALTERNATIVE}"),
@@ -60,7 +56,7 @@ pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
                 let why = format!("the versions of {name} need access to the whole bucket. {ALTERNATIVE}");
                 return Err(Failure::new(Exit::Refused, why));
             }
-            listed => listed.map_err(failure_of_new_call)?.pop(),
+            listed => listed?.pop(),
         };
         let (lacking, options) = match listed.and_then(|status| status.settings.versioning) {
             Some(now) if now.has_locks || !had_locks => continue,
@@ -399,7 +395,7 @@ impl<'a> VersionCopy<'a> {
                 let content = copier.content(&stored, &head);
                 revision = match self.calls().put_in_batch(key.clone(), content, bytes, &batch_with).await {
                     Err(Error::Refused { .. }) => return Err(Unwritten::Overtaken),
-                    written => written.map_err(failure_of_new_call)?,
+                    written => written?,
                 };
             }
             self.counts.bytes += bytes;

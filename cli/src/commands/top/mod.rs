@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::args;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::output::{terminal_size, wrap};
 use crate::terminal::FullScreen;
 
@@ -25,22 +25,22 @@ const DEFAULT_SIZE: (usize, usize) = (80, 24);
 /// Returns the overview of a node, and its JSON, which may have fields that this version does not know.
 ///
 /// # Errors
-/// The node does not answer, or is older than this call.
+/// The node does not answer.
 #[inline(never)]
 pub fn overview(
     node: &Admin,
     recount: bool,
 ) -> BoxFuture<'_, Result<(Overview, serde_json::Value), Failure>> {
     Box::pin(async move {
-        let json = node.overview(recount).await.map_err(failure_of_new_call)?;
+        let json = node.overview(recount).await?;
         let decoded =
             serde_json::from_str(&json).and_then(|overview| Ok((overview, serde_json::from_str(&json)?)));
         decoded.map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))
     })
 }
 
-/// Adds the later fields of its JSON to an overview. An older node tells none.
-fn document_of(overview: Overview, json: &serde_json::Value) -> OverviewDocument {
+/// Adds the later fields of its JSON to an overview.
+pub(super) fn document_of(overview: Overview, json: &serde_json::Value) -> OverviewDocument {
     OverviewDocument { overview, ..OverviewDocument::deserialize(json).unwrap_or_default() }
 }
 

@@ -22,7 +22,7 @@ use self::plan::{UndoPlanner, UndoStep, UndoTerms};
 use self::shown::ShownSteps;
 use crate::args::Undo;
 use crate::context::Context;
-use crate::exit::{Exit, Failure, failure_of_new_call};
+use crate::exit::{Exit, Failure};
 use crate::key_failures::KeyFailures;
 use crate::output::Output;
 use crate::progress::{ProgressLine, Style, Unit, message};
@@ -224,8 +224,7 @@ async fn check_time(client: &Client, prefix: &[u8], to: u64) -> Result<(), Failu
 }
 
 async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketSettings, Failure> {
-    let listed = match BucketCalls::new(client).list_in_full(Some(bucket)).await.map_err(failure_of_new_call)
-    {
+    let listed = match BucketCalls::new(client).list_in_full(Some(bucket)).await.map_err(Failure::from) {
         Err(failure) if failure.exit == Exit::Refused => {
             return Err(failure.and(
                 ". An undo checks the settings of the bucket, so it needs a user of the whole bucket; the data browser \

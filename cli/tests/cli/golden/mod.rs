@@ -260,19 +260,6 @@ const NODE_FAILURES: &[&str] = &[
     "put photo @tree/one",
 ];
 
-/// Commands that a node without attributes cannot serve.
-const OLD_NODE_FAILURES: &[&str] = &[
-    "put fruit/apple green --content-type text/plain",
-    "ls --long",
-    "ls --folders",
-    "history fruit/apple --long",
-    "import tree --times",
-    "export NEW --times",
-    "user add shop --role write --s3",
-    "bucket list",
-    "range allow photos/",
-];
-
 /// Failures of commands for data directories.
 const FILES_FAILURES: &[&str] = &[
     "check --data-dir nowhere",
@@ -445,8 +432,5 @@ fn failures_print_what_is_recorded() {
             .map(|line| home.both(&format!("{line} --data-dir data"))),
     );
     text.extend(USAGE.iter().map(|line| home.both(line)));
-    let home = Home::new();
-    home.node().is_old = true;
-    text.extend(OLD_NODE_FAILURES.iter().map(|line| home.both(line)));
     assert_recorded("failures.txt", &text);
 }

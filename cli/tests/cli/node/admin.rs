@@ -19,17 +19,6 @@ impl State {
     pub(super) fn answer_admin(&mut self, request: AdminRequest) -> Option<AdminResponse> {
         use {AdminRequest as Request, AdminResponse as Response};
         Some(match request {
-            Request::AddS3User { .. }
-            | Request::ChangeRanges { .. }
-            | Request::StoreStatus {}
-            | Request::DamagedKeys {}
-            | Request::CollectSegment { .. }
-            | Request::RecordBackup { .. }
-            | Request::Disks {}
-                if self.is_old =>
-            {
-                return None;
-            }
             Request::AttachGroups { .. }
             | Request::AddBypassingUser { .. }
             | Request::BypassingUsers {}

@@ -22,9 +22,6 @@ impl State {
 
     pub(super) fn answer_kv(&mut self, call: KvRequest) -> Option<KvResponse> {
         let refusal = match &call {
-            KvRequest::List { .. } | KvRequest::Map { .. } | KvRequest::Buckets { .. } if self.is_old => {
-                return None;
-            }
             KvRequest::Versions { request } if request.list.prefix == "photos/" => {
                 return Some(KvResponse::Versions(Ok(two_versions_of_1970())));
             }

@@ -89,7 +89,7 @@ pub struct OverviewDocument {
     pub value_disks: Option<crate::disks::NodeDisks>,
 }
 
-/// A member. Figures are `None` if it does not answer, or is of a version that does not tell them.
+/// A member. Figures are `None` if it does not answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberOverview {
