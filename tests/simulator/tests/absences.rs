@@ -182,34 +182,31 @@ fn missed_entries_wait_for_gc_on_a_low_disk() {
     });
 }
 
-/// Catches: a rebuild that reports success, although a transfer has kept the values that it had to replace.
+/// Catches: a rebuild that reports success, although its transfer has reused the values that it had to replace; a member
+/// that trusts its values again after a restart.
 #[test]
-fn rebuild_sends_all_values_if_transfers_are_switched_on_meanwhile() {
+fn rebuild_sends_all_values_although_the_member_has_them() {
     simulate(async |world| {
-        let leader = 1;
-        let rebuilt = 2;
-        let outdated = 3;
-        let mut cluster = world.nodes(3).outdated(outdated).start().await;
+        let mut cluster = world.nodes(3).start().await;
         let client = cluster.client().with_deadline(Duration::from_secs(600));
         for number in 0..32 {
             client.put(number.to_string(), noise(number, 256 << 10)).await.unwrap();
         }
-        client.admin().transfer_leader(leader).await.unwrap();
+        let leader = cluster.leader().await;
+        let rebuilt = next_node(leader);
+        let applied = cluster.status_of(leader).applied;
+        wait().until(async || cluster.status_of(rebuilt).applied, |own| *own >= applied).await;
         world.net().slow_down(leader, rebuilt, 256 << 10);
         let passed_before = world.net().bytes_to(rebuilt);
         let passed_mib = || (world.net().bytes_to(rebuilt) - passed_before) >> 20;
         let rebuilding = tokio::spawn(async move { client.admin().rebuild_node(rebuilt).await });
-        wait().until(async || passed_mib(), |mib| *mib >= 1).await;
+        wait().until(async || passed_mib() >= 1 || rebuilding.is_finished(), |is_due| *is_due).await;
+        assert!(!rebuilding.is_finished(), "the rebuild has ended after {} MiB", passed_mib());
 
-        cluster.upgrade(outdated).await;
-        cluster.wait_for_feature(leader, TRANSFER).await;
-        // The snapshot must begin again after the restart.
         cluster.kill(rebuilt);
-        let mib_before_restart = passed_mib();
-        assert!(mib_before_restart < 8, "the first snapshot has ended");
         cluster.launch(rebuilt).await;
         rebuilding.await.unwrap().unwrap();
-        assert!(passed_mib() >= mib_before_restart + 8, "only {} MiB were sent", passed_mib());
+        assert!(passed_mib() >= 8, "only {} MiB were sent", passed_mib());
         cluster.stop().await;
     });
 }

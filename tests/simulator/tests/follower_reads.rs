@@ -39,11 +39,11 @@ fn follower_and_leader_confirm_a_read_among_three_voters() {
     });
 }
 
-/// Catches: a call that the leader may not know.
+/// Catches: a leader that takes itself and one follower for a majority of five voters.
 #[test]
-fn leader_asks_the_others_while_a_member_is_outdated() {
+fn leader_asks_the_others_among_five_voters() {
     simulate(async |world| {
-        let cluster = world.nodes(3).outdated(1).start().await;
+        let cluster = world.nodes(5).start().await;
         assert_eq!(round_trips(&world, &cluster).await, 2);
     });
 }

@@ -157,11 +157,11 @@ fn lost_objects_are_refilled_at_the_rate_with_one_pass() {
     });
 }
 
-/// Catches: a refill that needs the call `values`, or one certain member.
+/// Catches: a refill that needs one certain member.
 #[test]
-fn an_older_member_sends_the_values_while_the_other_is_down() {
+fn one_member_sends_the_values_while_the_other_is_down() {
     simulate(async |world| {
-        let mut cluster = filled(cold_nodes(&world).outdated(1)).await;
+        let mut cluster = filled(cold_nodes(&world)).await;
         cluster.move_all_to_objects(2).await;
         cluster.kill(3);
         cluster.client().put("after", "the election").await.unwrap();
