@@ -175,6 +175,25 @@ const RANGES_SCRIPT: &[&str] = &[
     "range forbid p/",
 ];
 
+/// Commands for a node with the value disks `first` and `second`.
+const DISKS_SCRIPT: &[&str] = &[
+    "bucket create shop",
+    "feed add files --prefix shop/",
+    "put shop/a value",
+    "feed list",
+    "user add ann --role write --s3 --objects-only --prefix shop/",
+    "user add keeper --role write --s3 --bypass-governance",
+    "user list",
+    "user set ann --no-objects-only",
+    "disk list",
+    "disk retire {dir}/second",
+    "disk add {dir}/second",
+    "key new {dir}/key",
+    "key list {dir}/key",
+    "backup create --init {dir}/backups --key-file {dir}/key",
+    "backup list {dir}/backups --key-file {dir}/key",
+];
+
 /// Further commands, with their exit codes.
 const FAILURES: &[(i32, &str)] =
     &[(1, "put --if-absent new value"), (3, "cluster health"), (4, "get missing"), (5, "delete --all")];
@@ -327,4 +346,17 @@ fn json_fields_of_ranges_stay() {
     // Null until a group has counted its data.
     found.retain(|field| !field.contains(".live_bytes"));
     nothing_is_missing("ranges_json.txt", include_str!("ranges_json.txt"), &found);
+}
+
+/// Catches: a JSON field about value disks, feeds, rights or encryption that is removed or renamed, or has another type.
+#[test]
+fn json_fields_of_disks_feeds_rights_and_keys_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let disks = ["first", "second"].map(|name| dir.path().join(name));
+    disks.iter().for_each(|disk| files::make_dir(disk, 0o700));
+    let value_dirs = disks.map(|disk| disk.display().to_string()).join(",");
+    let node = Launch::new(&dir.path().join("data")).setting("value_dirs", value_dirs).start();
+    let found = run_script(&node, dir.path(), DISKS_SCRIPT);
+    nothing_is_missing("disks_json.txt", include_str!("disks_json.txt"), &found);
+    node.terminate().expect_code(0);
 }
