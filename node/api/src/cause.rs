@@ -67,10 +67,13 @@ pub enum Cause {
     /// A feed cannot begin, because a group with some of its keys does not answer.
     #[doc(hidden)]
     GroupNeeded = 23,
+    /// The group has no map of ranges.
+    #[doc(hidden)]
+    NoRanges = 24,
 }
 
 impl Cause {
-    /// All causes.
+    /// All causes. A cause that is missing here decodes as none.
     const ALL: &[Self] = &[
         Self::NoToken,
         Self::UnknownToken,
@@ -96,6 +99,7 @@ impl Cause {
         Self::BucketNotEmpty,
         Self::MemberNeeded,
         Self::GroupNeeded,
+        Self::NoRanges,
     ];
 
     /// Recognises the stored state of a feed that waits for a node.
@@ -504,5 +508,40 @@ pub mod texts {
     pub fn strange_greeting(printable: &str) -> Reason {
         let cause = printable.starts_with("HTTP/").then_some(Cause::HttpServer);
         Reason::quoting(cause, format!("its first bytes are {printable:?}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Reason;
+
+    /// Catches: a cause whose number has changed, or that does not decode. Programs of other versions would mistake it.
+    #[test]
+    fn numbers_of_causes_are_frozen() {
+        let names = "NoToken UnknownToken Replaced DiskFull TooManyUploads TooManyUploadBytes UploadEnded HttpServer \
+            NotAMember FeatureOff Moved SpansUnits GroupDown QuotaReached GroupDetached KeysLost VersionLocked NoSuchVersion \
+            DeleteMarker BucketState BucketClosed BucketNotEmpty MemberNeeded GroupNeeded NoRanges";
+        assert_eq!(names.split(' ').count(), Cause::ALL.len());
+        for (number, name) in (0..).zip(names.split(' ')) {
+            let bytes = [1, number, 1, b'x'];
+            let reason: Reason = postcard::from_bytes(&bytes).unwrap();
+            assert_eq!(format!("{:?}", reason.cause().unwrap()), name);
+            assert_eq!(postcard::to_stdvec(&reason).unwrap(), bytes);
+            assert_eq!(serde_json::to_value(&reason).unwrap(), json!({ "cause": number, "text": "x" }));
+        }
+    }
+
+    /// Catches: a cause of a later node that makes its error undecodable, or passes for another cause.
+    #[test]
+    fn unknown_cause_is_none_and_keeps_its_text() {
+        for number in [200, 256 + 3, u32::MAX] {
+            let bytes = postcard::to_stdvec(&(Some(number), "why")).unwrap();
+            let positional: Reason = postcard::from_bytes(&bytes).unwrap();
+            let named: Reason = serde_json::from_value(json!({ "cause": number, "text": "why" })).unwrap();
+            assert_eq!([positional, named], [Reason::from("why"), Reason::from("why")]);
+        }
     }
 }

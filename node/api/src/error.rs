@@ -94,39 +94,44 @@ pub enum KvError {
 
 impl KvError {
     /// Returns [`Self::Invalid`].
+    #[doc(hidden)]
     #[must_use]
     pub fn invalid(why: impl Into<Reason>) -> Self {
         Self::Invalid(why.into())
     }
 
     /// Returns [`Self::Unknown`].
+    #[doc(hidden)]
     #[must_use]
     pub fn unknown(why: impl Into<Reason>) -> Self {
         Self::Unknown(why.into())
     }
 
     /// Returns [`Self::Corrupt`].
+    #[doc(hidden)]
     #[must_use]
     pub fn corrupt(why: impl Into<Reason>) -> Self {
         Self::Corrupt(why.into())
     }
 
     /// Returns [`Self::Unavailable`].
+    #[doc(hidden)]
     #[must_use]
     pub fn unavailable(why: impl Into<Reason>) -> Self {
         Self::Unavailable(why.into())
     }
 
     /// Returns [`Self::Failed`].
+    #[doc(hidden)]
     #[must_use]
     pub fn failed(why: impl Into<Reason>) -> Self {
         Self::Failed(why.into())
     }
 
-    /// Returns [`Self::Denied`].
+    /// Returns [`Self::Denied`] without a cause.
     #[must_use]
-    pub fn denied(why: impl Into<Reason>) -> Self {
-        Self::Denied(why.into())
+    pub fn denied(why: impl std::fmt::Display) -> Self {
+        Self::Denied(why.to_string().into())
     }
 
     /// Returns the cause, if it is one that programs tell apart.
@@ -148,6 +153,7 @@ impl KvError {
     }
 
     /// Returns the whole text of this error with its cause, for another error that quotes it.
+    #[doc(hidden)]
     #[must_use]
     pub fn to_reason(&self) -> Reason {
         Reason::quoting(self.cause(), self.to_string())

@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use kv_api::KvError;
+use kv_api::{Cause, KvError, Reason};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -211,6 +211,8 @@ struct RetryState<'a> {
     last: Cow<'static, str>,
     /// Last answer of a node that is unavailable. It may have the reason why later attempts get no answer in time.
     unavailable: Option<String>,
+    /// Cause of the last error with which a node has answered.
+    cause: Option<Cause>,
 }
 
 impl<'a> RetryState<'a> {
@@ -229,6 +231,7 @@ impl<'a> RetryState<'a> {
             failures: BTreeMap::new(),
             last: "nothing was tried".into(),
             unavailable: None,
+            cause: None,
         }
     }
 
@@ -268,6 +271,7 @@ impl<'a> RetryState<'a> {
 
     /// Handles an error with which the node has answered. Returns the next step.
     fn on_error_answer(&mut self, endpoint: &Arc<Endpoint>, error: KvError) -> RetryAction {
+        self.cause = error.cause();
         match error {
             KvError::Unknown(why) => self.lost(endpoint, why),
             KvError::NotLeader { leader } => self.redirect(endpoint, leader),
@@ -353,7 +357,7 @@ impl<'a> RetryState<'a> {
         if is_round_complete { RetryAction::LATER } else { RetryAction::AtOnce }
     }
 
-    fn lost(&mut self, endpoint: &Arc<Endpoint>, why: kv_api::Reason) -> RetryAction {
+    fn lost(&mut self, endpoint: &Arc<Endpoint>, why: Reason) -> RetryAction {
         self.endpoints.avoid(endpoint);
         self.note_unknown();
         if self.repeat == Repeat::WriteOnce {
@@ -415,15 +419,16 @@ impl<'a> RetryState<'a> {
     fn expired(&self) -> Error {
         let other_failures = self.failures.values().chain(&self.unavailable).filter(|why| **why != self.last);
         let last = other_failures.fold(self.last.to_string(), |last, why| format!("{last}; {why}"));
+        let last = Reason::quoting(self.cause, last);
         // After an unknown outcome the error must say so, even if no node can be reached any more.
         if self.reached || self.unknown_attempts > 0 {
-            return Error::Deadline { may_have_happened: self.unknown_attempts > 0, last: last.into() };
+            return Error::Deadline { may_have_happened: self.unknown_attempts > 0, last };
         }
         let endpoints = match self.route {
             Route::Only(address) => vec![address.clone()],
             _ => self.endpoints.configured_addresses(),
         };
-        Error::Unreachable { endpoints, last: last.into() }
+        Error::Unreachable { endpoints, last }
     }
 }
 

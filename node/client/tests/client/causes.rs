@@ -1,7 +1,9 @@
-//! Causes of errors, from the text that a node writes to the value that a program matches.
+//! Causes of errors, from a node to the program that matches them.
+
+use std::time::Duration;
 
 use kv_api::cause::texts;
-use kv_api::{Cause, KvError};
+use kv_api::{Cause, KvError, Reason};
 use kv_client::Problem;
 
 use crate::fake::*;
@@ -21,7 +23,7 @@ fn failed(text: &str) -> KvError {
     KvError::Failed(text.into())
 }
 
-/// Catches: a better wording that is no longer recognised.
+/// Catches: a constructor that sets no cause, or a conversion that drops it.
 #[tokio::test]
 async fn each_cause_survives_the_wire() {
     let errors = [
@@ -46,14 +48,32 @@ async fn each_cause_survives_the_wire() {
     assert_eq!(Cause::of_problem(&problem), Some(Cause::NotAMember));
 }
 
-/// Catches: a key or a user's name that an error quotes, and that is taken for a cause.
+/// Catches: the name of a key, a bucket or a user in the text of an error, which is taken for a cause.
 #[tokio::test]
 async fn quoted_text_is_no_cause() {
     let errors = [
         KvError::Invalid("the disk is full is a hidden key".into()),
-        KvError::Invalid("no user has this token".into()),
+        KvError::Invalid("the key has no such version".into()),
+        KvError::denied("no user has this token"),
+        failed("the disk is full"),
+        failed("this request needs the map of ranges"),
         KvError::denied("user ann may use only these prefixes: no user has this token"),
         failed("cannot write \"the disk is full\""),
     ];
     assert_causes(errors.map(|error| (error, None))).await;
+}
+
+/// Catches: a call that is repeated until its deadline, and then hides why.
+#[tokio::test]
+async fn deadline_has_the_cause_of_the_last_answer() {
+    let node = Node::start(Fake::default()).await;
+    node.fake.fail_next(vec![KvError::Unavailable(Reason::new(Cause::GroupDown, "why")); 10_000]);
+    // On a busy machine, the first answer may come after a short deadline.
+    for millis in [100, 1_000, 10_000] {
+        let error = node.client().with_deadline(Duration::from_millis(millis)).get("k").await.unwrap_err();
+        if matches!(error, kv_client::Error::Deadline { .. }) && error.cause() == Some(Cause::GroupDown) {
+            return;
+        }
+    }
+    panic!("the deadline has no cause");
 }

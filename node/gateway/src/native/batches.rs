@@ -265,14 +265,15 @@ impl ParsedBatch {
 
     /// Converts an error, and names the check or operation that has caused it.
     async fn explain(&self, error: Error, client: &Client, host: &dyn GatewayHost) -> HttpError {
-        let place = match &error {
+        let (place, error) = match &error {
             Error::Refused { key, current } => {
-                self.refusing_check(key, *current).map(|number| format!("checks[{number}]"))
+                (self.refusing_check(key, *current).map(|number| format!("checks[{number}]")), error)
             }
             Error::Invalid(_) | Error::TooLarge { .. } => {
-                client.limits().await.ok().and_then(|limits| self.place_of(&error, &limits, host))
+                let found = client.limits().await.ok().and_then(|limits| self.place_of(&error, &limits, host));
+                found.map_or((None, error), |(place, own)| (Some(place), own))
             }
-            _ => None,
+            _ => (None, error),
         };
         let mut error = HttpError::from(error);
         // These keys are in the body.
@@ -282,24 +283,27 @@ impl ParsedBatch {
         place.into_iter().fold(error, HttpError::at)
     }
 
-    /// Returns the first check or operation that alone has this error. The node's answer does not name it.
-    fn place_of(&self, error: &Error, limits: &Limits, host: &dyn GatewayHost) -> Option<String> {
-        let has_error = |change: KeyChange| {
+    /// Returns the first check or operation that alone has an error of this kind, with that error. The node's answer does not
+    /// name it.
+    fn place_of(&self, error: &Error, limits: &Limits, host: &dyn GatewayHost) -> Option<(String, Error)> {
+        let error_of = |change: KeyChange| {
             let alone = AtomicWrite { conditions: Vec::new(), changes: vec![change] };
             match (host.check_write(limits, &alone), error) {
-                (Err(KvError::Invalid(own)), Error::Invalid(why)) => own == *why,
+                (Err(KvError::Invalid(own)), Error::Invalid(_)) => Some(Error::Invalid(own)),
                 (
                     Err(KvError::TooLarge { limit: own, actual: size, .. }),
                     Error::TooLarge { limit, actual, .. },
-                ) => (own, size) == (*limit, *actual),
-                _ => false,
+                ) if (own, size) == (*limit, *actual) => Some(error.clone()),
+                _ => None,
             }
         };
         // The key of a check has the limits of that of a delete.
-        let check =
-            self.checks.iter().position(|check| has_error(KeyChange::Delete { key: check.key.clone() }));
-        let op = || self.ops.iter().cloned().position(has_error).map(|number| format!("ops[{number}]"));
-        check.map(|number| format!("checks[{number}]")).or_else(op)
+        let checks = self.checks.iter().map(|check| ("checks", KeyChange::Delete { key: check.key.clone() }));
+        let ops = self.ops.iter().map(|op| ("ops", op.clone()));
+        let mut changes = checks.enumerate().chain(ops.enumerate());
+        changes.find_map(|(number, (list, change))| {
+            error_of(change).map(|own| (format!("{list}[{number}]"), own))
+        })
     }
 }
 

@@ -323,7 +323,7 @@ async fn delete_marker(call: &S3Call, marker: Bytes, newest: Revision) -> Result
     };
     match call.client.commit(Batch::from_write(write)).await {
         // No write can check the keys of several units. An object that is stored meanwhile keeps the bucket in existence.
-        Err(error) if error.cause() == Some(Cause::SpansUnits) => {
+        Err(Error::Invalid(why)) if why.cause() == Some(Cause::SpansUnits) => {
             let batch = Batch::new().check(marker.clone(), Expect::Revision(newest)).delete(marker);
             call.client.commit(batch).await.map(drop)
         }

@@ -58,9 +58,8 @@ pub(crate) fn put(key: Bytes, value: Bytes) -> Op {
 }
 
 pub(super) fn no_ranges() -> KvError {
-    KvError::Invalid(
-        "this store has no ranges: begin with `kvadmin group add` or `kvadmin range allow`".into(),
-    )
+    let text = "this store has no ranges: begin with `kvadmin group add` or `kvadmin range allow`";
+    KvError::Invalid(kv_api::Reason::new(kv_api::Cause::NoRanges, text))
 }
 
 /// Returns the error after which a caller repeats its request at once.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv_api::KvError;
+use kv_api::{Cause, KvError};
 use kv_api::erased::{AnyValue, TypedFuture, erase, spawn};
 use kv_api::members::BootstrapId;
 use kv_api::ranges::{GROUPS_MAX, MappedGroup};
@@ -17,7 +17,6 @@ use tarpc::client::RpcError;
 use tarpc::context::Context;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::group::no_ranges;
 use super::wire::{GROUPS, GroupPeerClient};
 use crate::raft::peer::FRAME_BYTES_MAX;
 
@@ -132,7 +131,7 @@ impl GroupLinks {
                 let answer = timeout(left, attempt).await.unwrap_or_else(|_| Err("no answer in time".into()));
                 // Until its first write, a new cluster with the same members may pass for the old one.
                 let is_stranger = match &answer {
-                    Ok(answer) => answer.as_ref().is_err_and(|error| *error == no_ranges()),
+                    Ok(answer) => answer.as_ref().is_err_and(|error| error.cause() == Some(Cause::NoRanges)),
                     Err(failure) => matches!(failure, AttemptFailure::OtherCluster),
                 };
                 let turn_to = |leader: Option<String>| {
