@@ -4,7 +4,6 @@
 //! kind of error is a new cause, never a new variant of [`KvError`](crate::KvError).
 
 use crate::admin::Problem;
-use crate::feeds::FeedState;
 
 /// Cause of an error, where its variant alone does not tell what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -102,17 +101,6 @@ impl Cause {
         Self::NoRanges,
     ];
 
-    /// Recognises the stored state of a feed that waits for a node.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_feed(state: &FeedState) -> Option<Self> {
-        match state {
-            FeedState::Failing(why) if why == texts::GROUP_NEEDED => Some(Self::GroupNeeded),
-            FeedState::Failing(why) if why.contains(texts::MEMBER_NEEDED) => Some(Self::MemberNeeded),
-            _ => None,
-        }
-    }
-
     /// Recognises a problem of the cluster.
     #[doc(hidden)]
     #[must_use]
@@ -148,12 +136,6 @@ pub mod texts {
 
     /// End of a problem with [`NotAMember`](Cause::NotAMember).
     pub const NOT_A_MEMBER: &str = "it is not a member of the cluster";
-    /// Reason with [`MemberNeeded`](Cause::MemberNeeded). The records of feeds store it.
-    pub const MEMBER_NEEDED: &str =
-        "no other node has the next changes; start this one, or remove it from the cluster";
-    /// Reason with [`GroupNeeded`](Cause::GroupNeeded). The records of feeds store it.
-    pub const GROUP_NEEDED: &str =
-        "a group with some of its keys does not answer: see `kvadmin cluster health`";
 
     const UPLOADS_ADVICE: &str = "`kvadmin uploads` lists and ends them";
 
@@ -312,6 +294,20 @@ pub mod texts {
     #[must_use]
     pub fn moved() -> KvError {
         KvError::Failed(needs_map())
+    }
+
+    /// Returns the reason why a watch waits for a member.
+    #[must_use]
+    pub fn member_needed() -> Reason {
+        let text = "no other node has the next changes; start this one, or remove it from the cluster";
+        Reason::new(Cause::MemberNeeded, text)
+    }
+
+    /// Returns the reason why a feed waits for a group.
+    #[must_use]
+    pub fn group_needed() -> Reason {
+        let text = "a group with some of its keys does not answer: see `kvadmin cluster health`";
+        Reason::new(Cause::GroupNeeded, text)
     }
 
     /// Returns the error of a cluster that `group attach` has replaced, or given up.

@@ -7,8 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::KvError;
 use crate::kv::Revision;
+use crate::ranges::quoted;
+use crate::{KvError, Reason};
 
 /// Maximum number of feeds, those of webhooks included.
 pub const FEEDS_MAX: usize = 1_000;
@@ -22,7 +23,7 @@ pub const POSITION_BYTES_MAX: usize = 1 << 20;
 pub const ALL_BYTES_MAX: usize = 16 << 20;
 /// Length up to which a consumer can store its position even beyond [`ALL_BYTES_MAX`], in bytes.
 pub const SHORT_POSITION_BYTES_MAX: usize = 16 << 10;
-/// Length after which the text of a failure is cut, in bytes.
+/// Length after which the text and the key of a failure are cut, in bytes.
 pub const FAILURE_BYTES_MAX: usize = 500;
 /// Maximum number of notification rules of a bucket.
 pub const RULES_MAX: usize = 100;
@@ -44,20 +45,83 @@ pub enum FeedState {
     /// No failure is known. Only the lag shows whether the consumer lives.
     #[default]
     Running,
-    /// The consumer repeats a change, for this reason.
+    /// The consumer fails for this reason, which no single change is known to cause.
     Failing(String),
     /// The next changes are lost. The state stays until the position changes.
     Gap,
+    /// The consumer waits for a node or a group. The state stays while a consumer starts.
+    Waiting(Reason),
+    /// The consumer repeats one change, which `kvadmin feed skip` may pass over.
+    FailingAt(FailingChange),
+    /// A skip has ended a failure, and no consumer has begun since. So no other consumer has replaced the last one.
+    Skipped,
+}
+
+impl FeedState {
+    /// Returns the text of a failure or a wait.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        match self {
+            Self::Running | Self::Gap => None,
+            Self::Failing(why) => Some(why.clone()),
+            Self::Waiting(why) => Some(why.to_string()),
+            Self::FailingAt(FailingChange { revision, key, why }) => {
+                Some(format!("revision {revision} of {}: {why}", quoted(key)))
+            }
+            Self::Skipped => Some("skipped; waits for its consumer".into()),
+        }
+    }
+
+    /// Returns the state with a text of one line, and within [`FAILURE_BYTES_MAX`].
+    #[must_use]
+    pub fn bounded(self) -> Self {
+        let line = |why: &str| {
+            let start = why.get(..why.floor_char_boundary(FAILURE_BYTES_MAX)).unwrap_or_default();
+            start.replace(char::is_control, " ")
+        };
+        match self {
+            Self::Running | Self::Gap | Self::Skipped => self,
+            Self::Failing(why) => Self::Failing(line(&why)),
+            Self::Waiting(why) => Self::Waiting(Reason::quoting(why.cause(), line(&why))),
+            Self::FailingAt(FailingChange { revision, key, why }) => {
+                let key = Bytes::copy_from_slice(start_of(&key));
+                Self::FailingAt(FailingChange { revision, key, why: line(&why) })
+            }
+        }
+    }
 }
 
 impl fmt::Display for FeedState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Running => f.write_str("running"),
-            Self::Failing(why) => write!(f, "failing: {why}"),
-            Self::Gap => f.write_str("gap"),
+        match (self, self.failure()) {
+            (_, Some(why)) => write!(f, "failing: {why}"),
+            (Self::Gap, None) => f.write_str("gap"),
+            (_, None) => f.write_str("running"),
         }
     }
+}
+
+/// A change that its consumer cannot process.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailingChange {
+    /// Revision of the change.
+    pub revision: Revision,
+    /// Its key. The store keeps only the first [`FAILURE_BYTES_MAX`] bytes.
+    pub key: Bytes,
+    /// Reason that the consumer has given.
+    pub why: String,
+}
+
+impl FailingChange {
+    /// Returns true for the change with this key and revision.
+    #[must_use]
+    pub fn is(&self, key: &[u8], revision: Revision) -> bool {
+        revision == self.revision && start_of(key) == start_of(&self.key)
+    }
+}
+
+fn start_of(key: &[u8]) -> &[u8] {
+    key.get(..FAILURE_BYTES_MAX).unwrap_or(key)
 }
 
 /// Selects the events that a webhook gets.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use kv_api::feeds::{FeedState, IDLE_WRITE_INTERVAL, ListedFeed};
+use kv_api::feeds::{FailingChange, FeedState, IDLE_WRITE_INTERVAL, ListedFeed};
 use kv_api::ranges::{KeySpan, RangeCommand};
 use kv_client::{Bytes, Client, Error, Feed, FeedBacklog, FeedCalls, Scan};
 use kv_simulator::simulate;
@@ -97,11 +97,12 @@ fn skip_drops_only_the_failing_change_and_a_drained_group_can_go() {
             let revision = client.put(failing, "").await.unwrap();
             assert_eq!(next_key(&mut feed).await, failing);
             client.put(other, "").await.unwrap();
-            feed.progress().set_batch_failure("no".into());
+            // A text that looks like the failure of one change is none.
+            feed.progress().set_batch_failure(format!("revision {revision} of \"{failing}\": no"));
             feed.progress().store().await.unwrap();
             assert_eq!(backlog(&client).await.skip_failing().await, Ok(None));
             feed.progress().set_failure(Some("no".into()));
-            let state = FeedState::Failing(format!("revision {revision} of \"{failing}\": no"));
+            let state = FeedState::FailingAt(FailingChange { revision, key: failing.into(), why: "no".into() });
             wait().until(async || listed(&client).await, |feed| feed.state == state).await;
             assert_eq!(backlog(&client).await.skip_failing().await.unwrap().unwrap().key, failing);
             assert_eq!(backlog(&client).await.skip_failing().await, Ok(None));
@@ -158,7 +159,7 @@ fn feed_that_waits_for_a_group_says_so() {
         let mut feed = client.feed(NAME);
         idle(&mut feed, Duration::from_secs(10)).await;
         let state = listed(&client).await.state;
-        assert!(matches!(&state, FeedState::Failing(why) if why.contains("does not answer")), "{state:?}");
+        assert!(matches!(&state, FeedState::Waiting(why) if why.cause() == Some(kv_client::Cause::GroupNeeded)), "{state:?}");
 
         groups.cluster(2).launch_all().await;
         assert_eq!(next_key(&mut feed).await, "shop/b");

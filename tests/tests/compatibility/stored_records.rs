@@ -10,7 +10,7 @@ use kv_api::buckets::{
     BucketExtras, BucketSettings, CorsRule, DefaultRetention, Expiration, LifecycleRule, ObjectFilter,
     ObjectOwnership, PublicAccessBlock, PublicPolicy, RetentionPeriod, Versioning,
 };
-use kv_api::feeds::{FeedRecord, FeedState};
+use kv_api::feeds::{FailingChange, FeedRecord, FeedState};
 use kv_api::members::{BootstrapId, BootstrapPhase, Directory, Membership};
 use kv_api::versions::LockMode;
 
@@ -153,10 +153,14 @@ fn ownership_and_block_keep_their_bytes() {
 
 #[test]
 fn states_of_a_feed_keep_their_bytes() {
-    let states: [(_, &[u8]); 3] = [
+    let change = FailingChange { revision: 7, key: "k".into(), why: "why".into() };
+    let states: [(_, &[u8]); 6] = [
         (FeedState::Running, b"\x00"),
         (FeedState::Failing("why".into()), b"\x01\x03why"),
         (FeedState::Gap, b"\x02"),
+        (FeedState::Waiting(kv_api::Reason::new(kv_api::Cause::GroupNeeded, "why")), b"\x03\x01\x17\x03why"),
+        (FeedState::FailingAt(change), b"\x04\x07\x01k\x03why"),
+        (FeedState::Skipped, b"\x05"),
     ];
     for (state, bytes) in states {
         let record = FeedRecord { state, ..FeedRecord::default() };

@@ -124,10 +124,10 @@ async fn list(context: &mut Context) -> Result<Exit, Failure> {
 }
 
 fn feed_json(feed: &ListedFeed) -> Value {
-    let (state, failure) = match &feed.state {
-        FeedState::Running => ("running", None),
-        FeedState::Failing(why) => ("failing", Some(why)),
-        FeedState::Gap => ("gap", None),
+    let state = match feed.state {
+        FeedState::Running => "running",
+        FeedState::Gap => "gap",
+        FeedState::Failing(_) | FeedState::Waiting(_) | FeedState::FailingAt(_) | FeedState::Skipped => "failing",
     };
     json!({
         "name": feed.name,
@@ -137,7 +137,7 @@ fn feed_json(feed: &ListedFeed) -> Value {
         "position": feed.position,
         "behind_seconds": feed.behind.as_secs(),
         "state": state,
-        "failure": failure,
+        "failure": feed.state.failure(),
     })
 }
 

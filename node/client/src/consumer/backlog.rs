@@ -11,16 +11,13 @@ use kv_api::{
 use tokio::time::timeout_at;
 
 use super::{
-    reporter::{LABEL_START, TAKEOVERS_MAX, label},
+    reporter::TAKEOVERS_MAX,
     stored_position,
 };
 use crate::{
     Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition,
     watch::{feed::ChangeFeed, position::WatchProgress},
 };
-
-/// State of a failing feed after a skip. It tells the consumer that no other one has taken its place.
-const SKIPPED: &str = "skipped; waits for its consumer";
 
 /// The changes after the stored position of a feed.
 #[derive(Debug)]
@@ -39,7 +36,7 @@ impl FeedBacklog {
     /// Returns true if a skip has ended the failure of a consumer, and none has begun since.
     #[must_use]
     pub fn was_skipped(&self) -> bool {
-        matches!(&self.feed.state, FeedState::Failing(why) if why == SKIPPED)
+        self.feed.state == FeedState::Skipped
     }
 
     /// Passes over the change that fails, and returns it; `None`: the state of the feed names none.
@@ -47,17 +44,15 @@ impl FeedBacklog {
     /// # Errors
     /// Those of a [`Feed`](crate::Feed). [`Error::Refused`] if the consumer has gone on meanwhile.
     pub async fn skip_failing(&self) -> Result<Option<Change>, Error> {
-        let why = match &self.feed.state {
-            FeedState::Failing(why) if why.starts_with(LABEL_START) => why,
-            _ => return Ok(None),
-        };
+        let FeedState::FailingAt(failing) = &self.feed.state else { return Ok(None) };
         let stored = stored_position(&self.feed)?;
         let mut watch = DetailedWatch::new(&self.client, self.range(), Some(&stored));
         let until = self.client.until();
         let mut is_first = true;
         while let Ok(next) = timeout_at(until, watch.try_next()).await {
             let Some(change) = next?.map(|next| next.change) else { break };
-            if why.starts_with(&label(&change.key, change.revision)) {
+            // Over several ranges, this watch may return another change first.
+            if failing.is(&change.key, change.revision) {
                 let position = if is_first {
                     watch.store_position().await?
                 } else {
@@ -114,8 +109,7 @@ impl FeedBacklog {
     }
 
     async fn store(&self, feed: &ListedFeed, position: &StorePosition, age: Duration) -> Result<(), Error> {
-        let is_failing = matches!(feed.state, FeedState::Failing(_));
-        let state = if is_failing { FeedState::Failing(SKIPPED.into()) } else { FeedState::Running };
+        let state = if feed.state.failure().is_some() { FeedState::Skipped } else { FeedState::Running };
         let progress = FeedProgress { position: position.to_string(), age, state };
         FeedCalls::new(&self.client).advance(&feed.name, feed.revision, progress).await.map(drop)
     }

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::{
     cause::texts,
-    feeds::{FeedProgress, FeedState, IDLE_WRITE_INTERVAL},
+    feeds::{FailingChange, FeedProgress, FeedState, IDLE_WRITE_INTERVAL},
     kv::Revision,
-    ranges::{GroupId, KeySpan, quoted},
+    ranges::{GroupId, KeySpan},
     watch::Change,
 };
 use parking_lot::Mutex;
@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::stored_position;
-use crate::{Cause, Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition};
+use crate::{Cause, Client, DetailedWatch, Error, FeedCalls, Reason, Scan, StorePosition};
 
 /// Minimum time between two reports that no caller waits for.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -37,8 +37,6 @@ const AFTER_MOVE: Duration = Duration::from_secs(60);
 const BEGINNING: Duration = Duration::from_secs(5);
 /// Number of attempts to take a feed over from a consumer that keeps writing.
 pub(super) const TAKEOVERS_MAX: usize = 10;
-/// Start of the text of a failure that names its change.
-pub(super) const LABEL_START: &str = "revision ";
 
 /// Point between two changes of a [`Feed`](crate::Feed).
 #[derive(Clone, Debug)]
@@ -76,16 +74,6 @@ impl FeedMark {
     }
 }
 
-/// Returns the start of the text of a change's failure. `feed skip` finds the change by it: over several ranges, another
-/// watch may return another change first.
-pub(super) fn label(key: &[u8], revision: Revision) -> String {
-    format!("{LABEL_START}{revision} of {}: ", quoted(key))
-}
-
-fn waits_for_node(state: &FeedState) -> bool {
-    matches!(Cause::of_feed(state), Some(Cause::GroupNeeded | Cause::MemberNeeded))
-}
-
 /// Confirms the changes of a [`Feed`](crate::Feed). While that runs, a task stores the progress. Cheap to clone.
 #[derive(Clone)]
 pub struct FeedReporter(Arc<ReporterParts>);
@@ -114,6 +102,7 @@ struct ConsumerWork {
 enum ConsumerFailure {
     OfNextChange(String),
     OfBatch(String),
+    GroupNeeded,
 }
 
 impl ConsumerWork {
@@ -121,11 +110,12 @@ impl ConsumerWork {
         match (&self.end, &self.failure, self.done.next.get()) {
             (Some(end), ..) => end.clone(),
             (_, Some(ConsumerFailure::OfNextChange(why)), Some((key, revision))) => {
-                FeedState::Failing(label(key, *revision) + why)
+                FeedState::FailingAt(FailingChange { revision: *revision, key: key.clone(), why: why.clone() })
             }
             (_, Some(ConsumerFailure::OfNextChange(why) | ConsumerFailure::OfBatch(why)), _) => {
                 FeedState::Failing(why.clone())
             }
+            (_, Some(ConsumerFailure::GroupNeeded), _) => FeedState::Waiting(texts::group_needed()),
             (_, None, _) => FeedState::Running,
         }
     }
@@ -234,7 +224,7 @@ impl FeedReporter {
                     Error::invalid(format!("there is no feed {name} for this user: see `kvadmin feed list`"))
                 })?;
                 // Each attempt would otherwise hide this reason for some seconds.
-                let state = if waits_for_node(&feed.state) { feed.state.clone() } else { FeedState::Running };
+                let state = if matches!(feed.state, FeedState::Waiting(_)) { feed.state.clone() } else { FeedState::Running };
                 let progress = FeedProgress { position: feed.position.clone(), age: Duration::MAX, state };
                 match calls.advance(name, feed.revision, progress).await {
                     Err(Error::Refused { .. }) if attempts.next().is_some() => {}
@@ -257,8 +247,8 @@ impl FeedReporter {
             if let Ok(position) = timeout(BEGINNING, watch.store_position()).await {
                 return position.map(|_| watch);
             }
-            if !waits_for_node(&feed.state) {
-                self.set_batch_failure(texts::GROUP_NEEDED.into());
+            if !matches!(feed.state, FeedState::Waiting(_)) {
+                self.replace_failure(Some(ConsumerFailure::GroupNeeded));
                 let _ = self.store().await;
                 self.set_failure(None);
             }
@@ -303,7 +293,9 @@ impl FeedReporter {
                 Error::Failed(_) | Error::Invalid(_) | Error::Protocol { .. } => {
                     FeedState::Failing(error.to_string())
                 }
-                _ if error.cause() == Some(Cause::MemberNeeded) => FeedState::Failing(error.to_string()),
+                _ if error.cause() == Some(Cause::MemberNeeded) => {
+FeedState::Waiting(Reason::new(Cause::MemberNeeded, error.to_string()))
+}
                 _ => return error,
             });
             // Without this report, the lag raises the alert.

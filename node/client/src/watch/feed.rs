@@ -291,8 +291,7 @@ impl ChangeFeed {
         // Behind a port mapping, all members answer under other addresses than their own.
         let is_mapped = silent == members && other_names >= members.len();
         if self.is_detailed && !silent.is_empty() && !is_mapped {
-            let last = kv_api::Reason::new(kv_api::Cause::MemberNeeded, texts::MEMBER_NEEDED);
-            return Err(Error::Unreachable { endpoints: silent, last });
+            return Err(Error::Unreachable { endpoints: silent, last: texts::member_needed() });
         }
         Err(Error::Compacted { oldest })
     }

@@ -121,7 +121,7 @@ async fn lose_node_with_changes(world: &World) -> (SimulatedCluster, Client, u64
         "{early:?}"
     );
     let names_node =
-        |state: &FeedState| matches!(state, FeedState::Failing(why) if why.contains(&missing[0]));
+        |state: &FeedState| matches!(state, FeedState::Waiting(why) if why.contains(&missing[0]));
     wait().until(async || states(&client).await, |states| states.iter().all(names_node)).await;
     (cluster, client, revision)
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::prefix_of;
 use kv_api::feeds::{
-    AdvanceReply, ConsumerId, FAILURE_BYTES_MAX, FeedProgress, FeedQuery, FeedRecord, FeedState,
+    AdvanceReply, ConsumerId, FeedProgress, FeedQuery, FeedRecord, FeedState,
     IDLE_WRITE_INTERVAL, ListedFeed, TEXT_BYTES_MAX, check_name,
 };
 use kv_api::kv::Revision;
@@ -162,15 +162,9 @@ pub(in crate::service) async fn advance(
 /// Returns the record after a report at the time `now`.
 fn advanced(feed: &StoredFeed, consumer: ConsumerId, progress: FeedProgress, now: u64) -> FeedRecord {
     let FeedProgress { position, age, state } = progress;
-    let state = match state {
-        // Otherwise each start of a consumer would end the alert.
-        _ if feed.has_gap() && position == feed.record.position => FeedState::Gap,
-        FeedState::Failing(why) => {
-            let start = why.get(..why.floor_char_boundary(FAILURE_BYTES_MAX)).unwrap_or_default();
-            FeedState::Failing(start.replace(char::is_control, " "))
-        }
-        other => other,
-    };
+    // Otherwise each start of a consumer would end the alert.
+    let keeps_gap = feed.has_gap() && position == feed.record.position;
+    let state = if keeps_gap { FeedState::Gap } else { state.bounded() };
     // An earlier leader may have had a clock that was ahead.
     let complete_at = now.saturating_sub(age.as_secs()).max(feed.complete_at().min(now));
     FeedRecord { position, complete_at, state, consumer: Some(consumer), ..feed.record.clone() }
