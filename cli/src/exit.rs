@@ -102,17 +102,19 @@ impl From<Error> for Failure {
             Error::Unreachable { .. } if error.cause().is_none() => {
                 "; is a node running there? (--endpoints)"
             }
-            _ if error.cause() == Some(Cause::UnknownToken) => &format!("; {WAY_IN}"),
             Error::Deadline { may_have_happened: true, .. } | Error::Unknown(_) => {
                 "; read the key before you repeat the write"
             }
+            _ if error.cause() == Some(Cause::UnknownToken) => &format!("; {WAY_IN}"),
             Error::Deadline { .. } => "; ask `kvadmin cluster status`, or give more --timeout",
             Error::TooLarge { limit: Limit::Value, .. } => {
                 "; `kvadmin put` and `kvadmin import` store values of any length"
             }
             _ => "",
         };
-        Self { cause: error.cause(), ..Self::new(exit, format!("{error}{hint}")) }
+        // Commands take a cause for the reason why nothing has happened.
+        let cause = error.cause().filter(|_| !error.may_have_happened());
+        Self { cause, ..Self::new(exit, format!("{error}{hint}")) }
     }
 }
 
@@ -164,6 +166,7 @@ mod tests {
             (Error::Deadline { may_have_happened: false, last: "no leader".into() }, 7, "cluster status"),
             (Error::Deadline { may_have_happened: true, last: "".into() }, 7, "before you repeat"),
             (Error::Unknown("lost".into()), 1, "before you repeat"),
+            (Error::Unknown(kv_client::Reason::new(Cause::UnknownToken, "lost")), 1, "before you repeat"),
             (too_large, 1, "kvadmin import"),
             (Error::Corrupt("file 5".into()), 6, "file 5"),
             (Error::Denied("needs write".into()), 5, "access denied: needs write"),

@@ -11,7 +11,7 @@ use kv_api::admin::{
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::problems_of_other_groups;
 use kv_api::ranges::FIRST_GROUP;
-use kv_client::{Admin, Cause, Client};
+use kv_client::{Admin, Client};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -134,7 +134,9 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
     let health = context.ask_each(&client, ask, is_current);
     let (status, health, versions) = futures::future::join3(status, health, versions(&client)).await;
     let status = status?;
-    let problems = health?.problems;
+    let health = health?;
+    let is_member = !is_removed(&health);
+    let problems = health.problems;
     if context.out.is_json() {
         let ClusterStatus { cluster_id, leader_id, nodes } = &status;
         let nodes = nodes.iter().map(|node| NodeJson { node, version: versions.get(&node.id) }).collect();
@@ -146,7 +148,7 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
     }
     // A cluster with one member down can still work. This command then succeeds, and `cluster health` fails.
     let is_working = status.leader_id.is_some()
-        && !is_removed(&problems)
+        && is_member
         && !problems.iter().any(|problem| problem.kind == "no-quorum");
     Ok(if is_working { Exit::Ok } else { Exit::Unhealthy })
 }
@@ -250,14 +252,12 @@ fn has_leader_and_majority(status: &ClusterStatus) -> bool {
 /// Returns true if the answering node knows a leader, has joined the cluster, and was not removed from it.
 fn is_current(health: &ClusterHealth) -> bool {
     let is_joining = |problem: &Problem| problem.node == Some(health.node_id) && problem.kind == "joining";
-    health.leader_id.is_some() && !is_removed(&health.problems) && !health.problems.iter().any(is_joining)
+    health.leader_id.is_some() && !is_removed(health) && !health.problems.iter().any(is_joining)
 }
 
-/// Returns true if the answering node was removed from the cluster: several other nodes refuse it.
-fn is_removed(problems: &[Problem]) -> bool {
-    let is_refusal = |problem: &&Problem| Cause::of_problem(problem) == Some(Cause::NotAMember);
-    // A single message proves nothing: it can also say that the answering node refuses a removed one.
-    problems.iter().filter(is_refusal).count() > 1
+/// Returns true if the answering node was removed from the cluster: it reports itself as a stranger.
+fn is_removed(health: &ClusterHealth) -> bool {
+    health.problems.iter().any(|problem| problem.node == Some(health.node_id) && problem.kind == "stranger")
 }
 
 fn show_problems(problems: &[Problem], context: &mut Context) -> Result<(), Failure> {

@@ -3,8 +3,6 @@
 //! A cause travels as its number. Never change or reuse a number. A program decodes an unknown number as no cause, so a new
 //! kind of error is a new cause, never a new variant of [`KvError`](crate::KvError).
 
-use crate::admin::Problem;
-
 /// Cause of an error, where its variant alone does not tell what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -25,7 +23,7 @@ pub enum Cause {
     UploadEnded = 6,
     /// The server at an address answers in HTTP, as the monitoring port of a node does.
     HttpServer = 7,
-    /// One node refuses another, because that is no member of the cluster.
+    /// One node refuses another, because that is no member of the cluster. Clients get the problem `stranger` instead.
     NotAMember = 8,
     /// The request needs a feature that the cluster has not switched on. The text names the nodes for which it waits.
     FeatureOff = 9,
@@ -100,14 +98,6 @@ impl Cause {
         Self::GroupNeeded,
         Self::NoRanges,
     ];
-
-    /// Recognises a problem of the cluster.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_problem(problem: &Problem) -> Option<Self> {
-        // Any subject may precede the verb.
-        problem.message.contains(texts::NOT_A_MEMBER.trim_start_matches("it ")).then_some(Self::NotAMember)
-    }
 }
 
 /// Encoding of an optional cause as its number, for `#[serde(with)]`.
@@ -133,9 +123,6 @@ pub mod texts {
     use super::Cause;
     use crate::uploads::UPLOADS_MAX;
     use crate::{KvError, Reason};
-
-    /// End of a problem with [`NotAMember`](Cause::NotAMember).
-    pub const NOT_A_MEMBER: &str = "it is not a member of the cluster";
 
     const UPLOADS_ADVICE: &str = "`kvadmin uploads` lists and ends them";
 

@@ -102,7 +102,8 @@ fn skip_drops_only_the_failing_change_and_a_drained_group_can_go() {
             feed.progress().store().await.unwrap();
             assert_eq!(backlog(&client).await.skip_failing().await, Ok(None));
             feed.progress().set_failure(Some("no".into()));
-            let state = FeedState::FailingAt(FailingChange { revision, key: failing.into(), why: "no".into() });
+            let state =
+                FeedState::FailingAt(FailingChange { revision, key: failing.into(), why: "no".into() });
             wait().until(async || listed(&client).await, |feed| feed.state == state).await;
             assert_eq!(backlog(&client).await.skip_failing().await.unwrap().unwrap().key, failing);
             assert_eq!(backlog(&client).await.skip_failing().await, Ok(None));
@@ -159,7 +160,10 @@ fn feed_that_waits_for_a_group_says_so() {
         let mut feed = client.feed(NAME);
         idle(&mut feed, Duration::from_secs(10)).await;
         let state = listed(&client).await.state;
-        assert!(matches!(&state, FeedState::Waiting(why) if why.cause() == Some(kv_client::Cause::GroupNeeded)), "{state:?}");
+        assert!(
+            matches!(&state, FeedState::Waiting(why) if why.cause() == Some(kv_client::Cause::GroupNeeded)),
+            "{state:?}"
+        );
 
         groups.cluster(2).launch_all().await;
         assert_eq!(next_key(&mut feed).await, "shop/b");

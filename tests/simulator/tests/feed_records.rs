@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use kv_api::feeds::{
-    ALL_BYTES_MAX, EVENTS_MAX, FAILURE_BYTES_MAX, FEEDS_MAX, FailingChange, FeedProgress, FeedState, ListedFeed,
-    NAME_BYTES_MAX, NotificationRule, POSITION_BYTES_MAX, RULES_MAX, SHORT_POSITION_BYTES_MAX,
+    ALL_BYTES_MAX, EVENTS_MAX, FAILURE_BYTES_MAX, FEEDS_MAX, FailingChange, FeedProgress, FeedState,
+    ListedFeed, NAME_BYTES_MAX, NotificationRule, POSITION_BYTES_MAX, RULES_MAX, SHORT_POSITION_BYTES_MAX,
     TEXT_BYTES_MAX, WebhookRules,
 };
 use kv_client::{Client, Error, FeedCalls, Scan, StorePosition, Token, UserRole};
@@ -355,7 +355,8 @@ fn texts_and_rules_have_limits() {
         let cut = FeedState::Failing(format!(" {}", "x".repeat(FAILURE_BYTES_MAX - 1)));
         assert_eq!(listed(&client, &name).await.state, cut);
         let long = vec![1; FAILURE_BYTES_MAX + 1];
-        let state = FeedState::FailingAt(FailingChange { revision: 7, key: long.clone().into(), why: "\n".into() });
+        let state =
+            FeedState::FailingAt(FailingChange { revision: 7, key: long.clone().into(), why: "\n".into() });
         let revision = listed(&client, &name).await.revision;
         calls.advance(&name, revision, FeedProgress { state, ..at("1") }).await.unwrap();
         let FeedState::FailingAt(change) = listed(&client, &name).await.state else { panic!() };

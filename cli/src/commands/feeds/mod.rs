@@ -127,7 +127,9 @@ fn feed_json(feed: &ListedFeed) -> Value {
     let state = match feed.state {
         FeedState::Running => "running",
         FeedState::Gap => "gap",
-        FeedState::Failing(_) | FeedState::Waiting(_) | FeedState::FailingAt(_) | FeedState::Skipped => "failing",
+        FeedState::Failing(_) | FeedState::Waiting(_) | FeedState::FailingAt(_) | FeedState::Skipped => {
+            "failing"
+        }
     };
     json!({
         "name": feed.name,

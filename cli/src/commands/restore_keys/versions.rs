@@ -426,7 +426,7 @@ impl<'a> VersionCopy<'a> {
             Ok(revision) => Ok(Some(revision)),
             // That version has been removed, or a node is too old.
             Err(Error::Refused { .. } | Error::Protocol { .. }) => Ok(None),
-            Err(error) if matches!(error.cause(), Some(Cause::NoSuchVersion | Cause::FeatureOff)) => Ok(None),
+            Err(Error::Invalid(why)) if why.cause() == Some(Cause::NoSuchVersion) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

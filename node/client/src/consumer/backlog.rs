@@ -10,10 +10,7 @@ use kv_api::{
 };
 use tokio::time::timeout_at;
 
-use super::{
-    reporter::TAKEOVERS_MAX,
-    stored_position,
-};
+use super::{reporter::TAKEOVERS_MAX, stored_position};
 use crate::{
     Client, DetailedWatch, Error, FeedCalls, Scan, StorePosition,
     watch::{feed::ChangeFeed, position::WatchProgress},

@@ -110,7 +110,11 @@ impl ConsumerWork {
         match (&self.end, &self.failure, self.done.next.get()) {
             (Some(end), ..) => end.clone(),
             (_, Some(ConsumerFailure::OfNextChange(why)), Some((key, revision))) => {
-                FeedState::FailingAt(FailingChange { revision: *revision, key: key.clone(), why: why.clone() })
+                FeedState::FailingAt(FailingChange {
+                    revision: *revision,
+                    key: key.clone(),
+                    why: why.clone(),
+                })
             }
             (_, Some(ConsumerFailure::OfNextChange(why) | ConsumerFailure::OfBatch(why)), _) => {
                 FeedState::Failing(why.clone())
@@ -224,7 +228,11 @@ impl FeedReporter {
                     Error::invalid(format!("there is no feed {name} for this user: see `kvadmin feed list`"))
                 })?;
                 // Each attempt would otherwise hide this reason for some seconds.
-                let state = if matches!(feed.state, FeedState::Waiting(_)) { feed.state.clone() } else { FeedState::Running };
+                let state = if matches!(feed.state, FeedState::Waiting(_)) {
+                    feed.state.clone()
+                } else {
+                    FeedState::Running
+                };
                 let progress = FeedProgress { position: feed.position.clone(), age: Duration::MAX, state };
                 match calls.advance(name, feed.revision, progress).await {
                     Err(Error::Refused { .. }) if attempts.next().is_some() => {}
@@ -294,8 +302,8 @@ impl FeedReporter {
                     FeedState::Failing(error.to_string())
                 }
                 _ if error.cause() == Some(Cause::MemberNeeded) => {
-FeedState::Waiting(Reason::new(Cause::MemberNeeded, error.to_string()))
-}
+                    FeedState::Waiting(Reason::new(Cause::MemberNeeded, error.to_string()))
+                }
                 _ => return error,
             });
             // Without this report, the lag raises the alert.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use kv_api::cause::texts;
 use kv_api::{Cause, KvError, Reason};
-use kv_client::Problem;
 
 use crate::fake::*;
 
@@ -43,9 +42,6 @@ async fn each_cause_survives_the_wire() {
         (KvError::Failed(texts::upload_ended()), Cause::UploadEnded),
     ];
     assert_causes(errors.map(|(error, cause)| (error, Some(cause)))).await;
-    let message = format!("node 2 is refused: {}", texts::NOT_A_MEMBER);
-    let problem = Problem { node: Some(2), kind: "stranger".into(), message, command: None };
-    assert_eq!(Cause::of_problem(&problem), Some(Cause::NotAMember));
 }
 
 /// Catches: the name of a key, a bucket or a user in the text of an error, which is taken for a cause.

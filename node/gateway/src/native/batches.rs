@@ -270,7 +270,8 @@ impl ParsedBatch {
                 (self.refusing_check(key, *current).map(|number| format!("checks[{number}]")), error)
             }
             Error::Invalid(_) | Error::TooLarge { .. } => {
-                let found = client.limits().await.ok().and_then(|limits| self.place_of(&error, &limits, host));
+                let found =
+                    client.limits().await.ok().and_then(|limits| self.place_of(&error, &limits, host));
                 found.map_or((None, error), |(place, own)| (Some(place), own))
             }
             _ => (None, error),

@@ -162,7 +162,7 @@ impl fmt::Display for MessageRefusal {
                 "it belongs to another cluster, or to another bootstrap of this one: check \
                  its address"
             }
-            Self::NotAMember => kv_api::cause::texts::NOT_A_MEMBER,
+            Self::NotAMember => "it is not a member of the cluster",
             Self::OtherList => {
                 "it was started with another --initial-cluster: check its address and its list. A data \
                  directory keeps its first list; one that never held data can be emptied to use another"

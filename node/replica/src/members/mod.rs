@@ -239,6 +239,7 @@ impl MemberPoll {
                 format!("node {id} is still joining, and does not know the members: ask another node");
             problems.push(problem_of(id, "joining", message));
         }
+        problems.extend(self.directories.removal());
         ClusterHealth {
             cluster_id: hex::encode(self.core.cluster_id()),
             node_id: self.core.id(),

@@ -243,6 +243,14 @@ impl Directories {
         problems
     }
 
+    /// Returns the problem of this node if the members refuse it, because it is none of them. It then stops soon.
+    pub(crate) fn removal(&self) -> Option<Problem> {
+        let id = self.core.id();
+        (self.core.admission().reason_to_stop() == Some(MessageRefusal::NotAMember)).then(|| {
+            problem_of(id, "stranger", format!("node {id} is no longer in the cluster: ask another node"))
+        })
+    }
+
     fn problems_by_own_records(&self) -> Vec<Problem> {
         let addresses: BTreeMap<u64, String> = self.core.addresses().into_iter().collect();
         let refused = self.core.admission().refused().into_iter().map(|(id, why)| {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv_api::{Cause, KvError};
 use kv_api::erased::{AnyValue, TypedFuture, erase, spawn};
 use kv_api::members::BootstrapId;
 use kv_api::ranges::{GROUPS_MAX, MappedGroup};
 use kv_api::transport::client::connect;
 use kv_api::transport::{ClientTransport, ConnectionRefusal, Dialer, PreambleError, context};
+use kv_api::{Cause, KvError};
 use parking_lot::Mutex;
 use tarpc::client::RpcError;
 use tarpc::context::Context;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::prefix_of;
 use kv_api::feeds::{
-    AdvanceReply, ConsumerId, FeedProgress, FeedQuery, FeedRecord, FeedState,
-    IDLE_WRITE_INTERVAL, ListedFeed, TEXT_BYTES_MAX, check_name,
+    AdvanceReply, ConsumerId, FeedProgress, FeedQuery, FeedRecord, FeedState, IDLE_WRITE_INTERVAL,
+    ListedFeed, TEXT_BYTES_MAX, check_name,
 };
 use kv_api::kv::Revision;
 use kv_api::limits::FRAME_BYTES_EXTRA;
