@@ -4,10 +4,9 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use kv_api::transport::client::connect_as;
+use kv_api::transport::codec::{Decode, Encode};
 use kv_api::transport::{ClientTransport, Dialer, Hello, Service, context};
 use kv_api::users::Token;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tarpc::RequestName;
 use tarpc::client::{Channel, Config};
 
@@ -22,10 +21,10 @@ pub async fn open<Req, Resp>(
     token: Option<Token>,
 ) -> Channel<Req, Resp>
 where
-    Req: Serialize + Send + 'static,
-    Resp: DeserializeOwned + Send + 'static,
+    Req: Encode + Send + 'static,
+    Resp: Decode + Send + 'static,
 {
-    let (io, welcome) = connect_as(dialer, address, &Hello { service, token }).await.unwrap();
+    let (io, welcome) = connect_as(dialer, address, &Hello::new(service, token)).await.unwrap();
     // A node closes the connection after a longer request.
     let bytes_max = welcome.limits.frame_bytes_needed() as u32;
     let new = tarpc::client::new(Config::default(), ClientTransport::new(io, bytes_max));

@@ -99,7 +99,7 @@ impl StoppedNode {
         answer: fn(&StoppedKeys, Request) -> Option<Response>,
     ) -> Option<(Welcome, RequestHandler<Request, Response>)> {
         let limits = kv_api::Limits::default();
-        let welcome = Welcome { cluster_id: [0; 16], node_id: 0, limits, founding_number: 0, sessions: None };
+        let welcome = Welcome { limits, ..Welcome::default() };
         let keys = self.keys.clone();
         let handler: RequestHandler<Request, Response> = Box::new(move |_, request| {
             let keys = keys.clone();

@@ -7,7 +7,7 @@
 //! copied: a key in an index must not keep a frame of 64 MiB.
 //!
 //! serde cannot pass a [`Bytes`] through. So a thread-local holds the attachments during one call of postcard.
-//! Outside of such a call (JSON, a log), the same field is serialised as ordinary bytes.
+//! Outside of such a call (CBOR, JSON, a log), the same field is serialised as ordinary bytes.
 //!
 //! # Bounded lists
 //! The length of a list is checked while it is decoded. An operation of 2 bytes in a frame takes about 100 bytes in
@@ -97,6 +97,12 @@ pub(crate) fn supply<T>(attachments: Bytes, deserialize: impl FnOnce() -> T) -> 
     }
 }
 
+/// Runs `work`, in which each value is ordinary bytes. A receiver that skips an unknown field could not skip its attachment.
+pub(crate) fn without_attachments<T>(work: impl FnOnce() -> T) -> T {
+    let _scope = Scope(PARTS.take());
+    work()
+}
+
 /// Serialises a value, for fields with `#[serde(with = "crate::encoding")]`.
 pub fn serialize<S: Serializer>(value: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
     let place = PARTS.with_borrow_mut(|parts| match parts {
@@ -108,7 +114,7 @@ pub fn serialize<S: Serializer>(value: &Bytes, serializer: S) -> Result<S::Ok, S
             Some(u32::try_from(value.len()).map(ValuePlace::Attached))
         }
         Some(_) => Some(Ok(ValuePlace::Inline(value.clone()))),
-        // No call of postcard runs: the value is serialised for JSON or a log.
+        // No call of postcard runs: the value is serialised for CBOR, JSON or a log.
         None => None,
     });
     match place {

@@ -31,7 +31,7 @@ pub enum Error {
         reason: Reason,
     },
     /// A kvnode of another version: update one side. Nothing happened.
-    #[error("{endpoint} speaks protocol version {theirs}, this client {ours}")]
+    #[error("{endpoint} speaks protocol version {theirs}, this client {ours}: {}; see docs/upgrade.md", if theirs < ours { "stop all nodes, and upgrade them" } else { "rebuild this program with the kv-client of the nodes" })]
     VersionMismatch {
         /// Address.
         endpoint: String,

@@ -7,9 +7,6 @@ pub mod address;
 pub mod disk;
 pub mod fatal;
 mod fixed_limits;
-#[cfg(test)]
-#[path = "../../api/tests/wire/golden/frames.rs"]
-mod golden_frames;
 mod healing;
 mod identity;
 mod log_time;

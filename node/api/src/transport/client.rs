@@ -13,13 +13,13 @@ use std::{
 };
 
 use futures::{Sink, Stream, StreamExt, stream::BoxStream};
-use serde::{Serialize, de::DeserializeOwned};
 use tarpc::{ClientMessage, Response, ServerError};
 use tokio::io::{BufReader, WriteHalf};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     closing::LastRequest,
+    codec::{Decode, Encode},
     frame::{Frame, FrameSink, READ_BYTES, Receiving, frames},
     io::{BoxIo, Dialer},
     message::{self, Notice, ToClient},
@@ -46,7 +46,7 @@ pub async fn connect(
     address: &str,
     service: Service,
 ) -> Result<(BoxIo, Welcome), PreambleError> {
-    connect_as(dialer, address, &Hello { service, token: None }).await
+    connect_as(dialer, address, &Hello::new(service, None)).await
 }
 
 /// Connects to a node and sends this preamble. The caller sets the time limit.
@@ -71,10 +71,10 @@ pub async fn connect_anonymously(
     address: &str,
     service: Service,
 ) -> Result<(BoxIo, Welcome), PreambleError> {
-    exchange_preambles(dialer.dial_anonymously(address).await?, &Hello { service, token: None }).await
+    exchange_preambles(dialer.dial_anonymously(address).await?, &Hello::new(service, None)).await
 }
 
-/// Connects like [`connect`], to a node whose number is known. See [`Dialer::dial_node`].
+/// Connects like [`connect_as`], to a node whose number is known. See [`Dialer::dial_node`].
 ///
 /// # Errors
 /// As [`connect`].
@@ -82,9 +82,9 @@ pub async fn connect_to_node(
     dialer: &dyn Dialer,
     address: &str,
     node_id: u64,
-    service: Service,
+    hello: &Hello,
 ) -> Result<(BoxIo, Welcome), PreambleError> {
-    exchange_preambles(dialer.dial_node(address, node_id).await?, &Hello { service, token: None }).await
+    exchange_preambles(dialer.dial_node(address, node_id).await?, hello).await
 }
 
 async fn exchange_preambles(mut io: BoxIo, hello: &Hello) -> Result<(BoxIo, Welcome), PreambleError> {
@@ -105,7 +105,7 @@ async fn exchange_preambles(mut io: BoxIo, hello: &Hello) -> Result<(BoxIo, Welc
 /// | kind | reason | can the request have had an effect? |
 /// |---|---|---|
 /// | `WouldBlock` | too many requests in flight | no |
-/// | `InvalidData` | the node could not decode the request | no |
+/// | `InvalidData` | the node could not decode the request, or does not know its method or one of its fields | no |
 /// | `FileTooLarge` | the reply did not fit into a frame | yes |
 /// | `InvalidInput` | this side could not decode the reply | yes |
 /// | `Other` | the handler panicked | yes |
@@ -179,7 +179,7 @@ pub fn too_long(error: &tarpc::client::RpcError) -> Option<super::frame::TooLong
     }
 }
 
-impl<Req, Resp: DeserializeOwned> Stream for ClientTransport<Req, Resp> {
+impl<Req, Resp: Decode> Stream for ClientTransport<Req, Resp> {
     type Item = io::Result<Response<Resp>>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -194,7 +194,7 @@ impl<Req, Resp: DeserializeOwned> Stream for ClientTransport<Req, Resp> {
     }
 }
 
-fn receive<Resp: DeserializeOwned>(reply: ToClient) -> Response<Resp> {
+fn receive<Resp: Decode>(reply: ToClient) -> Response<Resp> {
     let message = reply.outcome.and_then(|body| {
         // Only this call fails. The frame was read to its end, so the connection can continue.
         body.decode().map_err(|e| ServerError::new(io::ErrorKind::InvalidInput, format!("reply: {e}")))
@@ -202,7 +202,7 @@ fn receive<Resp: DeserializeOwned>(reply: ToClient) -> Response<Resp> {
     Response { request_id: reply.id, message }
 }
 
-impl<Req: Serialize, Resp> Sink<ClientMessage<Req>> for ClientTransport<Req, Resp> {
+impl<Req: Encode, Resp> Sink<ClientMessage<Req>> for ClientTransport<Req, Resp> {
     type Error = io::Error;
 
     fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -3,11 +3,12 @@
 
 use std::{convert::Infallible, future::Future, pin::pin, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     io::AsyncReadExt as _,
     sync::mpsc,
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +33,8 @@ const IDLE_MIN: Duration = Duration::from_secs(1);
 const HTTP_SILENCE_MAX: Duration = Duration::from_secs(75);
 /// Maximum time for requests of other nodes in progress to finish after the connections of all clients have ended.
 const LAST_DRAIN: Duration = Duration::from_millis(500);
+/// Minimum time between two warnings about programs with another protocol version.
+const MISMATCH_PAUSE: Duration = Duration::from_secs(60);
 /// Answer to an HTTP request if the node has too many connections, or stops.
 const HTTP_UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
     connection: close\r\n\r\n{\"error\":\"this node has too many connections, or is stopping\",\"may_have_happened\":false}\n";
@@ -165,6 +168,7 @@ pub async fn listen_as<A, W, F, Fut>(
     let kinds = [&slots.clients, &slots.operators, &slots.peers, &slots.strangers];
     let files_max: u64 = kinds.iter().map(|slots| slots.stats().max).sum();
     let mut tasks = JoinSet::new();
+    let mismatches = MismatchLog::default();
     // Each connection of a client holds a clone of `client` until it has ended. Then `recv` returns.
     let (client, mut clients) = mpsc::channel(1);
     let stops = Stops { clients: stop.clone(), others: CancellationToken::new(), client: client.downgrade() };
@@ -194,7 +198,9 @@ pub async fn listen_as<A, W, F, Fut>(
                 continue;
             }
         };
-        let pending = PendingConnection { io, tls: acceptor.tls(), peer, slot, welcome: welcome() };
+        let mismatches = mismatches.clone();
+        let pending =
+            PendingConnection { io, tls: acceptor.tls(), peer, slot, welcome: welcome(), mismatches };
         tasks.spawn(admit(pending, Arc::clone(&options), slots.clone(), stops.clone(), handler.clone()));
         while tasks.try_join_next().is_some() {}
     };
@@ -227,6 +233,22 @@ struct PendingConnection {
     peer: String,
     slot: ConnectionSlot,
     welcome: Welcome,
+    mismatches: MismatchLog,
+}
+
+/// Log of the programs with another protocol version, with the time of its last warning. Clones share it.
+#[derive(Clone, Default)]
+struct MismatchLog(Arc<Mutex<Option<Instant>>>);
+
+impl MismatchLog {
+    /// Warns at most once in [`MISMATCH_PAUSE`], because such a program keeps trying.
+    fn report(&self, peer: &str, error: &PreambleError) {
+        let mut last = self.0.lock();
+        if last.is_none_or(|last| last.elapsed() >= MISMATCH_PAUSE) {
+            *last = Some(Instant::now());
+            tracing::warn!(peer, "refused a program that {error}");
+        }
+    }
 }
 
 /// Performs the TLS handshake, answers the preamble, and runs `handler` if the connection is accepted.
@@ -240,7 +262,7 @@ async fn admit<F, Fut>(
     F: Fn(Connection) -> Fut,
     Fut: Future<Output = ()>,
 {
-    let PendingConnection { io, tls, peer, slot: pending_slot, welcome } = pending;
+    let PendingConnection { io, tls, peer, slot: pending_slot, welcome, mismatches } = pending;
     let (mut service_slot, mut client) = (None, None);
     let has_http = options.services.contains(&Service::HTTP);
     let greeting = async {
@@ -276,7 +298,7 @@ async fn admit<F, Fut>(
         } else if decide(Service::HTTP).is_ok() {
             let (reader, writer) = tokio::io::split(io);
             io = Box::new(tokio::io::join(std::io::Cursor::new(first).chain(reader), writer));
-            Some(Hello { service: Service::HTTP, token: None })
+            Some(Hello::new(Service::HTTP, None))
         } else {
             let _ = timeout(HELLO_TIMEOUT, event_source::refuse(&mut io, HTTP_UNAVAILABLE)).await;
             None
@@ -300,11 +322,13 @@ async fn admit<F, Fut>(
     };
     drop(pending_slot);
     match (answered, service_slot) {
-        (Ok((Some(Hello { service, token }), io, nodes)), Some(slot)) => {
+        (Ok((Some(Hello { service, token, cluster_version }), io, nodes)), Some(slot)) => {
             let stop = slot.end_token().clone();
-            handler(Connection { service, token, peer, nodes, io, stop, slot: Arc::new(slot) }).await;
+            let slot = Arc::new(slot);
+            handler(Connection { service, token, cluster_version, peer, nodes, io, stop, slot }).await;
         }
         (Ok(_), _) => tracing::debug!(peer, "connection refused"),
+        (Err(error @ PreambleError::Version { .. }), _) => mismatches.report(&peer, &error),
         (Err(error), _) => tracing::debug!(peer, %error, "no preamble"),
     }
     drop(client);

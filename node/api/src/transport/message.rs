@@ -1,13 +1,13 @@
 //! Body of a frame: a request, a cancellation or a reply. Layout: `docs/dev/format/wire.md`.
 
-use std::{io, time::Duration};
+use std::{fmt, io, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes};
-use serde::{Serialize, de::DeserializeOwned};
 use tarpc::ServerError;
 
 use super::{
     budget::Permit,
+    codec::{Decode, Encode},
     frame::{LENGTH_BYTES, OutFrame, TooLong, check_length},
     reply::StreamedValue,
 };
@@ -20,7 +20,7 @@ const REPLY: u8 = 2;
 /// Status of a successful reply. The others are in [`encode_error`].
 const STATUS_OK: u8 = 0;
 
-/// Call number of a [`Notice`]. No call has this number, so clients of earlier versions ignore these messages.
+/// Call number of a [`Notice`]. No call has this number.
 const CONNECTION: u64 = u64::MAX;
 
 /// Bytes before the message of a request: length of the frame, kind, call number, deadline, length of the
@@ -29,13 +29,26 @@ const REQUEST_HEAD_BYTES: usize = LENGTH_BYTES + 1 + 8 + 4 + 4;
 /// Bytes before the message of a reply: length of the frame, kind, call number, status, length of the
 /// message.
 const REPLY_HEAD_BYTES: usize = LENGTH_BYTES + 1 + 8 + 1 + 4;
+/// Initial capacity for a head and its message. It suffices for most gets, and for most replies to writes.
+const SHORT_FRAME_BYTES: usize = 128;
 /// Maximum size of the text that explains a failed call, in bytes.
 const DETAIL_BYTES_MAX: usize = 1024;
 
 /// Error for bytes that are not a valid message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed message: {0}")]
+#[error("{0}")]
 pub struct Malformed(String);
+
+impl Malformed {
+    pub(super) fn new(why: impl fmt::Display) -> Self {
+        Self(format!("malformed message: {why}"))
+    }
+
+    /// Returns the error for a method or a field that this side does not know.
+    pub(super) fn unknown(kind: &str, name: &str) -> Self {
+        Self(format!("unknown {kind} `{name:.64}`: the sender has a later version; upgrade the receiver"))
+    }
+}
 
 /// Reason why a message cannot be sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +58,7 @@ pub enum EncodeError {
     TooLong(#[from] TooLong),
     /// serde cannot serialise the message.
     #[error("cannot be serialised: {0}")]
-    Serialize(#[from] postcard::Error),
+    Serialize(String),
 }
 
 impl From<EncodeError> for io::Error {
@@ -72,18 +85,12 @@ impl Body {
     ///
     /// # Errors
     /// The bytes are not exactly one message.
-    pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Malformed> {
-        let (decoded, unused_attachments) =
-            encoding::supply(self.attachments.clone(), || postcard::take_from_bytes(&self.message));
-        match decoded {
-            Ok((message, [])) if unused_attachments.is_empty() => Ok(message),
-            Ok((_, rest)) => Err(Malformed(format!(
-                "{} extra bytes after the message, {} after its attachments",
-                rest.len(),
-                unused_attachments.len()
-            ))),
-            Err(error) => Err(Malformed(error.to_string())),
+    pub fn decode<T: Decode>(&self) -> Result<T, Malformed> {
+        let (decoded, unused) = encoding::supply(self.attachments.clone(), || T::decode(&self.message));
+        if decoded.is_ok() && !unused.is_empty() {
+            return Err(Malformed::new(format!("{} extra bytes after the attachments", unused.len())));
         }
+        decoded
     }
 }
 
@@ -159,13 +166,13 @@ impl Prepared {
     ///
     /// # Errors
     /// The reply is longer than `frame_bytes_max`, or cannot be serialised.
-    pub fn reply<T: Serialize>(message: &T, frame_bytes_max: u32) -> Result<Self, EncodeError> {
+    pub fn reply<T: Encode>(message: &T, frame_bytes_max: u32) -> Result<Self, EncodeError> {
         Self::reply_with(message, None, frame_bytes_max)
     }
 
     /// Serialises a reply. `later` is a value that is read while the reply is sent. `message` contains its
     /// [`StreamedPlaceholder`].
-    pub(super) fn reply_with<T: Serialize>(
+    pub(super) fn reply_with<T: Encode>(
         message: &T,
         later: Option<StreamedValue>,
         frame_bytes_max: u32,
@@ -173,15 +180,16 @@ impl Prepared {
         Self::new(message, later, REPLY_HEAD_BYTES, frame_bytes_max)
     }
 
-    fn new<T: Serialize>(
+    fn new<T: Encode>(
         message: &T,
         later: Option<StreamedValue>,
         head_bytes: usize,
         frame_bytes_max: u32,
     ) -> Result<Self, EncodeError> {
         let placeholder = later.as_ref().map(|value| StreamedPlaceholder { bytes: value.bytes() });
-        let (head, values) =
-            encoding::collect(placeholder, || postcard::to_extend(message, vec![0; head_bytes]));
+        let mut head = Vec::with_capacity(SHORT_FRAME_BYTES);
+        head.resize(head_bytes, 0);
+        let (head, values) = encoding::collect(placeholder, || message.encode(head));
         let head = head?;
         let attached_bytes: usize = values.iter().map(Bytes::len).sum();
         let streamed_bytes =
@@ -221,7 +229,7 @@ impl Prepared {
 ///
 /// # Errors
 /// The request is longer than `frame_bytes_max`, or cannot be serialised. Nothing was sent.
-pub fn request<T: Serialize>(
+pub fn request<T: Encode>(
     id: u64,
     deadline: Duration,
     message: &T,
@@ -305,7 +313,7 @@ pub fn decode_to_server(mut frame: Bytes) -> Result<ToServer, Malformed> {
             Ok(ToServer::Request { id, deadline, body: decode_body(frame)? })
         }
         CANCEL if frame.is_empty() => Ok(ToServer::Cancel { id }),
-        _ => Err(Malformed(format!("a node does not expect kind {kind} of {} bytes", frame.len()))),
+        _ => Err(Malformed::new(format!("a node does not expect kind {kind} of {} bytes", frame.len()))),
     }
 }
 
@@ -317,7 +325,7 @@ pub fn decode_to_client(mut frame: Bytes) -> Result<ToClient, Malformed> {
     let kind = frame.try_get_u8().map_err(short)?;
     let id = frame.try_get_u64_le().map_err(short)?;
     if kind != REPLY {
-        return Err(Malformed(format!("a client does not expect kind {kind}")));
+        return Err(Malformed::new(format!("a client does not expect kind {kind}")));
     }
     let status = frame.try_get_u8().map_err(short)?;
     let body = decode_body(frame)?;
@@ -330,11 +338,11 @@ pub fn decode_to_client(mut frame: Bytes) -> Result<ToClient, Malformed> {
 fn decode_body(mut frame: Bytes) -> Result<Body, Malformed> {
     let bytes = frame.try_get_u32_le().map_err(short)? as usize;
     if bytes > frame.len() {
-        return Err(Malformed(format!("a message of {bytes} bytes where {} are left", frame.len())));
+        return Err(Malformed::new(format!("a message of {bytes} bytes where {} are left", frame.len())));
     }
     Ok(Body { message: frame.split_to(bytes), attachments: frame })
 }
 
 fn short(error: bytes::TryGetError) -> Malformed {
-    Malformed(format!("frame too short: {error}"))
+    Malformed::new(format!("frame too short: {error}"))
 }

@@ -13,6 +13,7 @@
 //! - [`frame`]: length and body
 //! - `buffers`: reused memory for long frames
 //! - [`message`]: requests, cancellations and replies
+//! - [`codec`]: encoding of the arguments and results of methods
 //! - [`budget`]: memory and time that frames may take
 //! - [`slots`]: limit on the number of connections
 //! - [`reply`]: memory of replies; long values that are read while they are sent
@@ -24,6 +25,7 @@ pub mod budget;
 pub mod buffers;
 pub mod client;
 mod closing;
+pub mod codec;
 mod event_source;
 pub mod frame;
 pub mod io;
@@ -42,7 +44,7 @@ pub use io::{Acceptor, BoxIo, Dialer, Io, TcpDialer, TransferProgress};
 pub use listener::{ConnectionLimits, ListenOptions, ListenerSlots, listen, listen_as};
 #[doc(hidden)]
 pub use names::resolve;
-pub use preamble::{ConnectionRefusal, Hello, PreambleError, Service, Welcome};
+pub use preamble::{CLUSTER_VERSION, ConnectionRefusal, Hello, PreambleError, Service, Welcome};
 pub use reply::{ReplyMemory, StreamedValue};
 pub use server::{Connection, RefusedRequests, ServeOptions, release_request_memory, run_to_end, serve};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotStats};

@@ -10,8 +10,8 @@ use tokio::{
 };
 
 use super::{
+    codec::named,
     io::{BoxIo, send_and_close},
-    message,
     tls::{HANDSHAKE, TlsError},
 };
 use crate::Reason;
@@ -20,12 +20,13 @@ use crate::{Limits, members::BootstrapId, once::SessionGrant, users::Token};
 
 /// First bytes in both directions. The line end reveals a proxy that converts line ends.
 pub const MAGIC: [u8; 8] = *b"KVNODE\r\n";
-/// Version of everything after the preamble: frames, messages, and the types in them.
-pub const PROTOCOL_VERSION: u16 = 2;
+/// Version of the token, the welcome, the frames and the codecs. New fields and methods do not change it.
+pub const PROTOCOL_VERSION: u16 = 3;
+/// Cluster version of this program. It tells other nodes which stored forms and messages the program knows.
+pub const CLUSTER_VERSION: u32 = 1;
 /// Time limit of a node for the preamble of a client.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Answer of a node that uses TLS to a client that does not. A client without support for TLS first reads
-/// `ANSWER_BYTES` bytes, which are this text, and shows them in its error message.
+/// Answer of a node that uses TLS to a client that does not. It has the length of the fixed part of an answer.
 pub const NEEDS_TLS: [u8; ANSWER_BYTES] = *b"port needs TLS\n";
 /// The same answer to a client that speaks HTTP.
 pub const NEEDS_HTTPS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
@@ -35,12 +36,10 @@ pub const WELCOME_BYTES_MAX: u32 = 4096;
 
 /// Length of the preamble of a client, without a token.
 const HELLO_BYTES: usize = 16;
-/// Number of frames that contain a token. They are cancellations, whose call numbers are the 32 bytes of the
-/// token. A node that does not know tokens ignores them, because there are no such calls.
-const TOKEN_FRAMES: usize = 4;
-/// Start of the frame of a cancellation: its length and kind.
-const CANCEL_HEAD: [u8; 5] = [9, 0, 0, 0, 1];
-const CANCEL_BYTES: usize = CANCEL_HEAD.len() + 8;
+/// Length of a token.
+const TOKEN_BYTES: u8 = 32;
+/// Time for which a node waits until a program with another protocol version has closed the connection.
+const MISMATCH_LINGER: Duration = Duration::from_secs(1);
 /// Length of the answer of a node, without its [`Welcome`].
 const ANSWER_BYTES: usize = 15;
 
@@ -66,10 +65,20 @@ pub struct Hello {
     pub service: Service,
     /// Token of the user, if the client has one.
     pub token: Option<Token>,
+    /// [Cluster version](CLUSTER_VERSION) of the client's program.
+    pub cluster_version: u32,
+}
+
+impl Hello {
+    /// Returns the preamble of this program.
+    #[must_use]
+    pub fn new(service: Service, token: Option<Token>) -> Self {
+        Self { service, token, cluster_version: CLUSTER_VERSION }
+    }
 }
 
 /// Answer of a node that accepts a connection.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
     /// Identity of the cluster; all zero: the node is not in a cluster yet.
     pub cluster_id: [u8; 16],
@@ -77,13 +86,25 @@ pub struct Welcome {
     pub node_id: u64,
     /// Limits for requests.
     pub limits: Limits,
-    /// Random number of the cluster's [bootstrap](BootstrapId); 0: unknown. It follows the other fields as 8 bytes
-    /// of its own, which earlier clients ignore, and earlier nodes do not send.
-    #[serde(skip)]
+    /// Random number of the cluster's [bootstrap](BootstrapId); 0: unknown.
     pub founding_number: u64,
-    /// Session ids for this connection; `None`: the node does not support sessions. They follow the number.
-    #[serde(skip)]
+    /// Session ids for this connection; `None`: the node does not support sessions.
     pub sessions: Option<SessionGrant>,
+    /// [Cluster version](CLUSTER_VERSION) of the node's program.
+    pub cluster_version: u32,
+}
+
+impl Default for Welcome {
+    fn default() -> Self {
+        Self {
+            cluster_id: [0; 16],
+            node_id: 0,
+            limits: Limits::default(),
+            founding_number: 0,
+            sessions: None,
+            cluster_version: CLUSTER_VERSION,
+        }
+    }
 }
 
 impl Welcome {
@@ -150,7 +171,10 @@ pub enum PreambleError {
     #[error("closed the connection without an answer")]
     Closed,
     /// The other side is a kvnode with another protocol version. Trying again does not help.
-    #[error("speaks protocol version {theirs}, this side {ours}")]
+    #[error(
+        "speaks protocol version {theirs}, this side {ours}: rebuild an older application or install the new kvadmin; \
+         if a node is older, stop all nodes and upgrade them; see docs/upgrade.md"
+    )]
     Version {
         /// Version of this side.
         ours: u16,
@@ -176,7 +200,7 @@ pub async fn greet<S>(io: &mut S, service: Service) -> Result<Welcome, PreambleE
 where
     S: AsyncRead + AsyncWrite + Unpin + ?Sized,
 {
-    greet_as(io, &Hello { service, token: None }).await
+    greet_as(io, &Hello::new(service, None)).await
 }
 
 /// Sends this preamble and waits for the answer of the node. The caller sets the time limit.
@@ -220,7 +244,7 @@ pub type Verdict<'a> = Result<&'a Welcome, ConnectionRefusal>;
 /// Returns this service, or `None` if the connection was refused.
 ///
 /// # Errors
-/// The other side sent other bytes, was too slow for [`HELLO_TIMEOUT`], or closed the connection.
+/// The other side sent other bytes, has another protocol version, was too slow for [`HELLO_TIMEOUT`], or closed the connection.
 pub async fn answer<'a, S>(
     io: &mut S,
     decide: impl FnOnce(Service) -> Verdict<'a>,
@@ -285,19 +309,22 @@ where
                 return Err(PreambleError::Closed);
             }
         }
-        let (version, service, has_token) = decode_hello(&hello)?;
-        let token = if has_token {
-            let mut frames = Vec::with_capacity(TOKEN_FRAMES * CANCEL_BYTES);
-            fill(io, &mut frames, TOKEN_FRAMES * CANCEL_BYTES).await?;
-            Some(decode_token(&frames)?)
-        } else {
-            None
-        };
-        let verdict =
-            if version == PROTOCOL_VERSION { decide(service) } else { Err(ConnectionRefusal::Version) };
+        let mut fields = strip_magic(&hello)?;
+        let theirs = fields.try_get_u16_le().map_err(short)?;
+        // The rest of the preamble has another meaning in other versions.
+        if theirs != PROTOCOL_VERSION {
+            let refusal = encode_answer(Err(ConnectionRefusal::Version))?;
+            let _ = timeout(MISMATCH_LINGER, send_and_close(io, &refusal)).await;
+            return Err(PreambleError::Version { ours: PROTOCOL_VERSION, theirs });
+        }
+        let service = Service(fields.try_get_u8().map_err(short)?);
+        let token_bytes = fields.try_get_u8().map_err(short)?;
+        let cluster_version = fields.try_get_u32_le().map_err(short)?;
+        let token = read_token(io, token_bytes).await?;
+        let verdict = decide(service);
         io.write_all(&encode_answer(verdict)?).await?;
         io.flush().await?;
-        Ok(verdict.is_ok().then_some(Hello { service, token }))
+        Ok(verdict.is_ok().then_some(Hello { service, token, cluster_version }))
     };
     timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(PreambleError::Timeout))
 }
@@ -319,47 +346,40 @@ fn can_be_preamble(start: &[u8]) -> bool {
 }
 
 fn encode_hello(hello: &Hello) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HELLO_BYTES + TOKEN_FRAMES * CANCEL_BYTES);
+    let mut bytes = Vec::with_capacity(HELLO_BYTES + usize::from(TOKEN_BYTES));
     bytes.put_slice(&MAGIC);
     bytes.put_u16_le(PROTOCOL_VERSION);
     bytes.put_u8(hello.service.0);
-    bytes.put_u8(hello.token.is_some().into());
-    bytes.put_slice(&[0; 4]); // later versions may use these bytes
+    // Not 1 for a token: a node of protocol 2 would then wait for 52 bytes before it tells its version.
+    bytes.put_u8(if hello.token.is_some() { TOKEN_BYTES } else { 0 });
+    bytes.put_u32_le(hello.cluster_version);
     if let Some(token) = &hello.token {
-        for mut number in token.bytes().chunks(8) {
-            bytes.put_slice(&message::cancel(number.get_u64_le()).head);
-        }
+        bytes.put_slice(token.bytes());
     }
     bytes
 }
 
-fn decode_token(frames: &[u8]) -> Result<Token, PreambleError> {
-    let numbers = frames.chunks(CANCEL_BYTES).filter_map(|frame| frame.strip_prefix(&CANCEL_HEAD));
-    let token = <[u8; 32]>::try_from(numbers.flatten().copied().collect::<Vec<_>>());
-    token.map(Token::new).map_err(|_| PreambleError::NotKvnode("its token is malformed".into()))
-}
-
-/// Returns version and service of a client's preamble, and true if a token follows. Later versions may use
-/// its last four bytes.
-fn decode_hello(hello: &[u8]) -> Result<(u16, Service, bool), PreambleError> {
-    let mut rest = strip_magic(hello)?;
-    let version = rest.try_get_u16_le().map_err(short)?;
-    let service = rest.try_get_u8().map_err(short)?;
-    let has_token = rest.try_get_u8().map_err(short)? == 1;
-    Ok((version, Service(service), has_token))
+/// Reads the token whose length a preamble has announced.
+async fn read_token<S: AsyncRead + Unpin + ?Sized>(
+    io: &mut S,
+    bytes: u8,
+) -> Result<Option<Token>, PreambleError> {
+    match bytes {
+        0 => Ok(None),
+        TOKEN_BYTES => {
+            let mut token = [0; TOKEN_BYTES as usize];
+            io.read_exact(&mut token).await?;
+            Ok(Some(Token::new(token)))
+        }
+        _ => Err(PreambleError::NotKvnode(format!("a token of {bytes} bytes").into())),
+    }
 }
 
 fn encode_answer(verdict: Verdict<'_>) -> Result<Vec<u8>, PreambleError> {
-    let mut body = Vec::new();
-    if let Ok(welcome) = verdict {
-        body = postcard::to_stdvec(welcome).map_err(io::Error::other)?;
-        if welcome.founding_number != 0 || welcome.sessions.is_some() {
-            body.put_u64_le(welcome.founding_number);
-        }
-        if let Some(grant) = &welcome.sessions {
-            body = postcard::to_extend(grant, body).map_err(io::Error::other)?;
-        }
-    }
+    let body = match verdict {
+        Ok(welcome) => named::encode(Vec::new(), welcome).map_err(io::Error::other)?,
+        Err(_) => Vec::new(),
+    };
     let mut answer = Vec::with_capacity(ANSWER_BYTES + body.len());
     answer.put_slice(&MAGIC);
     answer.put_u16_le(PROTOCOL_VERSION);
@@ -395,11 +415,8 @@ fn decode_answer(answer: &[u8]) -> Result<usize, PreambleError> {
 }
 
 fn decode_welcome(bytes: &[u8]) -> Result<Welcome, PreambleError> {
-    let (mut welcome, mut rest) = postcard::take_from_bytes::<Welcome>(bytes)
+    let welcome = named::decode_reply::<Welcome>(bytes)
         .map_err(|error| PreambleError::NotKvnode(format!("welcome: {error}").into()))?;
-    // A node that does not know the number sends no further bytes.
-    welcome.founding_number = rest.try_get_u64_le().unwrap_or(0);
-    welcome.sessions = postcard::from_bytes(rest).ok();
     welcome.limits.validate().map_err(|error| PreambleError::NotKvnode(format!("limits: {error}").into()))?;
     Ok(welcome)
 }

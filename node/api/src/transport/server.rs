@@ -14,7 +14,6 @@ use std::{
 
 use futures::{FutureExt, Sink, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use parking_lot::Mutex;
-use serde::{Serialize, de::DeserializeOwned};
 use tarpc::{
     ClientMessage, Request, RequestName, Response, ServerError,
     server::{BaseChannel, Channel, Config},
@@ -26,6 +25,7 @@ use super::{
     budget::{Account, ByteBudget, Permit},
     client::context,
     closing::{self, LastRequest},
+    codec::{Decode, Encode},
     frame::{Frame, FrameSink, HalfReceived, READ_BYTES, Receiving, frames},
     io::BoxIo,
     message::{self, Body, EncodeError, Notice, Prepared, ToServer},
@@ -47,6 +47,8 @@ pub struct Connection {
     pub service: Service,
     /// Token of the client's user, if it has sent one.
     pub token: Option<Token>,
+    /// [Cluster version](super::CLUSTER_VERSION) of the program on the other side.
+    pub cluster_version: u32,
     /// Address of the other side, for logs.
     pub peer: String,
     /// Nodes as which the other side may act.
@@ -131,8 +133,8 @@ impl ServeOptions {
 /// or the handler panics. A frame that is too long, or that is not a message, ends the connection.
 pub async fn serve<Req, Resp, F, Fut>(connection: Connection, options: ServeOptions, handler: F)
 where
-    Req: DeserializeOwned + Send + 'static,
-    Resp: Serialize + Send + 'static,
+    Req: Decode + Send + 'static,
+    Resp: Encode + Send + 'static,
     F: Fn(tarpc::context::Context, Req) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<Resp, ServerError>> + Send + 'static,
 {
@@ -245,8 +247,8 @@ async fn respond<Req, Resp, F, Fut>(
     handler: F,
 ) -> Result<Prepared, ServerError>
 where
-    Req: DeserializeOwned,
-    Resp: Serialize,
+    Req: Decode,
+    Resp: Encode,
     F: Fn(tarpc::context::Context, Req) -> Fut,
     Fut: Future<Output = Result<Resp, ServerError>>,
 {

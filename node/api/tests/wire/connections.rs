@@ -28,8 +28,8 @@ use tokio::{
 
 use crate::support::*;
 
-/// Text whose serialised bytes are not a valid [`KvRequest`].
-const NOT_A_KV_REQUEST: &str = "\u{7f}what";
+/// Bytes that are not a valid [`KvRequest`].
+const NOT_A_KV_REQUEST: &[u8] = b"\x7fwhat";
 
 /// Returns the context of a call with a deadline of one minute.
 fn minute() -> tarpc::context::Context {
@@ -84,11 +84,11 @@ async fn a_request_that_cannot_be_decoded_fails_only_its_own_call() {
     let node = Node::plain(Echo::default());
     let mut io = node.pipe();
     greet(&mut io, Service::KV).await.unwrap();
-    let transport = ClientTransport::<String, KvResponse>::new(Box::new(io), 10_000);
+    let transport = ClientTransport::<Raw, KvResponse>::new(Box::new(io), 10_000);
     let client = tarpc::client::new(tarpc::client::Config::default(), transport).spawn();
     // The second call shows that the connection is still open.
     for _ in 0..2 {
-        let error = client.call(minute(), NOT_A_KV_REQUEST.into()).await.unwrap_err();
+        let error = client.call(minute(), Raw(NOT_A_KV_REQUEST.into())).await.unwrap_err();
         let RpcError::Server(error) = error else { panic!("{error:?}") };
         assert_eq!(error.kind, io::ErrorKind::InvalidData);
     }
@@ -112,9 +112,9 @@ async fn throttled_and_malformed_requests_are_counted() {
 
     let mut io = node.pipe();
     greet(&mut io, Service::KV).await.unwrap();
-    let transport = ClientTransport::<String, KvResponse>::new(Box::new(io), 10_000);
+    let transport = ClientTransport::<Raw, KvResponse>::new(Box::new(io), 10_000);
     let malformed_client = tarpc::client::new(tarpc::client::Config::default(), transport).spawn();
-    malformed_client.call(minute(), NOT_A_KV_REQUEST.into()).await.unwrap_err();
+    malformed_client.call(minute(), Raw(NOT_A_KV_REQUEST.into())).await.unwrap_err();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     assert_eq!((count(&refused.throttled), count(&refused.malformed)), (1, 1));
 }

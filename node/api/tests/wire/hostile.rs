@@ -9,6 +9,7 @@ use kv_api::{
     kv::*,
     transport::{
         Service,
+        codec::{Decode as _, Encode as _, encode_cold},
         frame::{LENGTH_BYTES, read_frame},
         message::{ToServer, decode_to_client, decode_to_server},
         preamble::{PreambleError, answer, greet},
@@ -83,7 +84,7 @@ proptest! {
         rest in prop::collection::vec(any::<u8>(), 0..100),
     ) {
         block_on(async {
-            let bytes = if begins_with_magic { [&b"KVNODE\r\n"[..], &rest].concat() } else { rest };
+            let bytes = if begins_with_magic { [&b"KVNODE\r\n\x03\0"[..], &rest].concat() } else { rest };
             for reader_is_client in [true, false] {
                 let (mut ours, mut theirs) = tokio::io::duplex(1000);
                 ours.write_all(&bytes).await.unwrap();
@@ -108,15 +109,64 @@ async fn a_length_over_the_limit_is_refused_before_the_body_is_read() {
 
 #[test]
 fn decoding_limits_the_number_of_operations() {
-    // A write (1) with 0 checks and 2,000,000 operations; 65,535 are allowed. Each deletes (1) a key of 0 bytes.
-    let mut message = vec![1, 0, 0x80, 0x89, 0x7a];
+    // A write (2) with 0 checks and 2,000,000 operations; 65,535 are allowed. Each deletes (1) a key of 0 bytes.
+    let mut message = vec![2, 0, 0x80, 0x89, 0x7a];
     message.extend([1, 0].repeat(2_000_000));
+    message.push(0xa0);
     let length = (message.len() as u32).to_le_bytes();
     // Kind (0: request), call number and deadline take 13 bytes.
     let frame = [&[0; 13][..], &length, &message].concat();
     let ToServer::Request { body, .. } = decode_to_server(frame.into()).unwrap() else { panic!() };
     let error = body.decode::<KvRequest>().unwrap_err().to_string();
     assert!(error.contains("malformed"), "{error}");
+}
+
+/// Returns a request for `release`, with a further field `x` that has this encoded value.
+fn release_with(value: &[u8]) -> Raw {
+    Raw([b"\0\xa1\x67Release\xa2\x68snapshot\x07\x61x", value].concat())
+}
+
+/// Catches: a decoder that follows the nesting of its input until the stack overflows.
+#[test]
+fn decoding_limits_the_depth() {
+    // Two maps hold the field, and a number is in the innermost list.
+    let error_at = |levels: usize| {
+        let value = [vec![0x81; levels - 3], vec![0]].concat();
+        received::<KvRequest>(&release_with(&value)).unwrap_err().to_string()
+    };
+    assert!(error_at(32).contains("unknown field `x`"), "{}", error_at(32));
+    assert!(error_at(33).contains("more than 32 levels"), "{}", error_at(33));
+    assert!(error_at(1_000_000).contains("more than 32 levels"));
+}
+
+/// Catches: a request of empty byte strings, each of which takes 32 times its size in memory.
+#[test]
+fn decoding_limits_the_items_of_a_cold_request() {
+    // The list has two maps around it, each with one name.
+    let request = |items: usize| KvRequest::BucketSizes { prefixes: vec![Bytes::new(); items - 5] };
+    received::<KvRequest>(&request(1 << 18)).unwrap();
+    let error = received::<KvRequest>(&request((1 << 18) + 1)).unwrap_err().to_string();
+    assert!(error.contains("more than 262144 items"), "{error}");
+}
+
+/// Catches: a second way into a hot method, on which the limits of its frames do not hold.
+#[test]
+fn a_message_in_the_wrong_codec_is_refused() {
+    let by_name = Raw(encode_cold(Vec::new(), &KvRequest::Get { request: get("k") }).unwrap());
+    assert!(received::<KvRequest>(&by_name).unwrap_err().to_string().contains("by its number"));
+    let reply_by_name = Raw(encode_cold(Vec::new(), &KvResponse::Get(Ok(None))).unwrap());
+    assert!(received::<KvResponse>(&reply_by_name).unwrap_err().to_string().contains("by its number"));
+}
+
+/// Catches: bytes after a message that are ignored.
+#[test]
+fn a_message_must_end_where_its_frame_says() {
+    for request in [KvRequest::Get { request: get("k") }, KvRequest::Nodes {}] {
+        let bytes = request.encode(Vec::new()).unwrap();
+        KvRequest::decode(&bytes).unwrap();
+        KvRequest::decode(&[&bytes[..], &[0]].concat()).unwrap_err();
+        KvRequest::decode(&bytes[..bytes.len() - 1]).unwrap_err();
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,11 +199,11 @@ async fn greet_distinguishes_other_servers_from_nodes() {
     let http = greeted(b"HTTP/1.1 400 Bad Request\r\n").await;
     assert_eq!(http.to_string(), r#"is not a kvnode server (its first bytes are "HTTP/1.1 400 Ba")"#);
     assert!(matches!(greeted(b"").await, PreambleError::Closed));
-    // A node with protocol version 7, which refuses version 2 (status 1).
+    // A node with protocol version 7, which refuses version 3 (status 1).
     assert!(matches!(
         greeted(b"KVNODE\r\n\x07\0\x01\0\0\0\0").await,
-        PreambleError::Version { ours: 2, theirs: 7 }
+        PreambleError::Version { ours: 3, theirs: 7 }
     ));
     // A welcome of 4 GiB.
-    assert!(matches!(greeted(b"KVNODE\r\n\x02\0\0\xff\xff\xff\xff").await, PreambleError::NotKvnode(_)));
+    assert!(matches!(greeted(b"KVNODE\r\n\x03\0\0\xff\xff\xff\xff").await, PreambleError::NotKvnode(_)));
 }

@@ -4,7 +4,7 @@
 
 mod bytes_on_wire;
 mod connections;
-mod golden;
+mod growth;
 mod hostile;
 mod sizes;
 mod slow;

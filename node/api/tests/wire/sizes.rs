@@ -5,8 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::{
     KvError, Limit, Limits,
+    admin::{AdminResponse, GcFile, GcStatus, SegmentStatus},
     kv::*,
-    limits::{BATCH_OPS_MAX, ITEM_BYTES, KEY_BYTES_MAX, OP_BYTES, TTL_MS_MAX, TTL_MS_MIN},
+    limits::{BATCH_OPS_MAX, ITEM_BYTES, KEY_BYTES_MAX, OP_BYTES, REPLY_BYTES_MAX, TTL_MS_MAX, TTL_MS_MIN},
+    transport::codec::Encode as _,
     transport::message::{Prepared, request},
 };
 
@@ -56,7 +58,8 @@ fn the_batch_with_most_overhead_fits_into_a_frame() {
     let checks: Vec<_> = (0..BATCH_OPS_MAX).map(check).collect();
     let only_checks = WriteRequest { checks, ops: vec![] };
     limits.check_write(&only_checks).unwrap();
-    request(u64::MAX, Duration::MAX, &only_checks, limits.frame_bytes_max).unwrap();
+    let message = KvRequest::Write { request: only_checks };
+    request(u64::MAX, Duration::MAX, &message, limits.frame_bytes_max).unwrap();
 
     // A value of 4,097 bytes becomes an attachment. 17 of them, with their keys, almost fill the 70,000 bytes of a
     // batch.
@@ -70,7 +73,8 @@ fn the_batch_with_most_overhead_fits_into_a_frame() {
     let many_puts = WriteRequest { checks: vec![], ops: vec![put(1, Bytes::new()); BATCH_OPS_MAX as usize] };
     for write in [with_attachments, many_puts] {
         limits.check_write(&write).unwrap();
-        request(u64::MAX, Duration::MAX, &write, limits.frame_bytes_max).unwrap();
+        request(u64::MAX, Duration::MAX, &KvRequest::Write { request: write }, limits.frame_bytes_max)
+            .unwrap();
     }
 }
 
@@ -118,10 +122,45 @@ fn the_page_with_most_overhead_fits_into_a_frame() {
         // it has one more byte, a zero.
         let next = Some(Cursor { snapshot: u64::MAX, from: vec![0; 101].into() });
         let page = ScanPage { items: vec![one; count as usize], next };
-        let reply = KvResponse::Scan(Ok(page));
+        let reply = KvResponse::Preview(Ok(page));
         Prepared::reply(&reply, limits.frame_bytes_max).unwrap();
     }
     assert_eq!(item(None).page_bytes(), 1 + ITEM_BYTES, "the key has one byte");
+}
+
+/// Catches: a field that makes a reply with an entry for each file too long for a large store.
+#[test]
+fn replies_with_each_segment_of_100_tb_fit_into_a_frame() {
+    // Segments are half full on average, with the default of 128 MiB.
+    let count = 100_000_000_000_000 / (64 << 20);
+    let number = u64::from(u32::MAX);
+    let segment = SegmentStatus {
+        segment: number,
+        file: number,
+        bytes: number,
+        live_bytes: number,
+        free: false,
+        sealed: true,
+        moved: false,
+        first_index: Some(u64::MAX),
+        last_index: Some(u64::MAX),
+    };
+    let file = GcFile {
+        file: number,
+        owner: number,
+        segments: vec![number; 4],
+        bytes: number,
+        live_bytes: number,
+        live_values: number,
+        age_ms: Some(u64::MAX),
+        chosen: false,
+        why: "x".repeat(150),
+    };
+    let status = GcStatus { files: vec![file; 1000], ..GcStatus::default() };
+    for thousand in [AdminResponse::Segments(Ok(vec![segment; 1000])), AdminResponse::GcStatus(Ok(status))] {
+        let bytes = thousand.encode(Vec::new()).unwrap().len() as u64 * count / 1000;
+        assert!(bytes <= u64::from(REPLY_BYTES_MAX), "{bytes}");
+    }
 }
 
 #[test]

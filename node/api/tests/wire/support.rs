@@ -7,10 +7,12 @@ use kv_api::{
     kv::*,
     transport::{
         Acceptor, BoxIo, ClientTransport, Connection, ListenOptions, ServeOptions, Service, Welcome,
-        frame::OutFrame, listen, message, serve,
+        codec::{Decode, Encode, EncodeError, Malformed},
+        frame::OutFrame,
+        listen, message, serve,
     },
 };
-use tarpc::ServerError;
+use tarpc::{RequestName, ServerError};
 use tokio::{
     io::DuplexStream,
     sync::{Notify, mpsc},
@@ -68,6 +70,26 @@ impl Echo {
         let value_bytes = request.key.len() as u64;
         Ok(Some(GetReply { value: request.key, revision: 1, value_bytes, expires_at: None }))
     }
+}
+
+/// Message that has exactly these bytes.
+pub struct Raw(pub Vec<u8>);
+
+impl Encode for Raw {
+    fn encode(&self, head: Vec<u8>) -> Result<Vec<u8>, EncodeError> {
+        Ok([&head[..], &self.0].concat())
+    }
+}
+
+impl RequestName for Raw {
+    fn name(&self) -> &str {
+        "raw"
+    }
+}
+
+/// Returns what a receiver that knows the type `T` makes of a message.
+pub fn received<T: Decode>(message: &impl Encode) -> Result<T, Malformed> {
+    T::decode(&message.encode(Vec::new()).unwrap())
 }
 
 pub fn welcome() -> Welcome {

@@ -4,8 +4,8 @@ use std::{io, sync::Arc};
 
 use futures::future::BoxFuture;
 use kv_api::transport::{
-    AllowedNodes, BoxIo, Connection, ConnectionRefusal, Dialer, ListenOptions, PreambleError, Service, Tls,
-    TlsAcceptor, TlsContext, TlsDialer, TlsError, Welcome,
+    AllowedNodes, BoxIo, Connection, ConnectionRefusal, Dialer, Hello, ListenOptions, PreambleError, Service,
+    Tls, TlsAcceptor, TlsContext, TlsDialer, TlsError, Welcome,
     client::{connect, connect_anonymously, connect_to_node},
     listen,
     preamble::{HELLO_TIMEOUT, NEEDS_TLS},
@@ -128,7 +128,8 @@ async fn certificate_decides_as_which_node_the_other_side_may_act() {
         assert_eq!(welcome.node_id, 3);
         assert_eq!(accepted.recv().await.unwrap().nodes, AllowedNodes::Named(nodes.into()));
         // `connect_to_node` expects the number of the node in its certificate, so the address does not matter.
-        let connected = connect_to_node(&dialer, "elsewhere:1", 3, Service::PEER_FIRST).await;
+        let connected =
+            connect_to_node(&dialer, "elsewhere:1", 3, &Hello::new(Service::PEER_FIRST, None)).await;
         // Only nodes may use this service.
         match connected {
             Ok(_) => assert!(accepted.recv().await.unwrap().nodes.contains(3) && !nodes.is_empty()),
@@ -147,7 +148,9 @@ async fn wrong_certificate_is_named_by_the_error() {
     assert_eq!(kv(&pipe, other.trusted()).await, TlsError::UnknownCa);
     let wrong = reason(connect(&dialer(&pipe, ca.trusted()), "db1:7400", Service::KV).await);
     assert!(matches!(&wrong, TlsError::WrongName(why) if why.contains("db1")), "{wrong}");
-    let wrong = connect_to_node(&dialer(&pipe, ca.of_node()), ADDRESS, 2, Service::PEER_FIRST).await;
+    let wrong =
+        connect_to_node(&dialer(&pipe, ca.of_node()), ADDRESS, 2, &Hello::new(Service::PEER_FIRST, None))
+            .await;
     assert!(matches!(&reason(wrong), TlsError::WrongName(why) if why.contains("kvnode-2")));
 
     // Certificates of clients that the node refuses.

@@ -25,12 +25,12 @@ use kv_api::{
         ClientTransport, ConnectionEnd, ConnectionRefusal, Dialer, Hello, PreambleError, Service, TlsError,
         TransferProgress, Welcome,
         client::{connect_as, too_long},
+        codec::{Decode, Encode, EncodeError},
         context,
     },
     users::Token,
 };
 use parking_lot::Mutex;
-use serde::{Serialize, Serializer, de::DeserializeOwned, ser};
 use tarpc::{RequestName, client::RpcError};
 use tokio::{
     sync::watch,
@@ -50,8 +50,8 @@ const IN_FLIGHT_MAX: usize = 256;
 
 /// A service of a node, with its types of requests and responses.
 pub(crate) trait Rpc: 'static {
-    type Request: Serialize + RequestName + Send + 'static;
-    type Response: DeserializeOwned + Send + 'static;
+    type Request: Encode + RequestName + Send + 'static;
+    type Response: Decode + Send + 'static;
     const SERVICE: Service;
 
     /// Returns what replaces a connection, if the endpoint is the node within which the client runs.
@@ -130,12 +130,12 @@ pub(crate) struct TrackedRequest<R> {
     state: Arc<SendState>,
 }
 
-impl<R: Serialize> Serialize for TrackedRequest<R> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+impl<R: Encode> Encode for TrackedRequest<R> {
+    fn encode(&self, head: Vec<u8>) -> Result<Vec<u8>, EncodeError> {
         if !self.state.mark_sent() {
-            return Err(ser::Error::custom("cancelled"));
+            return Err(EncodeError::Serialize("cancelled".into()));
         }
-        self.request.serialize(serializer)
+        self.request.encode(head)
     }
 }
 
@@ -218,7 +218,7 @@ impl<R: Rpc> Link<R> {
         if let Some((welcome, handler)) = R::enter(options) {
             return Ok((Self::OwnNode { handler, progress: options.progress.clone() }, welcome));
         }
-        let hello = Hello { service: R::SERVICE, token: options.token.clone() };
+        let hello = Hello::new(R::SERVICE, options.token.clone());
         let connected =
             timeout(options.timeout, connect_as(&*options.dialer, &options.endpoint, &hello)).await;
         let (io, welcome) = connected
@@ -589,7 +589,7 @@ mod tests {
     #[test]
     fn a_cancelled_request_is_never_sent_and_a_sent_one_is_never_cancelled() {
         let serialise = |state: &Arc<SendState>| {
-            let tracked = TrackedRequest { request: Box::new("request"), state: Arc::clone(state) };
+            let tracked = TrackedRequest { request: Box::new(KvRequest::Nodes {}), state: Arc::clone(state) };
             let (call, frame_bytes_max) = (1, 1000);
             kv_api::transport::message::request(call, Duration::ZERO, &tracked, frame_bytes_max).is_ok()
         };

@@ -307,7 +307,7 @@ impl ClientInner {
     /// Returns true if something answers a new connection to this endpoint, or refuses it. A node that is only slow, or
     /// finishes its calls before it stops, does one of the two.
     async fn accepts_connections(&self, endpoint: &Endpoint) -> bool {
-        let hello = Hello { service: Service::KV, token: self.token.clone() };
+        let hello = Hello::new(Service::KV, self.token.clone());
         tokio::time::timeout(PROBE_TIMEOUT, connect_as(&*self.dialer, &endpoint.address, &hello))
             .await
             .is_ok()

@@ -140,7 +140,14 @@ impl FakeService for Fake {
     fn welcome(&self) -> Welcome {
         let BootstrapId { cluster_id, number } = *self.0.cluster.lock().unwrap();
         let sessions = *self.0.grant.lock().unwrap();
-        Welcome { cluster_id, node_id: 1, limits: self.0.limits.clone(), founding_number: number, sessions }
+        Welcome {
+            cluster_id,
+            node_id: 1,
+            limits: self.0.limits.clone(),
+            founding_number: number,
+            sessions,
+            ..Welcome::default()
+        }
     }
 
     async fn kv(self, call: KvRequest) -> Option<KvResponse> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use kv_api::{
     Limits,
     kv::KvRequest,
+    transport::codec::{Encode, EncodeError},
     transport::{ListenOptions, ServeOptions, Service, Welcome, listen, preamble::greet, serve},
 };
 use kv_client::{DetailedWatch, Error, Scan};
@@ -48,7 +49,11 @@ async fn another_protocol_version_is_reported_at_once() {
     // A node with protocol version 9, which refuses the version of this client (status 1).
     let address = stranger(b"KVNODE\r\n\x09\0\x01\0\0\0\0").await;
     let error = builder([&address]).build().unwrap().get("k").await.unwrap_err();
-    assert_eq!(error, Error::VersionMismatch { endpoint: address, ours: 2, theirs: 9 });
+    assert_eq!(error, Error::VersionMismatch { endpoint: address, ours: 3, theirs: 9 });
+    assert!(error.to_string().contains("rebuild this program"), "{error}");
+    let older = stranger(b"KVNODE\r\n\x02\0\x01\0\0\0\0").await;
+    let refused = builder([&older]).build().unwrap().get("k").await.unwrap_err();
+    assert!(refused.to_string().contains("stop all nodes, and upgrade them"), "{refused}");
 }
 
 #[tokio::test]
@@ -179,6 +184,16 @@ async fn client_learns_the_number_after_its_first_write() {
     assert_eq!(single.server.connections(), 2, "a single node has no number, and is asked only once more");
 }
 
+/// Reply that is only this text.
+#[derive(Clone)]
+struct Text(String);
+
+impl Encode for Text {
+    fn encode(&self, head: Vec<u8>) -> Result<Vec<u8>, EncodeError> {
+        Ok([&head, self.0.as_bytes()].concat())
+    }
+}
+
 /// Starts a node that executes requests, but answers with data that the client cannot decode.
 async fn node_with_unreadable_replies(reply: String, frame_bytes_max: u32) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -186,7 +201,7 @@ async fn node_with_unreadable_replies(reply: String, frame_bytes_max: u32) -> St
     let budget_bytes = 1 << 20;
     let options = ServeOptions::new(frame_bytes_max, budget_bytes);
     let handler = move |connection| {
-        let reply = reply.clone();
+        let reply = Text(reply.clone());
         serve(connection, options.clone(), move |_, _: KvRequest| std::future::ready(Ok(reply.clone())))
     };
     let listen_options = ListenOptions::new(Welcome::default(), [Service::KV]);

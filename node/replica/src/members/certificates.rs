@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use kv_api::admin::Problem;
 use kv_api::erased::join_all;
+use kv_api::transport::Hello;
 use kv_api::transport::client::connect_to_node;
 use kv_api::transport::{PreambleError, TlsError};
 use tokio::time::timeout;
@@ -37,7 +38,8 @@ pub fn check_certificates(raft: &RaftNode) -> BoxFuture<'_, bool> {
 /// Opens a new connection to a member. If this fails because of a certificate, the error is the problem to
 /// report; otherwise `None`.
 async fn check_connection(core: &Core, id: u64, address: String) -> Result<(), Option<Problem>> {
-    let connecting = connect_to_node(&*core.peers().dialer, &address, id, CONTROL);
+    let hello = Hello::new(CONTROL, None);
+    let connecting = connect_to_node(&*core.peers().dialer, &address, id, &hello);
     let error = match timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(error)) if is_about_certificates(&error) => error,

@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::record::{MoveTicket, RangeRelease, Reception};
 use crate::users::Provision;
 
-#[cfg(test)]
-mod golden;
+mod hot;
 
 /// Service for the nodes of other groups.
 pub(crate) const GROUPS: Service = Service(Service::PEER_FIRST.0 + 6);

@@ -10,7 +10,7 @@ use kv_api::admin::ScrubReport;
 use kv_api::members::BootstrapId;
 use kv_api::overview::PartBytes;
 use kv_api::stats::Stats;
-use kv_api::transport::Welcome;
+use kv_api::transport::{CLUSTER_VERSION, Welcome};
 use kv_lsm::Store;
 use kv_vfs::{Clock, planted_bug};
 
@@ -224,7 +224,14 @@ impl Shared {
         let BootstrapId { cluster_id, number } = self.raft.settled_cluster();
         let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
         let (limits, sessions) = (self.limits.clone(), Some(self.raft.offer_sessions()));
-        Welcome { cluster_id, node_id: self.raft.id(), limits, founding_number, sessions }
+        Welcome {
+            cluster_id,
+            node_id: self.raft.id(),
+            limits,
+            founding_number,
+            sessions,
+            cluster_version: CLUSTER_VERSION,
+        }
     }
 
     /// Returns true if this node refuses clients without a token.

@@ -19,10 +19,31 @@ const OPEN_TIME: Duration = Duration::from_millis(500);
 const PREAMBLE_BYTES: usize = 16;
 const SERVICE_AT: usize = 10;
 const GROUP_SERVICE: u8 = 8;
-const METHOD_AT: usize = 21;
-const BEGIN: u8 = 7;
-const PAGE: u8 = 8;
-const CANCEL: u8 = 10;
+const MESSAGE_AT: usize = 21;
+/// Steps of a move, each with the first bytes of its message.
+const STEPS: [(MoveCall, &[u8]); 4] = [
+    (MoveCall::Begin, b"\0\xa1\x65Begin"),
+    (MoveCall::Page, b"\x01"),
+    (MoveCall::Accept, b"\0\xa1\x66Accept"),
+    (MoveCall::Cancel, b"\0\xa1\x66Cancel"),
+];
+
+/// Call with which the source of a move directs its target.
+#[derive(Clone, Copy, Debug)]
+enum MoveCall {
+    Begin,
+    Page,
+    Accept,
+    Cancel,
+}
+
+impl MoveCall {
+    /// Returns the call that the frame at the start of these bytes has.
+    fn of(frame: &[u8]) -> Option<Self> {
+        let message = frame.get(MESSAGE_AT..)?;
+        STEPS.iter().find(|(_, start)| message.starts_with(start)).map(|(call, _)| *call)
+    }
+}
 
 /// Calls between groups that arrive late.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,10 +76,10 @@ impl CallEcho {
 
     /// Returns true if these and all later bytes arrive only as copies.
     pub(super) fn loses(&mut self, net: &Net, bytes: &[u8]) -> bool {
-        let rarity = match (net.echoes(), bytes.get(METHOD_AT).filter(|_| self.heard.is_empty())) {
-            (Echoes::LateBegins, Some(&BEGIN)) => 1,
-            (Echoes::Random, Some(&BEGIN)) => 12,
-            (Echoes::Random, Some(&PAGE)) => 80,
+        let rarity = match (net.echoes(), MoveCall::of(bytes).filter(|_| self.heard.is_empty())) {
+            (Echoes::LateBegins, Some(MoveCall::Begin)) => 1,
+            (Echoes::Random, Some(MoveCall::Begin)) => 12,
+            (Echoes::Random, Some(MoveCall::Page)) => 80,
             _ => return self.is_lost,
         };
         self.is_lost |= net.0.rng.one_in(rarity);
@@ -71,8 +92,8 @@ impl CallEcho {
             && self.heard.len() >= 4 + length as usize
         {
             let (frame, rng) = (self.heard.split_to(4 + length as usize), &net.0.rng);
-            if let Some(&method @ BEGIN..=CANCEL) = frame.get(METHOD_AT)
-                && (self.is_lost && method <= PAGE || rng.one_in(2))
+            if let Some(call) = MoveCall::of(&frame)
+                && (self.is_lost && matches!(call, MoveCall::Begin | MoveCall::Page) || rng.one_in(2))
             {
                 let longest = if self.is_lost { None } else { rng.pick(&[40, 500, DELAY_MS_MAX]) };
                 let delay = rng.millis(0..longest.unwrap_or(DELAY_MS_MAX));
@@ -86,7 +107,10 @@ async fn repeat(net: Net, to: Host, bytes: Vec<u8>, delay: Duration) {
     sleep(delay).await;
     let listener = net.0.state.lock().listeners.values().find(|(host, _)| *host == to).cloned();
     let Some((_, incoming)) = listener.filter(|_| net.echoes() != Echoes::Off) else { return };
-    note!("net repeats call {:?} to {to} after {delay:?}", bytes.get(PREAMBLE_BYTES + METHOD_AT));
+    note!(
+        "net repeats call {:?} to {to} after {delay:?}",
+        bytes.get(PREAMBLE_BYTES..).and_then(MoveCall::of)
+    );
     let (mut near, far) = net.connect(ECHO, to);
     if incoming.send((Box::new(far), format!("host{ECHO}"))).is_ok() && near.write_all(&bytes).await.is_ok() {
         sleep(OPEN_TIME).await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kv_api::erased::spawn;
 use kv_api::transport::client::connect_to_node;
 use kv_api::transport::{
-    ClientTransport, ConnectionRefusal, Dialer, PreambleError, Service, TransferProgress, context,
+    ClientTransport, ConnectionRefusal, Dialer, Hello, PreambleError, Service, TransferProgress, context,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -192,7 +192,8 @@ impl PeerConnection {
 
     /// Dials this address, and checks which node answers.
     async fn dial_address(&self, address: &str) -> Result<ConnectionState, String> {
-        let connecting = connect_to_node(&*self.target.dialer, address, self.target.node_id, self.service);
+        let hello = Hello::new(self.service, None);
+        let connecting = connect_to_node(&*self.target.dialer, address, self.target.node_id, &hello);
         let (io, welcome) = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
             .await
             .map_err(|_| "no connection in time".to_string())?

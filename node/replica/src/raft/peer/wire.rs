@@ -12,8 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::identity::{Credentials, Envelope, MessageRefusal};
 use crate::raft::types::{RaftEntry, RaftVote, from_vlog_entry, to_vlog_entry};
 
-#[cfg(test)]
-mod golden;
+mod hot;
 mod repair;
 mod transfer;
 
