@@ -101,7 +101,7 @@ impl LogClock {
             return;
         }
         self.term = term;
-        // Nodes of earlier versions let log time run slower than real time while it was ahead of their wall clock.
+        // The clock of the last leader may have run slower than this one.
         // Then this clock is ahead of the last leader, whose log time was below the end of its last second.
         if let (Some(offset), Some((time, received_ms))) = (&mut self.boot_offset_ms, self.newest.take()) {
             *offset = (*offset).min((i64::from(time) + 1) * 1000 - received_ms);

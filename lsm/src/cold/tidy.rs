@@ -54,7 +54,7 @@ impl<'a> DailyRound<'a> {
         let (files, catalog_before) = (cold.files.all(), catalog());
         let listed: BTreeMap<u128, u64> = list_objects(&cold.files.access, cold.home)?.into_iter().collect();
         if listed.is_empty() && catalog_before.is_empty() {
-            // No file has ever moved. The manifest stays readable for older programs.
+            // No file has ever moved, so there is nothing to record.
             return Ok(false);
         }
         self.find_lost(&files, &listed)?;

@@ -17,7 +17,7 @@ use crate::store::{Ownership, Store};
 
 /// Start of the record. The oldest version let clients write any key, and their values are no rules.
 const MAGIC: &[u8] = b"KVKEEP\x01";
-/// First byte of stored sessions that follow rules. Older programs take it for a newer format of sessions.
+/// First byte of stored sessions that follow rules.
 const WITH_RULES: u8 = 3;
 
 /// Rule for the keys with one prefix.

@@ -23,8 +23,7 @@ const STEP_VERSIONS: u64 = 256;
 const NEIGHBOURS: usize = 4;
 /// Number of stored versions that a page reads to find out whether its first object has versions before the page.
 const LOOK_BACK_VERSIONS: u64 = 4_096;
-/// Bit of a `below` which says that all stored versions before it are removed ones. No id has this bit, so an older node
-/// begins at the newest version, with the same result.
+/// Bit of a `below` which says that all stored versions before it are removed ones. No id has this bit.
 const NONE_RETURNED: u64 = 1 << 63;
 
 /// Returns the version `id` of an object, which may be a delete marker. The item may have a hidden key.

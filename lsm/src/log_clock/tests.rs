@@ -92,7 +92,7 @@ fn follower_is_never_ahead_of_the_last_leader() {
     assert_eq!(at(3000, Some((3, 502))), 501, "an old entry is sent again");
 }
 
-/// Catches: keys that expire early during an upgrade, because a leader of an earlier version let log time run slowly.
+/// Catches: keys that expire early after an election, because the clock of the last leader ran slowly.
 #[test]
 fn new_leader_continues_a_slow_log_time() {
     let mut clock = LogClock::new(0);

@@ -93,7 +93,7 @@ impl Store {
     /// # Errors
     /// The log cannot be written, or a file cannot be read.
     pub fn export_files(&self) -> Result<FilesExport, StoreError> {
-        // A backup has no file `CLOCK`, which earlier versions would refuse. A log time in its manifest takes its place.
+        // A backup has no file `CLOCK`. A log time in its manifest takes its place.
         let offsets = self.clock_offsets().filter(|_| self.has_expiring_values());
         if offsets.is_some() && self.shared.manifest.with_state(|state| state.times.is_empty()) {
             match self.flush() {

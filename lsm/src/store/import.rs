@@ -348,7 +348,6 @@ impl Store {
         }
         let rules = std::mem::take(&mut received.rules);
         let encoded = rules.store_with(Ownership::store_with(ownership.as_deref(), sessions.encode(time)));
-        // Older programs do not know this edit, so a store without sessions does not write it.
         if manifest.with_state(|state| *state.sessions != encoded) {
             edits.push(Edit::Sessions(encoded));
         }

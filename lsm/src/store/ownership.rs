@@ -23,7 +23,7 @@ use crate::read::values::ScanRange;
 
 /// Version of the record.
 const VERSION: u8 = 1;
-/// First byte of stored sessions that follow an ownership. Older programs take it for a newer format of sessions.
+/// First byte of stored sessions that follow an ownership.
 const WITH_OWNERSHIP: u8 = 2;
 /// Number of shifts that a record keeps. Only watchers and reads of past revisions need the earlier ones.
 const SHIFTS_MAX: usize = 1024;

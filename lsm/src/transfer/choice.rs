@@ -131,7 +131,7 @@ impl ValueChoice {
         Ok(())
     }
 
-    /// A part is sent if any of its versions lacks it: an older receiver may find it for only some of them.
+    /// A part is sent if any of its versions lacks it.
     fn add_value(
         &mut self,
         transfer: &OutgoingTransfer,

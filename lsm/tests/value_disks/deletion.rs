@@ -152,7 +152,7 @@ fn outdated_data_directory_deletes_nothing_before_the_delay() {
     assert!(machine.objects().is_empty());
 }
 
-/// Catches: objects or a claim that stay after a recall, so that older programs refuse the directory.
+/// Catches: objects or a claim that stay after a recall, so that the node still needs its disks.
 #[test]
 fn recall_of_all_files_leaves_the_disks_empty() {
     let machine = Machine::large(2);
