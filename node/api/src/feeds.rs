@@ -5,11 +5,11 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::kv::Revision;
 use crate::ranges::quoted;
-use crate::{KvError, Reason};
+use crate::{Cause, KvError, Reason};
 
 /// Maximum number of feeds, those of webhooks included.
 pub const FEEDS_MAX: usize = 1_000;
@@ -124,7 +124,49 @@ fn start_of(key: &[u8]) -> &[u8] {
     key.get(..FAILURE_BYTES_MAX).unwrap_or(key)
 }
 
+/// Stored form of a [`FeedState`], which may change on the wire. Add new variants at the end.
+#[derive(Serialize, Deserialize)]
+enum StoredFeedState {
+    Running,
+    Failing(String),
+    Gap,
+    Waiting(#[serde(with = "crate::cause::as_number")] Option<Cause>, String),
+    FailingAt { revision: Revision, key: Bytes, why: String },
+    Skipped,
+}
+
+impl StoredFeedState {
+    fn write<S: Serializer>(state: &FeedState, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = match state.clone() {
+            FeedState::Running => Self::Running,
+            FeedState::Failing(why) => Self::Failing(why),
+            FeedState::Gap => Self::Gap,
+            FeedState::Waiting(why) => Self::Waiting(why.cause(), why.into()),
+            FeedState::FailingAt(FailingChange { revision, key, why }) => {
+                Self::FailingAt { revision, key, why }
+            }
+            FeedState::Skipped => Self::Skipped,
+        };
+        stored.serialize(serializer)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FeedState, D::Error> {
+        Ok(match Self::deserialize(deserializer)? {
+            Self::Running => FeedState::Running,
+            Self::Failing(why) => FeedState::Failing(why),
+            Self::Gap => FeedState::Gap,
+            Self::Waiting(cause, why) => FeedState::Waiting(Reason::quoting(cause, why)),
+            Self::FailingAt { revision, key, why } => {
+                FeedState::FailingAt(FailingChange { revision, key, why })
+            }
+            Self::Skipped => FeedState::Skipped,
+        })
+    }
+}
+
 /// Selects the events that a webhook gets.
+///
+/// This is also a stored form, in a [`FeedRecord`]: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationRule {
     /// Name of the rule; may be empty.
@@ -142,6 +184,8 @@ pub struct NotificationRule {
 }
 
 /// The rules of one bucket for one webhook.
+///
+/// This is also a stored form, in a [`FeedRecord`]: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookRules {
     /// Name of the webhook in the setting `s3.webhooks`.
@@ -162,6 +206,7 @@ pub struct FeedRecord {
     /// The consumer has finished all changes before this time of the leader, in seconds since 1970.
     pub complete_at: u64,
     /// State that the consumer has reported.
+    #[serde(serialize_with = "StoredFeedState::write", deserialize_with = "StoredFeedState::read")]
     pub state: FeedState,
     /// The consumer that has advanced the feed last.
     pub consumer: Option<ConsumerId>,

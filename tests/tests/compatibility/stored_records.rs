@@ -10,7 +10,7 @@ use kv_api::buckets::{
     BucketExtras, BucketSettings, CorsRule, DefaultRetention, Expiration, LifecycleRule, ObjectFilter,
     ObjectOwnership, PublicAccessBlock, PublicPolicy, RetentionPeriod, Versioning,
 };
-use kv_api::feeds::{FailingChange, FeedRecord, FeedState};
+use kv_api::feeds::{FailingChange, FeedRecord, FeedState, NotificationRule, WebhookRules};
 use kv_api::members::{BootstrapId, BootstrapPhase, Directory, Membership};
 use kv_api::versions::LockMode;
 
@@ -166,6 +166,61 @@ fn states_of_a_feed_keep_their_bytes() {
         let record = FeedRecord { state, ..FeedRecord::default() };
         assert_frozen(&record, &[&[0; 5], bytes, &[0; 2]], |it| it.encode().into(), FeedRecord::decode);
     }
+}
+
+/// Catches: a new field of a notification rule, after which no feed of a webhook can be read.
+#[test]
+fn feed_of_a_webhook_keeps_its_bytes() {
+    let rule = NotificationRule {
+        id: "i".into(),
+        arn: "a".into(),
+        is_topic: true,
+        events: vec!["e".into()],
+        prefix: "p".into(),
+        suffix: "s".into(),
+    };
+    let record = FeedRecord {
+        prefix: "b".into(),
+        user: Some("u".into()),
+        position: "q".into(),
+        complete_at: 300,
+        state: FeedState::Gap,
+        consumer: Some([7; 16]),
+        rules: Some(WebhookRules { webhook: "w".into(), rules: vec![rule, NotificationRule::default()] }),
+    };
+    let pieces: [&[u8]; 4] = [
+        b"\x00\x01b\x01\x01u\x01q\xac\x02\x02\x01",
+        &[7; 16],
+        b"\x01\x01w\x02\x01i\x01a\x01\x01\x01e\x01p\x01s",
+        &[0; 6],
+    ];
+    assert_frozen(&record, &pieces, |it| it.encode().into(), FeedRecord::decode);
+}
+
+/// Catches: a field that the wire omits at its default, so that the following stored fields move.
+#[test]
+fn empty_fields_of_rules_keep_their_bytes() {
+    let cors = CorsRule {
+        id: None,
+        origins: vec![],
+        methods: vec![],
+        headers: vec![],
+        exposed_headers: vec![],
+        max_age_seconds: None,
+    };
+    let rule = LifecycleRule {
+        id: String::new(),
+        is_enabled: false,
+        filter: ObjectFilter::default(),
+        has_filter_element: false,
+        expiration: None,
+        upload_days: None,
+        noncurrent_days: None,
+        noncurrent_versions: None,
+        created_at: 0,
+    };
+    let settings = BucketSettings { cors: vec![cors], lifecycle: vec![rule], ..BucketSettings::default() };
+    assert_bucket(&settings, &[&[0, 0, 1], &[0; 6], &[1], &[0; 12], &[0; 3]]);
 }
 
 #[test]

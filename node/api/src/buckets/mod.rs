@@ -62,6 +62,9 @@ pub fn is_bucket_name(name: &str) -> bool {
 }
 
 /// All settings of a bucket. A bucket has the default ones until they are changed.
+///
+/// This is a stored form, and so is each type in it: their fields, variants and order are fixed. A new setting needs a new
+/// version of the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketSettings {
     /// Rights of everyone.

@@ -13,6 +13,9 @@ use super::{GroupId, KeySpan, SpanSet, UnitRules};
 use crate::members::BootstrapId;
 
 /// Directory of a store with ranges.
+///
+/// This is also a stored form, in the record of each group, and so is each type in it: their fields and order are fixed.
+/// Put a new fact beside the map.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreMap {
     /// Random number that identifies the store. A restore keeps it.

@@ -207,3 +207,17 @@ fn record_keeps_its_stored_bytes() {
     record.lost = KeySpan::prefix(b"x").into();
     assert_eq!(encode(&record), [&[1], &before[..], &[5], &after, b"\x01\x01x\x01\x01y"].concat());
 }
+
+/// Catches: a field that the wire omits at its default, so that the following stored fields move.
+#[test]
+fn empty_fields_of_the_map_keep_their_stored_bytes() {
+    use kv_api::ranges::{MappedGroup, UnitRule};
+
+    let mut map = StoreMap::default();
+    map.settings.groups.insert(0, MappedGroup::default());
+    map.settings.rules.0.push(UnitRule { prefix: "".into(), depth: 0, is_enforced: false });
+    map.claims.insert(0, GroupClaim { number: 0, keys: KeySpan::default().into() });
+    let bytes = [&[0, 0, 1][..], &[0; 20], &[1], &[0; 6], &[1, 0, 0, 1, 0, 0]].concat();
+    assert_eq!(postcard::to_stdvec(&map).unwrap(), bytes);
+    assert_eq!(postcard::from_bytes::<StoreMap>(&bytes).unwrap(), map);
+}
