@@ -169,7 +169,7 @@ impl ColdSource {
 
     /// Names the usual cause if objects are among the damage: a wrong URL, or a lost disk.
     pub fn advise_if_objects_are_missing(&self, problems: &[Problem]) {
-        if problems.iter().any(Problem::is_missing_object) {
+        if problems.iter().any(|problem| problem.is_missing_object) {
             message(match self {
                 Self::Disks(_) => {
                     "no value disk has the missing objects; a member of a cluster gets their values from the others"

@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kv_lsm::offline::OF_KEY;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{RealVfs, Vfs};
 use kv_vlog::{SegmentDamage, SegmentDescriptor, SegmentInspector, UploadId};
@@ -49,7 +48,7 @@ impl SegmentSource {
         let key =
             damage.key.as_ref().map(|key| match UploadId::of_key(key).and_then(|_| meaning(key, None)) {
                 Some(role) => format!("; it is the {role}"),
-                None => format!("{OF_KEY}{}", key_text(key)),
+                None => format!("; it is the value of the key {}", key_text(key)),
             });
         format!("{}, offset {}: {}{}", self.name(), damage.offset, damage.why, key.unwrap_or_default())
     }

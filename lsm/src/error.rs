@@ -1,6 +1,4 @@
 //! Errors of tables and of the engine. There is one variant for each way in which a caller can react.
-//!
-//! A few causes are only in texts. This file has these texts, and no other file searches a text for them.
 
 use std::fmt::Display;
 use std::io;
@@ -17,6 +15,14 @@ pub enum StoreError {
     /// Settings or arguments are invalid.
     #[error("invalid: {0}")]
     Invalid(String),
+    /// The directory is open already, in another process or in this one.
+    #[error("cannot take the lock: {} is in use by {holder}", dir.display())]
+    InUse {
+        /// The directory.
+        dir: PathBuf,
+        /// Description of the process that has opened it.
+        holder: String,
+    },
     /// Error of a segment, or of the log in it.
     #[error("{}", advised(.0, matches!(.0, VlogError::Corruption { .. })))]
     Vlog(#[source] VlogError),
@@ -29,6 +35,9 @@ pub enum StoreError {
     /// Files are missing, or have a wrong length.
     #[error("{}", with_advice(.0))]
     Damaged(String),
+    /// The whole object of a cold file is missing. Unlike other damage, this may end when an absent disk is mounted.
+    #[error("{}", with_advice(.0))]
+    MissingObject(String),
     /// A snapshot from another node is invalid. No part of it is used.
     #[error("a received snapshot is invalid: {0}")]
     Received(String),
@@ -91,66 +100,78 @@ pub enum StoreError {
     },
 }
 
-/// Start of the error for a directory that is open already. It precedes the path, which may contain any text.
-const LOCK_IS_HELD: &str = "cannot take the lock: ";
 /// Text after the description of damage.
 const CHECK_ADVICE: &str = "; with the node stopped, `kvadmin check --data-dir D` lists all damage";
-/// Text after the name of an object that the object store does not have.
-pub(crate) const IS_MISSING: &str = "is missing";
-/// Advice in the cause of each failed request to value disks.
-pub(crate) const SEE_DISK_LIST: &str = "see `kvadmin disk list`";
-/// Text between the description of a [`Problem`](crate::offline::Problem) and the key whose value is damaged.
-pub const OF_KEY: &str = "; it is the value of the key ";
-
-/// Returns the description of damage without the key whose value it concerns.
-pub(crate) fn without_key(why: &str) -> &str {
-    why.split_once(OF_KEY).map_or(why, |(damage, _)| damage)
-}
-
-/// Returns the description of a cold file whose object is missing.
-pub(crate) fn missing_object(file: u64) -> String {
-    format!("{}: its object {IS_MISSING}", kv_manifest::names::segment_name(file))
-}
-
-/// Returns true if the description of damage says that an object is missing.
-#[must_use]
-pub fn names_missing_object(why: &str) -> bool {
-    without_key(why).split_once(" object ").is_some_and(|(_, rest)| rest.contains(IS_MISSING))
-}
-
-/// Returns true if this is the cause of a failed request to value disks.
-pub(crate) fn names_value_disks(cause: &str) -> bool {
-    cause.contains(SEE_DISK_LIST)
-}
-
-/// Returns true if the cause of a failed request to a directory is `ENOSPC` or `EDQUOT`.
-pub(crate) fn names_full_disk(cause: &str) -> bool {
-    ["(os error 28)", "(os error 122)"].iter().any(|code| cause.contains(code))
-}
 
 impl StoreError {
     /// Returns the error for a directory that `holder` has opened.
-    pub(crate) fn in_use(dir: &Path, holder: impl Display) -> Self {
-        StoreError::Invalid(format!("{LOCK_IS_HELD}{} is in use by {holder}", dir.display()))
+    pub(crate) fn in_use(dir: &Path, holder: String) -> Self {
+        StoreError::InUse { dir: dir.into(), holder }
+    }
+
+    /// Returns the error for a cold file whose object is missing.
+    pub(crate) fn missing_object(file: u64) -> Self {
+        StoreError::MissingObject(format!(
+            "{}: its object is missing",
+            kv_manifest::names::segment_name(file)
+        ))
     }
 
     /// Returns true if the directory is open already, in another process or in this one.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
-        matches!(self, StoreError::Invalid(why) if why.starts_with(LOCK_IS_HELD))
+        matches!(self, StoreError::InUse { .. })
+    }
+
+    /// Returns true if the whole object of a cold file is missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_missing_object(&self) -> bool {
+        match self {
+            StoreError::Io(error) | StoreError::Vlog(VlogError::Io(error)) => {
+                kv_vfs::is_missing_object(error)
+            }
+            other => matches!(other, StoreError::MissingObject(_)),
+        }
+    }
+
+    /// Makes damage of a bad sector, and of a cold object that is missing or has wrong bytes. Leaves other errors as they are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lost_as_damage(self) -> Self {
+        match self {
+            StoreError::Io(lost) if kv_vfs::is_missing_object(&lost) => {
+                StoreError::MissingObject(lost.to_string())
+            }
+            StoreError::Io(lost) if kv_vfs::is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
+            other => other,
+        }
+    }
+
+    /// Returns the text of the error without the advice to stop the node. That is wrong while a repair is under way.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_advice(&self) -> String {
+        match self {
+            StoreError::Vlog(error) => error.to_string(),
+            StoreError::Table(error) => error.to_string(),
+            StoreError::Damaged(why) | StoreError::MissingObject(why) => why.clone(),
+            other => other.to_string(),
+        }
     }
 
     /// Returns true if data on the disk is damaged, so that another attempt does not help.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
-            StoreError::Damaged(_) => true,
+            StoreError::Damaged(_) | StoreError::MissingObject(_) => true,
             StoreError::Vlog(error) => matches!(error, VlogError::Corruption { .. }),
             StoreError::Table(error) => is_damaged_table(error),
             StoreError::Manifest(error) => {
                 matches!(error, ManifestError::Corruption { .. } | ManifestError::LostCurrent { .. })
             }
             StoreError::Invalid(_)
+            | StoreError::InUse { .. }
             | StoreError::Received(_)
             | StoreError::NotFlushed { .. }
             | StoreError::Compacted { .. }
@@ -217,12 +238,6 @@ fn advised(error: &dyn Display, is_damage: bool) -> String {
 /// Returns the description of damage, and the command that helps.
 fn with_advice(damage: &dyn Display) -> String {
     format!("{damage}{CHECK_ADVICE}")
-}
-
-/// Returns the description of damage without the advice to stop the node. It is wrong while a repair is under way.
-#[must_use]
-pub fn without_check_advice(damage: &dyn Display) -> String {
-    damage.to_string().replace(CHECK_ADVICE, "")
 }
 
 impl From<VlogError> for StoreError {
@@ -301,12 +316,19 @@ impl TableError {
 mod tests {
     use super::*;
 
-    /// Catches: a key or a path whose name passes for a cause.
+    /// Catches: a value on an absent disk that counts as lost; a key or a path whose name passes for a missing object.
     #[test]
-    fn only_the_damage_itself_names_a_missing_object() {
-        assert!(names_missing_object(&format!("7.seg, offset 0: its object 1/2 {IS_MISSING}{OF_KEY}k")));
-        assert!(!names_missing_object(&format!("checksum does not match{OF_KEY}my object {IS_MISSING}")));
-        assert!(!names_missing_object("/objects/CURRENT: it names MANIFEST-7, which is missing"));
+    fn missing_object_stays_one_as_damage() {
+        let read = StoreError::from(VlogError::Io(kv_vfs::object_missing("7.seg".into())));
+        assert!(read.is_missing_object() && !read.is_damage());
+        let damage = read.lost_as_damage();
+        assert!(damage.is_missing_object() && damage.is_damage());
+        assert_eq!(damage.without_advice(), "7.seg");
+
+        let other = StoreError::from(kv_vfs::data_lost("7.seg: its object is missing".into()));
+        assert!(!other.is_missing_object());
+        let damage = other.lost_as_damage();
+        assert!(damage.is_damage() && !damage.is_missing_object());
     }
 
     /// Catches: a path that passes for advice, so that the real advice is left out.
@@ -317,13 +339,5 @@ mod tests {
         for error in [of_table.into(), StoreError::Damaged(format!("{path}: too short"))] {
             assert!(error.to_string().contains("`kvadmin check --data-dir D`"), "{error}");
         }
-    }
-
-    /// Catches: a program that waits for a lock, although its path is wrong.
-    #[test]
-    fn path_does_not_pass_for_a_held_lock() {
-        let path = "/srv/what is in use by us";
-        assert!(StoreError::in_use(Path::new(path), "process 7").is_in_use());
-        assert!(!StoreError::Invalid(format!("{path} is no data directory")).is_in_use());
     }
 }

@@ -248,8 +248,6 @@ pub use bytes::Bytes;
 #[doc(inline)]
 pub use compaction::jobs::CompactionStats;
 pub use db::{Db, DbBatch as Batch, DbTransaction, Durability, KeySpace, WriteBatch};
-#[doc(hidden)]
-pub use error::without_check_advice;
 pub use error::{StoreError, TableError};
 pub use gc::state::GcStats;
 pub use gc::worker::{GcReport, GcRun};

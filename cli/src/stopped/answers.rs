@@ -20,7 +20,7 @@ use kv_api::{KvError, Limits};
 use kv_lsm::keeping::{NULL_VERSION, VersionStamp, VersionStep, kept_range, object_of};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::offline::{KeyLoss, StoppedStore};
-use kv_lsm::{ScanItem, ScanOrder, ScanRange, StoreError, VersionUse, without_check_advice};
+use kv_lsm::{ScanItem, ScanOrder, ScanRange, StoreError, VersionUse};
 
 use super::omissions::Omissions;
 use crate::keys;
@@ -147,7 +147,7 @@ impl StoppedKeys {
             _ if error.object_error().is_some() && !self.has_objects => KvError::Failed(
                 "the value is in a cold file: add --cold URL, or --value-dir PATH for each value disk".into(),
             ),
-            _ if error.is_damage() => KvError::corrupt(without_check_advice(&error)),
+            _ if error.is_damage() => KvError::corrupt(error.without_advice()),
             _ => KvError::failed(crate::offline::failure(error).to_string()),
         }
     }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use kv_manifest::{ManifestState, names};
 use kv_vfs::{
     Clock, File, IoMode, OBJECT_PART_BYTES, ObjectError, Objects, Patience, RecordRead, Vfs, data_lost,
+    object_missing,
 };
 use parking_lot::Mutex;
 
@@ -26,7 +27,7 @@ use super::index::ColdIndex;
 use super::local::OpenLocalFile;
 use super::on_disks::DiskRead;
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
-use crate::error::{IS_MISSING, StoreError};
+use crate::error::StoreError;
 use crate::gc::repairs::is_lost;
 use crate::options::Options;
 
@@ -411,7 +412,7 @@ impl ColdFiles {
         })?;
         // Another read has sent the request if nothing is parsed yet.
         let found = parsed.take().or_else(|| parse(&bytes));
-        found.ok_or_else(|| self.loss(file, stub, range.start, "has another record"))
+        found.ok_or_else(|| file.loss(stub, range.start, "has another record"))
     }
 
     fn cached_records<T>(
@@ -443,7 +444,7 @@ impl ColdFiles {
             let answer = if_found(self.access.get(name, range, self.patience()?));
             self.read_failure.set(answer.as_ref().err(), self.clock.unix_ms());
             let bytes =
-                Bytes::from(answer?.ok_or_else(|| data_lost(format!("the object {name} {IS_MISSING}")))?);
+                Bytes::from(answer?.ok_or_else(|| object_missing(format!("the object {name} is missing")))?);
             let [_, read_ahead] = &self.last_answers;
             *read_ahead.lock() = (file.number, chunks.start, bytes.clone());
             Ok(bytes)
@@ -498,7 +499,7 @@ impl ColdFiles {
     ) -> io::Result<Bytes> {
         let patience = self.patience()?;
         if access::was_missing(file.object) {
-            return Err(self.loss(file, stub, start, IS_MISSING));
+            return Err(file.absence(stub, start));
         }
         let is_for_client = patience == Patience::Client;
         let key = RequestKey { file: file.number, start, end, is_for_records, is_for_client };
@@ -513,19 +514,13 @@ impl ColdFiles {
             match answer.clone().inspect_err(access::end_waiting)? {
                 None => {
                     access::note_missing(file.object);
-                    return Err(self.loss(file, stub, start, IS_MISSING));
+                    return Err(file.absence(stub, start));
                 }
                 Some(bytes) if bytes.is_empty() => {}
                 Some(bytes) => return Ok(bytes),
             }
         }
-        Err(self.loss(file, stub, start, "has wrong bytes: their checksum does not match"))
-    }
-
-    pub(super) fn loss(&self, file: &ColdFile, stub: &Stub, offset: u64, why: &str) -> io::Error {
-        // Without the URL: clients see this text.
-        let (name, object) = (names::segment_name(file.number), stub.object_name());
-        data_lost(format!("{name}, offset {offset}: its object {object} {why}"))
+        Err(file.loss(stub, start, "has wrong bytes: their checksum does not match"))
     }
 
     fn patience(&self) -> io::Result<Patience> {
@@ -577,6 +572,25 @@ impl ColdFile {
     fn new(number: u64, object: u128, stub: Result<Stub, String>, bytes: u64) -> Self {
         let (salvaged_object, is_lost, is_recalled, run, last_record) = Default::default();
         Self { number, object, stub, salvaged_object, bytes, is_lost, is_recalled, run, last_record }
+    }
+
+    /// Returns the error of a read that finds the object damaged.
+    pub(super) fn loss(&self, stub: &Stub, offset: u64, why: &str) -> io::Error {
+        data_lost(self.describe(stub, offset, why))
+    }
+
+    /// Returns the error of a read that finds no object.
+    pub(super) fn absence(&self, stub: &Stub, offset: u64) -> io::Error {
+        object_missing(self.describe(stub, offset, "is missing"))
+    }
+
+    /// Leaves the URL out, because clients see the text.
+    fn describe(&self, stub: &Stub, offset: u64, why: &str) -> String {
+        format!(
+            "{}, offset {offset}: its object {} {why}",
+            names::segment_name(self.number),
+            stub.object_name()
+        )
     }
 
     fn intact_stub(&self) -> io::Result<&Stub> {

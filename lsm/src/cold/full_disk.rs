@@ -5,7 +5,6 @@ use kv_vfs::{ObjectErrorKind, Objects};
 use super::decide::ColdDecision;
 use super::on_disks::why_disks_take_no_file;
 use super::report::{ColdStats, ColdVerdict};
-use crate::error::names_full_disk;
 use crate::store::Store;
 
 /// Returns the reason why moves make no space for puts, with the next step; `None` if they do, or if the store has no cold
@@ -20,7 +19,7 @@ pub fn why_moves_free_nothing(store: &Store) -> Option<String> {
     if !cold.files.is_enabled() {
         return None;
     }
-    if cold.move_failure.get().is_some_and(|failure| names_full_disk(&failure.error.cause)) {
+    if cold.move_failure.get().is_some_and(|failure| failure.error.kind == ObjectErrorKind::Full) {
         return Some(format!(
             "no file moves to object storage, because the directory {} is full: free space there, or lower \
              cold.deletion_delay_ms",

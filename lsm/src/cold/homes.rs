@@ -13,11 +13,12 @@ use std::sync::atomic::Ordering;
 use kv_manifest::{ManifestState, names, replace_file};
 use kv_vfs::{ObjectError, Objects, Patience, frame, planted_bug, varint};
 
+use super::SEE_DISK_LIST;
 use super::access::{if_found, wrong_answer};
 use super::on_disks::copy_objects_on_disks;
 use super::state::ColdState;
 use super::stub::{Stub, home_name, object_name};
-use crate::error::{SEE_DISK_LIST, StoreError};
+use crate::error::StoreError;
 
 /// Limit for the length of a hold in bytes: four million objects.
 const HOLD_BYTES_MAX: u32 = 64 << 20;

@@ -67,5 +67,5 @@ pub use stub::{Stub, home_name};
 #[doc(hidden)]
 pub use vfs::readable;
 
-#[doc(hidden)]
-pub use crate::error::names_missing_object;
+/// Advice for a failed request to value disks.
+const SEE_DISK_LIST: &str = "see `kvadmin disk list`";

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use kv_manifest::names;
-use kv_vfs::{IoMode, OBJECT_PART_BYTES, Objects, Patience, data_lost};
+use kv_vfs::{IoMode, OBJECT_PART_BYTES, Objects, Patience, data_lost, object_missing};
 use kv_vlog::{SegmentDescriptor, ValueReader, Vlog};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
@@ -142,7 +142,8 @@ impl<'a> FileMover<'a> {
     ) -> Result<(), StoreError> {
         let (files, name) = (&self.cold.files, file.object_name(self.cold.home));
         let lost = |why: &str| data_lost(format!("the object {}/{name} {why}", files.access.url()));
-        let bytes = if_found(files.access.size(&name))?.ok_or_else(|| lost("is missing"))?;
+        let missing = || object_missing(format!("the object {}/{name} is missing", files.access.url()));
+        let bytes = if_found(files.access.size(&name))?.ok_or_else(missing)?;
         if file.stub.is_ok() && bytes != file.bytes {
             return Err(lost("has a wrong length").into());
         }
@@ -154,7 +155,7 @@ impl<'a> FileMover<'a> {
             self.running.check()?;
             let range = offset..bytes.min(offset + OBJECT_PART_BYTES as u64);
             let part = if_found(files.access.get(&name, range, Patience::Background))?;
-            let part = part.ok_or_else(|| lost("is missing"))?;
+            let part = part.ok_or_else(missing)?;
             hash.update(&part);
             local.write_at(&part, offset)?;
             // Each part is synced alone: a sync of the whole file would delay those of the log for long.

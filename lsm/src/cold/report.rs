@@ -10,7 +10,7 @@ use super::decide::{ColdCandidate, ColdDecision, ColdSituation, decide_measured}
 use super::files::{ColdCounters, ColdFile, ColdFiles};
 use super::on_disks::takes_objects;
 use super::stub::object_name;
-use crate::error::{SEE_DISK_LIST, StoreError, names_value_disks};
+use crate::error::StoreError;
 use crate::gc::worker::GcReport;
 use crate::gc::{Candidate, FileDecision, Priority, garbage_ratio};
 use crate::options::Options;
@@ -74,14 +74,14 @@ impl StoreError {
     #[doc(hidden)]
     #[must_use]
     pub fn public_text(&self) -> String {
-        if self.object_error().is_some_and(|error| names_value_disks(&error.cause)) {
-            return format!("a value disk gives no usable answer: {SEE_DISK_LIST}");
-        }
         let reason = match self.object_error().map(|error| error.kind) {
             None => return self.to_string(),
-            Some(ObjectErrorKind::Denied) => "access to the object store is denied, or is not configured",
-            Some(ObjectErrorKind::Unreachable) => "the object store gives no usable answer",
-            Some(ObjectErrorKind::NotFound) => "the object store has no such object",
+            Some(ObjectErrorKind::Denied) => {
+                "access to the object store or value disk is denied, or is not configured"
+            }
+            Some(ObjectErrorKind::Unreachable) => "the object store or value disk gives no usable answer",
+            Some(ObjectErrorKind::Full) => "the object store is full",
+            Some(ObjectErrorKind::NotFound) => "the object store or value disk has no such object",
         };
         format!("{reason} (details are in the log of the node)")
     }

@@ -11,14 +11,14 @@ use kv_manifest::ColdCatalog;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::{
     DirEntry, DirLock, File, FileIdentity, FileSystem, IoMode, LockError, ManualClock, Objects, RecordRead,
-    Space, Vfs, data_lost, forward,
+    Space, Vfs, forward,
 };
 
 use super::access::if_found;
 use super::files::{ColdFile, ColdFiles};
 use super::homes::find_object;
 use super::stub::Stub;
-use crate::error::{IS_MISSING, StoreError};
+use crate::error::StoreError;
 
 /// Returns a file system on which the cold files of a directory that is not open can be read as segment files. Reads
 /// wait for the object store, and write no cache. After a request has failed, all later reads of objects fail.
@@ -88,7 +88,7 @@ impl ColdFiles {
                 // The file may have been dropped later.
                 None if !is_current && !self.is_cold(number) => continue,
                 None => damages
-                    .push((number, StoreError::Damaged(format!("its object {IS_MISSING}, or unknown")))),
+                    .push((number, StoreError::MissingObject("its object is missing, or unknown".into()))),
             }
             damages.push((number, error));
         }
@@ -216,16 +216,12 @@ impl OpenColdFile {
         // A repair must not count these values as lost.
         let opened = if_found(opened)
             .inspect_err(|error| files.read_failure.set(Some(error), files.clock.unix_ms()))?;
-        let lost = |why: &str| {
-            data_lost(format!(
-                "{}, offset {offset}: its object {name} {why}",
-                names::segment_name(self.file.number)
-            ))
-        };
         let (wanted, _) = buf.split_at_mut(length as usize);
-        let object = opened.ok_or_else(|| lost(IS_MISSING))?;
+        let object = opened.ok_or_else(|| self.file.absence(stub, offset))?;
         match stub.read_with_tail(stub_file, wanted, offset, &|part| object.read_exact_at(part, offset)) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(lost("is too short")),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                Err(self.file.loss(stub, offset, "is too short"))
+            }
             read => read.map(|()| Some(wanted.len())),
         }
     }

@@ -350,6 +350,6 @@ pub(super) fn note_damage(store: &StoreInner, file: u64, error: &StoreError) {
     let is_damage =
         is_lost(error) || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound);
     if is_damage && !store.cold.files.is_missing_on_disks(file) {
-        store.gc_state.note_damage(&names::segment_name(file), &error.to_string());
+        store.gc_state.note_damage(&names::segment_name(file), &error.without_advice());
     }
 }

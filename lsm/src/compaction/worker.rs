@@ -126,7 +126,7 @@ impl Compactor {
         {
             let mut compactions = self.shared.compactions.lock();
             compactions.delayed_until = self.shared.clock.monotonic() + RETRY_DELAY;
-            compactions.damaged.extend(unreadable.into_iter().map(|id| (id, error.to_string())));
+            compactions.damaged.extend(unreadable.into_iter().map(|id| (id, error.without_advice())));
             if is_full {
                 compactions.cancel_manual();
             }

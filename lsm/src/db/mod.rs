@@ -87,7 +87,8 @@ impl Db {
     /// [`Db::put_from`] that a crash has interrupted.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] if the directory is in use, or a setting is invalid. Damage; a failed read or write.
+    /// [`StoreError::InUse`] if the directory is open already. [`StoreError::Invalid`] if a setting is invalid.
+    /// Damage; a failed read or write.
     pub fn open<F>(dir: impl AsDirectory<F>, options: Options) -> Result<Self, StoreError> {
         Self::open_path(&real_environment(), &absolute(dir.as_directory())?, options)
     }

@@ -21,7 +21,7 @@ use kv_vlog::{Codec, Compression, StoredValue, Vlog};
 use parking_lot::Mutex;
 
 use super::copies::ValueCopies;
-use crate::error::{StoreError, names_missing_object};
+use crate::error::StoreError;
 use crate::key::{Seq, ValuePointer, pointer};
 use crate::store::{ExportRecord, ExportValue};
 
@@ -207,9 +207,9 @@ impl State {
 
 impl Repairs {
     /// Lists a value that cannot be read.
-    pub(crate) fn list(&self, name: ValueName<'_>, at: &ValuePointer, error: &dyn std::fmt::Display) {
-        let why = error.to_string();
-        let is_missing = names_missing_object(&why);
+    pub(crate) fn list(&self, name: ValueName<'_>, at: &ValuePointer, error: &StoreError) {
+        let why = error.without_advice();
+        let is_missing = error.is_missing_object();
         let location = location(at);
         let state = &mut *self.0.lock();
         let serial = state.next_serial();

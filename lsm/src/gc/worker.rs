@@ -299,10 +299,10 @@ impl Collector {
         if error.is_damage() || has_bad_sector {
             match files {
                 [file] => {
-                    let damage = crate::error::without_check_advice(error);
+                    let damage = error.without_advice();
                     tracing::warn!(error = %damage, file, "a file of values cannot be collected: it is damaged");
                     self.suspects.remove(file);
-                    self.shared.gc_state.damaged.lock().insert(*file, error.to_string());
+                    self.shared.gc_state.damaged.lock().insert(*file, damage);
                 }
                 several => self.suspects.extend(several),
             }

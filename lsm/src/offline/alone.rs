@@ -65,7 +65,7 @@ impl DirectoryCheck<'_> {
         self.report.segments += 1;
         while let Some(group) = inspector.next_group().map_err(of_file)? {
             for SegmentDamage { offset, why, .. } in group.damage {
-                self.report.add_problem(Problem { file: name.into(), offset: Some(offset), why });
+                self.report.add_problem(Problem::new(name, Some(offset), why));
             }
             for (_, _, record) in &group.records {
                 self.report.records += match record {

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::ends::missing_entries;
 use super::files::missing_change_sets;
-use super::{DirectoryCheck, OF_KEY, PROBLEMS_MAX, Problem, ReplayedDirectory, problem_of};
+use super::{DirectoryCheck, PROBLEMS_MAX, Problem, ReplayedDirectory, problem_of};
 use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::gc::parts::CountedParts;
@@ -232,7 +232,7 @@ impl DirectoryCheck<'_> {
                             found.file == problem.file && is_near && !with_keys.contains(found)
                         };
                         self.report.problems.retain(|found| !is_same(found));
-                        problem.why = format!("{}{OF_KEY}{}", problem.why, named(&key));
+                        problem.key = Some(named(&key));
                         if self.report.problems.len() < PROBLEMS_MAX {
                             with_keys.insert(problem.clone());
                         }

@@ -89,7 +89,7 @@ impl DirectoryCheck<'_> {
     }
 
     pub(super) fn report_manifest_problem(&mut self, manifest: &Manifest, why: String) {
-        self.report.add_problem(Problem { file: manifest.file_name(), offset: None, why });
+        self.report.add_problem(Problem::new(manifest.file_name(), None, why));
     }
 }
 
@@ -149,7 +149,7 @@ impl DirectoryCheck<'_> {
             } else {
                 match self.check_table(state, meta, &mut counted) {
                     Ok((reader, None)) => intact.push(reader),
-                    Ok((_, Some(why))) => self.report.add_problem(Problem { file, offset: None, why }),
+                    Ok((_, Some(why))) => self.report.add_problem(Problem::new(file, None, why)),
                     Err(error) => {
                         all_counted = false;
                         self.report_damage(&file, error)?;
@@ -169,7 +169,7 @@ impl DirectoryCheck<'_> {
     fn compare_references(&mut self, state: &ManifestState, counted: &ScannedUsage) {
         for miscount in audit(state, counted) {
             let (file, why) = (names::segment_name(miscount.file), miscount.to_string());
-            self.report.add_problem(Problem { file, offset: None, why });
+            self.report.add_problem(Problem::new(file, None, why));
         }
     }
 
@@ -271,7 +271,7 @@ impl DirectoryCheck<'_> {
                     "tables point to offset {offset} of segment {segment}, whose values were moved here, but the \
                      remap does not say where"
                 );
-                self.report.add_problem(Problem { file: file.clone(), offset: None, why });
+                self.report.add_problem(Problem::new(&file, None, why));
             }
         }
         Ok(Pointers::new(all))
@@ -293,8 +293,8 @@ impl DirectoryCheck<'_> {
             if let Some(offset) =
                 pointers.offsets.last().map(|offset| u64::from(*offset)).filter(|at| *at >= end)
             {
-                let why = "tables point here, but the values end earlier".into();
-                self.report.add_problem(Problem { file, offset: Some(offset), why });
+                let why = "tables point here, but the values end earlier";
+                self.report.add_problem(Problem::new(file, Some(offset), why));
             }
             self.advance(end);
             return Ok(());
@@ -330,8 +330,8 @@ impl DirectoryCheck<'_> {
             }
         }
         for offset in pointers.dangling {
-            let why = "tables point here, but no value record begins here".into();
-            self.report.add_problem(Problem { file: file.clone(), offset: Some(offset.into()), why });
+            let why = "tables point here, but no value record begins here";
+            self.report.add_problem(Problem::new(&file, Some(offset.into()), why));
         }
         Ok(())
     }

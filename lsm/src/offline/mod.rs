@@ -48,8 +48,7 @@ pub use stopped::StoppedStore;
 pub use values::DistinctValues;
 
 use crate::changes::files::ChangeDirectory;
-pub use crate::error::OF_KEY;
-use crate::error::{StoreError, names_missing_object, without_key};
+use crate::error::StoreError;
 use crate::gc::parts::CountedParts;
 use crate::gc::usage::file_usage_with;
 use crate::gc::worker::GcReport;
@@ -265,7 +264,7 @@ impl DirectoryCheck<'_> {
         }
         for problem in found.problems {
             self.suspect.insert(problem.file.clone());
-            self.report.add_problem(Problem { file: problem.file, offset: None, why: problem.why });
+            self.report.add_problem(Problem::new(problem.file, None, problem.why));
         }
         Ok(found.orphans.into_iter().collect())
     }
@@ -302,37 +301,49 @@ const PROBLEMS_MAX: usize = 10_000;
 
 /// Damage in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub struct Problem {
     /// Name of the file, without its directory.
     pub file: String,
     /// Offset in the file, if the problem has one.
     pub offset: Option<u64>,
-    /// Description.
+    /// Description, without the key.
     pub why: String,
+    /// Key whose value is damaged, as escaped text, if it is known. For a kept version, the text also names the version.
+    pub key: Option<String>,
+    /// True if the file is a cold one, and its whole object is missing.
+    pub is_missing_object: bool,
 }
 
 impl Problem {
+    /// Returns damage that concerns no known key.
+    #[must_use]
+    pub fn new(file: impl Into<String>, offset: Option<u64>, why: impl Into<String>) -> Self {
+        Self { file: file.into(), offset, why: why.into(), key: None, is_missing_object: false }
+    }
+
     /// Returns the same problem without the key whose value is damaged.
     #[doc(hidden)]
     #[must_use]
     pub fn without_key(&self) -> Self {
-        Self { why: without_key(&self.why).into(), ..self.clone() }
+        Self { key: None, ..self.clone() }
     }
 
-    /// Returns true if the object store does not have the object of a cold file.
-    #[doc(hidden)]
+    /// Returns the description, with the key.
     #[must_use]
-    pub fn is_missing_object(&self) -> bool {
-        names_missing_object(&self.why)
+    pub fn description(&self) -> String {
+        match &self.key {
+            Some(key) => format!("{}; it is the value of the key {key}", self.why),
+            None => self.why.clone(),
+        }
     }
 }
 
 impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { file, offset, why } = self;
-        match offset {
-            Some(offset) => write!(f, "{file}, offset {offset}: {why}"),
-            None => write!(f, "{file}: {why}"),
+        match self.offset {
+            Some(offset) => write!(f, "{}, offset {offset}: {}", self.file, self.description()),
+            None => write!(f, "{}: {}", self.file, self.description()),
         }
     }
 }
@@ -398,7 +409,10 @@ impl CheckReport {
 /// Returns the damage that an error describes. `file` is the file that was being read, for errors that name
 /// no file. Returns any other error unchanged.
 pub(crate) fn problem_of(file: &str, error: StoreError) -> Result<Problem, StoreError> {
-    let problem = |file: &str, offset, why| Ok(Problem { file: file.into(), offset, why });
+    let is_missing_object = error.is_missing_object();
+    let problem = |file: &str, offset, why: String| {
+        Ok(Problem { is_missing_object, ..Problem::new(file, offset, why) })
+    };
     match error {
         StoreError::Vlog(VlogError::Corruption { file, offset, why }) => problem(&file, Some(offset), why),
         StoreError::Table(TableError::Corruption { file, offset, why })
@@ -412,7 +426,7 @@ pub(crate) fn problem_of(file: &str, error: StoreError) -> Result<Problem, Store
         StoreError::Manifest(ManifestError::LostCurrent { found, .. }) => {
             problem(names::CURRENT, None, format!("missing, although there is {found}"))
         }
-        StoreError::Damaged(why) => problem(file, None, why),
+        StoreError::Damaged(why) | StoreError::MissingObject(why) => problem(file, None, why),
         _ if error.object_error().is_some() => Err(error),
         // An unreadable sector is damage. A missing permission is not, nor is a lack of descriptors.
         StoreError::Io(error) | StoreError::Table(TableError::Io(error))

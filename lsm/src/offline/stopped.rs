@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_manifest::Manifest;
-use kv_vfs::{Clock, Objects, Vfs, is_bad_sector};
+use kv_vfs::{Clock, Objects, Vfs};
 use kv_vlog::{Expiry, SegmentFiles};
 
 use super::replayed::{ReplayedDirectory, is_loss};
 use super::sole_voter::SoleVoterOf;
 use crate::cold::vfs::readable;
 use crate::cursor::Cursor as _;
-use crate::error::{StoreError, without_check_advice};
+use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::keeping::{KeepRules, VersionScan};
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq, pointer};
@@ -246,13 +246,13 @@ impl StoppedStore {
     /// Damage, which includes a missing file; a failed read.
     pub fn read(&self, item: &ScanItem, range: Range<u64>) -> Result<Bytes, StoreError> {
         let read = |at, key: &[u8], seq, range| {
-            self.files.read_range(at, key, seq, range).map_err(|error| match StoreError::from(error) {
-                error if is_loss(&error) && !error.is_damage() && error.object_error().is_none() => {
-                    StoreError::Damaged(without_check_advice(&error))
+            self.files.read_range(at, key, seq, range).map_err(|error| {
+                match StoreError::from(error).lost_as_damage() {
+                    error if is_loss(&error) && !error.is_damage() && error.object_error().is_none() => {
+                        StoreError::Damaged(error.without_advice())
+                    }
+                    error => error,
                 }
-                // A bad sector, or a missing object.
-                StoreError::Io(error) if is_bad_sector(&error) => StoreError::Damaged(error.to_string()),
-                error => error,
             })
         };
         match (item.parts(), &item.slot) {

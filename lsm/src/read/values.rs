@@ -11,7 +11,7 @@ use kv_vlog::{ChunkedRecord, Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
 
 use super::value_cache::{CachedValues, ValueCacheStats};
 use crate::cold::files::ColdFiles;
-use crate::error::{StoreError, missing_object};
+use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::gc::repairs::{Repairs, ValueName, is_lost};
 use crate::input::{AsKey, KeyBounds};
@@ -440,7 +440,7 @@ impl ValueLoader {
                 && !self.is_cached(at)
                 && !self.repairs.has_copy(name.revision, at)
             {
-                self.repairs.list(name, at, &missing_object(file.number));
+                self.repairs.list(name, at, &StoreError::missing_object(file.number));
             }
         };
         match (item.parts(), &item.slot) {

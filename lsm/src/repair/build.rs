@@ -17,6 +17,7 @@ use crate::keeping::VersionLock;
 use crate::key::{InternalValue, Seq};
 use crate::key_space::is_of_user;
 use crate::offline::CheckProgress;
+use crate::offline::Problem;
 use crate::store::{StateImport, visible_after};
 
 const OUTDATED: &str = "its other versions show that the value which was found is outdated, so it is left out: \
@@ -163,7 +164,8 @@ impl<'a> Build<'a> {
         let UnreadableValue { error, file, .. } = unreadable;
         self.list_lost(&found.key, found.seq, &why, file.as_deref());
         if let Some((file, offset)) = error.place {
-            self.report.add_problem(file, Some(offset), error.why);
+            let is_missing_object = self.values.is_object_missing(&file);
+            self.report.add(Problem { is_missing_object, ..Problem::new(file, Some(offset), error.why) });
         }
     }
 

@@ -124,7 +124,7 @@ impl Inventory {
         if !skips_cold {
             for (number, damage) in cold.salvage(catalog, is_current(&manifest, origin, &segments))? {
                 let problem = problem_of(&names::stub_name(number), damage)?;
-                report.add_problem(problem.file, problem.offset, problem.why);
+                report.add(problem);
             }
         }
         let is_read = |file: &u64| skipped.is_none_or(|skipped| cold.is_enabled() && !skipped.contains(file));
@@ -242,7 +242,7 @@ impl Inventory {
                 Ok(()) => self.tables.push(reader),
                 Err(error) => {
                     let problem = problem_of(&name, error.into())?;
-                    report.add_problem(problem.file, problem.offset, problem.why);
+                    report.add(problem);
                     let (path, id) = (dir.join(&name), identity.table_id);
                     self.damaged.push(DamagedTable { path, id, meta: meta.flatten(), reader: Some(reader) });
                 }
@@ -256,7 +256,7 @@ impl Inventory {
                 continue; // obsolete, as above
             }
             let problem = problem_of(&name, error.into())?;
-            report.add_problem(problem.file, problem.offset, problem.why);
+            report.add(problem);
             self.damaged.push(DamagedTable { path: dir.join(&name), id, meta: meta.flatten(), reader: None });
         }
         for (id, meta) in expected.unwrap_or_default() {
@@ -287,7 +287,10 @@ impl Inventory {
                     report.add_problem(&name, None, why);
                 }
                 Ok(_) => {}
-                Err(why) => report.add_problem(&name, Some(0), why),
+                Err(why) => {
+                    let is_missing_object = file.is_object_missing();
+                    report.add(Problem { is_missing_object, ..Problem::new(&name, Some(0), why) });
+                }
             }
             let known = expected.as_mut().map(|segments| {
                 let written = file.stamp()?;
@@ -348,7 +351,7 @@ fn open_segment(
         Ok(file) => Ok(Some((number, file))),
         Err(error) => {
             let problem = problem_of(&name, error.into())?;
-            report.add_problem(problem.file, problem.offset, problem.why);
+            report.add(problem);
             Ok(None)
         }
     }
@@ -481,8 +484,12 @@ impl RepairReport {
         offset: Option<u64>,
         why: impl Into<String>,
     ) {
+        self.add(Problem::new(file, offset, why));
+    }
+
+    pub(super) fn add(&mut self, problem: Problem) {
         if (self.problems.len() as u64) < LIST_MAX {
-            self.problems.push(Problem { file: file.into(), offset, why: why.into() });
+            self.problems.push(problem);
         }
     }
 }

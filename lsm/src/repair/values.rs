@@ -70,6 +70,11 @@ impl ValueCopier {
         }
     }
 
+    /// Returns true if a read has found the object of the cold file with this name missing.
+    pub(super) fn is_object_missing(&self, name: &str) -> bool {
+        self.segments.files().any(|file| file.is_object_missing() && file.name() == name)
+    }
+
     /// Returns the value of a version, from the first copy that can be read.
     pub(super) fn read(&self, version: &NewestVersion) -> Result<ReadableValue, UnreadableValue> {
         let (key, seq) = record_name(&version.key, version.seq, &version.metadata);

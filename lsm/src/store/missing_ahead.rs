@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::replication::StateExport;
-use crate::error::{StoreError, missing_object, names_missing_object};
+use crate::error::StoreError;
 use crate::gc::repairs::ValueName;
 use crate::key::{InternalValue, ValuePointer, pointer};
 use crate::read::cold_ahead::ColdReader;
@@ -28,7 +28,7 @@ pub(crate) struct MissingAhead<'a> {
 impl<'a> MissingAhead<'a> {
     /// Returns `None` unless the error is that of a missing object.
     pub(crate) fn after(export: &'a StateExport, error: &StoreError) -> Option<Self> {
-        names_missing_object(&error.to_string()).then_some(Self { export, values: 0, bytes: 0 })
+        error.is_missing_object().then_some(Self { export, values: 0, bytes: 0 })
     }
 
     /// Lists a value if its object is missing, and it has no copy. Returns false once enough values are listed.
@@ -39,7 +39,7 @@ impl<'a> MissingAhead<'a> {
             && file.is_lost.load(Ordering::Relaxed)
             && !repairs.has_copy(name.revision, at)
         {
-            repairs.list(name, at, &missing_object(file.number));
+            repairs.list(name, at, &StoreError::missing_object(file.number));
             self.values += 1;
             self.bytes += u64::from(at.length);
         }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::index::BlockLocation;
 use super::reader::TableReader;
-use crate::error::{TableError, without_check_advice};
+use crate::error::TableError;
 use crate::key::Seq;
 use crate::read::values::ScanRange;
 
@@ -40,7 +40,7 @@ impl KeyLosses {
         let last_if_full = (losses.len() == LOSSES_MAX).then_some(LOSSES_MAX - 1);
         let position = losses.iter().position(continues).or(last_if_full);
         let Some(known) = position.and_then(|position| losses.get_mut(position)) else {
-            return losses.push(KeyLoss { keys, newest, why: without_check_advice(why) });
+            return losses.push(KeyLoss { keys, newest, why: why.to_string() });
         };
         known.keys.from = keys.from.min(known.keys.from.clone());
         known.keys.to = keys.to.zip(known.keys.to.take()).map(|(new, old)| new.max(old));

@@ -183,7 +183,7 @@ fn a_second_open_names_the_process_that_uses_the_directory() {
     let dir = tempfile::tempdir().unwrap();
     let _db = Db::open(dir.path(), Options::default()).unwrap();
     let error = Db::open(dir.path(), Options::default()).unwrap_err();
-    assert!(matches!(&error, StoreError::Invalid(why) if why.contains("in use by pid")), "{error}");
+    assert!(matches!(&error, StoreError::InUse { holder, .. } if holder.starts_with("pid")), "{error}");
 }
 
 /// Scans all keys of a snapshot, 100 versions at a time. Returns the keys and the number of pauses.

@@ -315,7 +315,7 @@ fn damaged_value_is_one_problem_with_its_key() {
         flip(&dir.join(&file), u64::from(at.offset + at.length) - 2)
     });
     let has_key = |why: &str| why.ends_with(r#"the key a\x20"b""#);
-    assert!(matches!(&report.problems[..], [only] if has_key(&only.why)), "{report:?}");
+    assert!(matches!(&report.problems[..], [only] if has_key(&only.to_string())), "{report:?}");
 }
 
 #[test]

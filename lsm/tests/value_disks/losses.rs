@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::cold::{MissingFiles, holds, missing, names_missing_object, waiting};
+use kv_lsm::cold::{MissingFiles, holds, missing, waiting};
 use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
 use kv_lsm::transfer::{IncomingTransfer, OutgoingTransfer, RoundLimits, ValueChoice, ValueFill};
 use kv_lsm::{Store, StoreError};
@@ -51,7 +51,7 @@ fn absent_disk_concerns_only_its_own_values_until_it_returns() {
     assert_eq!(store.lost_values(), []);
     let lost = process.unreadable(0..100);
     assert_eq!(lost.len() as u64, files.live_bytes / VALUE_BYTES);
-    assert!(names_missing_object(&process.get(lost[0]).unwrap_err().to_string()));
+    assert!(process.get(lost[0]).unwrap_err().is_missing_object());
     assert_eq!(store.lost_values().len(), lost.len());
     assert_eq!(store.cold_status().failure, None);
 

@@ -84,6 +84,7 @@ impl From<Error> for Failed {
                 let advice = "this answer names no missing object, so check the endpoint and any proxy";
                 return Self::unreachable(format!("{cause}; {advice}"));
             }
+            _ if is_directory_full(&error) => ObjectErrorKind::Full,
             _ => ObjectErrorKind::Unreachable,
         };
         let is_timeout = causes(&error)
@@ -119,6 +120,11 @@ fn io_kinds(error: &Error) -> impl Iterator<Item = io::ErrorKind> {
 /// Returns true if a directory has no such file.
 fn is_missing_in_directory(error: &Error) -> bool {
     io_kinds(error).any(|kind| kind == io::ErrorKind::NotFound)
+}
+
+/// Returns true if the disk of a directory has no free space.
+fn is_directory_full(error: &Error) -> bool {
+    causes(error).filter_map(|cause| cause.downcast_ref()).any(kv_vfs::is_full)
 }
 
 /// Returns true if a directory refuses the request.
@@ -196,5 +202,14 @@ mod tests {
         };
         assert!(is_timeout(HttpErrorKind::Timeout, "too late"));
         assert!(!is_timeout(HttpErrorKind::Decode, "operation timed out"));
+    }
+
+    /// Catches: a full directory that passes for one that does not answer; a path that passes for a full disk.
+    #[test]
+    fn full_directory_is_recognised_by_its_error_code() {
+        for kind in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
+            assert_eq!(Failed::from(io::Error::from(kind)).kind, ObjectErrorKind::Full);
+        }
+        assert_eq!(Failed::from(io::Error::other("/a (os error 28)")).kind, ObjectErrorKind::Unreachable);
     }
 }

@@ -103,6 +103,7 @@ pub struct SalvageFile {
     stamp: Option<SegmentStamp>,
     /// True if the operating system refused to read a part of the file.
     has_read_errors: AtomicBool,
+    is_object_missing: AtomicBool,
 }
 
 impl SalvageFile {
@@ -120,6 +121,7 @@ impl SalvageFile {
             header: Err(String::new()), // set below
             stamp: None,
             has_read_errors: AtomicBool::new(false),
+            is_object_missing: AtomicBool::new(false),
         };
         opened.header = match opened.read(0, BLOCK.min(bytes as usize)) {
             Ok(block) => match SegmentHeader::decode(path, &block) {
@@ -168,6 +170,12 @@ impl SalvageFile {
         self.stamp
     }
 
+    /// Returns true if a read has failed because the file is a cold one, and its object is missing.
+    #[must_use]
+    pub fn is_object_missing(&self) -> bool {
+        self.is_object_missing.load(Ordering::Relaxed)
+    }
+
     /// Returns the first valid group header in the file.
     fn first_group(&self) -> Option<GroupHeader> {
         let blocks = (u64::from(SEGMENT_HEADER_BYTES)..self.bytes).step_by(BLOCK);
@@ -192,6 +200,7 @@ impl SalvageFile {
 
     fn note_read_error(&self, error: &std::io::Error) -> String {
         self.has_read_errors.store(true, Ordering::Relaxed);
+        self.is_object_missing.fetch_or(kv_vfs::is_missing_object(error), Ordering::Relaxed);
         format!("cannot be read: {error}")
     }
 

@@ -350,12 +350,30 @@ pub fn is_link_impossible(error: &io::Error) -> bool {
 /// [bad sector](is_bad_sector).
 #[must_use]
 pub fn data_lost(why: String) -> io::Error {
-    io::Error::other(DataLost(why))
+    io::Error::other(DataLost { why, is_object_missing: false })
+}
+
+/// Returns the [`data_lost`] of a file whose whole object is missing. The object may return, for example with its disk.
+#[must_use]
+pub fn object_missing(why: String) -> io::Error {
+    io::Error::other(DataLost { why, is_object_missing: true })
+}
+
+/// Returns true for an error of [`object_missing`].
+#[must_use]
+pub fn is_missing_object(error: &io::Error) -> bool {
+    error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<DataLost>())
+        .is_some_and(|lost| lost.is_object_missing)
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct DataLost(String);
+#[error("{why}")]
+struct DataLost {
+    why: String,
+    is_object_missing: bool,
+}
 
 /// Returns true if a read failed because the disk has lost the data (a bad sector).
 #[must_use]

@@ -38,7 +38,7 @@ pub use file::{
     is_bad_sector, is_link_impossible, refuses_to_wait, without_waiting,
 };
 #[doc(hidden)]
-pub use file::{is_exhausted, reads_ahead, with_read_ahead};
+pub use file::{is_exhausted, is_missing_object, object_missing, reads_ahead, with_read_ahead};
 pub use histogram::{Histogram, HistogramCounts};
 pub use objects::{
     OBJECT_PART_BYTES, ObjectEntry, ObjectError, ObjectErrorKind, ObjectUpload, Objects, Patience,

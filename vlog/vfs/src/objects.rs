@@ -98,6 +98,8 @@ pub enum ObjectErrorKind {
     Denied,
     /// The store gives no usable answer in time: it is down, slow or throttled. A later request may succeed.
     Unreachable,
+    /// The store is a directory on a disk without free space. A later request may succeed.
+    Full,
 }
 
 /// A failed request to an object store.
@@ -118,6 +120,7 @@ impl ObjectError {
             ObjectErrorKind::NotFound => "not found",
             ObjectErrorKind::Denied => "denied",
             ObjectErrorKind::Unreachable => "unreachable",
+            ObjectErrorKind::Full => "full",
         }
     }
 

@@ -75,10 +75,7 @@ pub fn run(args: &Check, context: &mut Context) -> Result<Exit, Failure> {
 
 /// `losses`: `None` if they are unknown.
 fn report_json(report: &CheckReport, losses: Option<&DirectoryLosses>) -> Value {
-    let problem = |problem: &Problem| {
-        let Problem { file, offset, why } = problem;
-        json!({ "file": file, "offset": offset, "why": why })
-    };
+    let problem = |problem: &Problem| json!({ "file": problem.file, "offset": problem.offset, "why": problem.description() });
     let mut json = json!({
         "applied": report.applied.map(|at| at.index),
         "applied_term": report.applied.map(|at| at.term),
@@ -141,12 +138,12 @@ mod tests {
 
     #[test]
     fn a_report_is_shown_as_json_and_as_text() {
-        let problem = Problem { file: "00000003.seg".into(), offset: Some(4096), why: "checksum".into() };
+        let problem = Problem::new("00000003.seg", Some(4096), "checksum");
         let report = CheckReport {
             applied: Some(Position { term: 2, index: 9 }),
             content_hash: Some("ab".into()),
             keys: 3,
-            problems: vec![problem, Problem { file: "CURRENT".into(), offset: None, why: "missing".into() }],
+            problems: vec![problem, Problem::new("CURRENT", None, "missing")],
             notes: vec!["a torn tail".into()],
             ..CheckReport::default()
         };

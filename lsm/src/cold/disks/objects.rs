@@ -14,7 +14,7 @@ use super::holds::FolderListing;
 use super::status::DiskState;
 use super::upload::{DiskUpload, PublishedName};
 use super::{DiskSet, holds, placement, read};
-use crate::error::SEE_DISK_LIST;
+use crate::cold::SEE_DISK_LIST;
 
 impl Objects for DiskSet {
     fn url(&self) -> String {

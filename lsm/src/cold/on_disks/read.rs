@@ -11,7 +11,6 @@ use crate::cold::DiskSet;
 use crate::cold::access::{self, if_found};
 use crate::cold::files::{ColdFile, ColdFiles};
 use crate::cold::stub::Stub;
-use crate::error::IS_MISSING;
 
 /// Reader of one object.
 pub(in crate::cold) struct DiskRead<'a> {
@@ -48,7 +47,7 @@ impl<'a> DiskRead<'a> {
         let start = range.start;
         parse(&self.read(range, IoMode::Buffered)?.into()).ok_or_else(|| {
             self.files.counters.lock().wrong_reads += 1;
-            self.files.loss(self.file, self.stub, start, "has another record")
+            self.file.loss(self.stub, start, "has another record")
         })
     }
 
@@ -62,15 +61,14 @@ impl<'a> DiskRead<'a> {
             IoMode::Direct => disks.get_direct(&name, range.clone(), patience),
         });
         self.count(answer.as_ref().ok().map(Vec::len));
-        let why = match if_found(answer)? {
-            Some(bytes) if bytes.len() as u64 == range.end - range.start => return Ok(bytes),
-            Some(_) => "has a bad sector, or is too short",
+        match if_found(answer)? {
+            Some(bytes) if bytes.len() as u64 == range.end - range.start => Ok(bytes),
+            Some(_) => Err(file.loss(stub, range.start, "has a bad sector, or is too short")),
             None => {
                 files.index.lock().set_lost(file, true);
-                IS_MISSING
+                Err(file.absence(stub, range.start))
             }
-        };
-        Err(files.loss(file, stub, range.start, why))
+        }
     }
 
     /// Counts a read of so many bytes; `None`: it has failed.

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::names::FileNames;
 use super::{FetchOutcome, RescuedValues, segments_of};
-use crate::error::{StoreError, missing_object};
+use crate::error::StoreError;
 use crate::gc::heal::is_current;
 use crate::gc::job::GcJob;
 use crate::gc::references::ReferenceCache;
@@ -130,7 +130,8 @@ impl RefillJob {
     /// Notes the requested values that have not arrived. Lists those that no replica has: the operator needs their keys.
     fn settle(&mut self, store: &Store, last: FetchOutcome) -> Result<(), StoreError> {
         let repairs = &store.shared.gc_state.repairs;
-        let why = format!("{}, and no other node has sent one of its values", missing_object(self.file));
+        let missing = StoreError::missing_object(self.file).without_advice();
+        let why = format!("{missing}, and no other node has sent one of its values");
         for (_, value) in std::mem::take(&mut self.requested).into_values() {
             if !self.lists_all {
                 break;

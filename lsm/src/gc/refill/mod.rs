@@ -220,7 +220,7 @@ impl FileRefiller {
     }
 
     fn after_failure(&self, file: u64, error: &StoreError) -> Option<RefillStep> {
-        let why = crate::error::without_check_advice(&error.public_text());
+        let why = if error.is_damage() { error.without_advice() } else { error.public_text() };
         self.is_lost(file)
             .then(|| RefillStep::Postponed(format!("{} was not written anew: {why}", segment_name(file))))
     }

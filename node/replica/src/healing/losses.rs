@@ -1,6 +1,6 @@
 //! Values that no member can read: the proof of such a loss, and the advice for it.
 //!
-//! A value is *lost* if each member has [damage](as_damage) in its place, and no absent disk [may return](may_return) it. The tier
+//! A value is *lost* if each member has [damage](StoreError::lost_as_damage) in its place, and no absent disk [may return](may_return) it. The tier
 //! does not matter. Only then do reads fail with `Corrupt`, on which a restore mends the value.
 
 use std::collections::BTreeSet;
@@ -14,28 +14,20 @@ use kv_api::erased::join_all;
 use kv_api::versions::format_id;
 use kv_lsm::keeping::{KeepRules, NULL_VERSION, VersionStamp, find_version, history_of, object_of};
 use kv_lsm::{DamagedValue, ScanItem, Store, StoreError, cold};
-use kv_vfs::{Patience, is_bad_sector};
+use kv_vfs::Patience;
 use kv_vlog::UploadId;
 
 use super::{ANSWER_DEADLINE, Repairer};
 use crate::raft::peer::peer_call;
 use crate::tenants::{MEND_VERSION, REPLACE_KEY};
 
-/// Makes damage of a bad sector, and of a cold object that is missing or has wrong bytes. Leaves other errors as they are.
-pub(crate) fn as_damage(error: StoreError) -> StoreError {
-    match error {
-        StoreError::Io(lost) if is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
-        other => other,
-    }
-}
-
 pub(super) fn has_absent_disk(store: &Store) -> bool {
     store.options().cold.disks.as_ref().is_some_and(|disks| disks.is_any_absent())
 }
 
 /// Returns true if this damage may end when an absent disk is mounted.
-pub(super) fn may_return(store: &Store, damage: &str) -> bool {
-    cold::names_missing_object(damage) && has_absent_disk(store)
+pub(super) fn may_return(store: &Store, damage: &StoreError) -> bool {
+    damage.is_missing_object() && has_absent_disk(store)
 }
 
 /// Returns true if a store has the version `id` of an object, and can read these bytes of it. Damage of a table and an
@@ -55,8 +47,8 @@ pub(crate) async fn has_intact_bytes(
 }
 
 fn is_intact(store: &Store, item: &ScanItem, bytes: &Range<u64>) -> Result<bool, StoreError> {
-    match store.verify_value(item, bytes).map_err(as_damage) {
-        Err(error) if may_return(store, &error.to_string()) => Err(StoreError::Invalid(
+    match store.verify_value(item, bytes).map_err(StoreError::lost_as_damage) {
+        Err(error) if may_return(store, &error) => Err(StoreError::Invalid(
             "an absent value disk may have the version: mount it, or run `kvadmin disk retire PATH`".into(),
         )),
         Err(error) if error.is_damage() => Ok(false),

@@ -16,7 +16,6 @@ pub(crate) mod requests;
 mod values;
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,9 +28,7 @@ use kv_api::blocking::run_blocking;
 use kv_lsm::compaction::KeyRange;
 use kv_lsm::gc::{listed_values, repair_all_but_missing, search_damaged_files};
 use kv_lsm::keeping::EntryResult;
-use kv_lsm::{
-    ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList, without_check_advice,
-};
+use kv_lsm::{ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList};
 use kv_vlog::DamagedEntry;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
@@ -308,11 +305,11 @@ impl Repairer {
     }
 
     /// Returns the description of damage, with what happens next. Only a node without other members needs its operator.
-    pub(crate) fn describe_damage(&self, damage: &dyn Display) -> String {
+    pub(crate) fn describe_damage(&self, damage: &str) -> String {
         if self.core.others().next().is_none() {
-            return damage.to_string();
+            return StoreError::Damaged(damage.into()).to_string();
         }
-        format!("{}; a repair with copies from other nodes is under way", without_check_advice(damage))
+        format!("{damage}; a repair with copies from other nodes is under way")
     }
 
     /// Returns the numbers of repairs since the start, each with the name of what was repaired.

@@ -23,7 +23,6 @@ use tokio::time::{Instant, timeout};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use crate::disk::DiskGuard;
-use crate::healing::losses::as_damage;
 use crate::healing::reads::HealedRead;
 use crate::raft::RaftNode;
 use crate::raft::features::{ATTRIBUTES, LOST_KEYS, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
@@ -272,19 +271,16 @@ impl OwnGroup {
             loop {
                 let (store, read) = (self.store().clone(), read.clone());
                 let result = run_blocking_as(name, move || {
-                    kv_lsm::cold::waiting(Patience::Background, || read(&store)).map_err(as_damage)
+                    kv_lsm::cold::waiting(Patience::Background, || read(&store))
+                        .map_err(StoreError::lost_as_damage)
                 })
                 .await;
                 match result.map_err(|error| KvError::unavailable(error.to_string()))? {
                     Ok(found) => return Ok(found),
-                    Err(error) => {
-                        let why = error.public_text();
-                        let kind = if error.is_damage() { KvError::corrupt } else { KvError::unavailable };
-                        healed
-                            .check(self.store(), kind(why.clone()))
-                            .map_err(|_| KvError::unavailable(why))?;
+                    Err(damage) if damage.is_damage() && healed.check(self.store(), &damage).is_ok() => {
                         healed.note_round(self.raft.heal().await);
                     }
+                    Err(error) => return Err(KvError::unavailable(error.public_text())),
                 }
             }
         })

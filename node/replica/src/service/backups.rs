@@ -167,17 +167,12 @@ pub(super) async fn read(
         // The number of slots also limits the threads that wait for object storage.
         let bytes = kv_lsm::cold::waiting(Patience::Background, || files.read(&file, offset, length));
         // Only this node has the file, so another attempt cannot help.
-        let bytes = bytes.map_err(|error| match error {
-            StoreError::Io(lost) if kv_vfs::is_bad_sector(&lost) => StoreError::Damaged(lost.to_string()),
-            other => other,
-        });
+        let bytes = bytes.map_err(StoreError::lost_as_damage);
         let has_disks = shared.store.options().cold.disks.is_some();
         Ok(match bytes {
-            Err(StoreError::Damaged(why)) if has_disks && kv_lsm::cold::names_missing_object(&why) => {
-                Err(KvError::failed(format!(
-                    "{why}: see `kvadmin disk list`; mount its disk, wait for the refill, or back up another node"
-                )))
-            }
+            Err(StoreError::MissingObject(why)) if has_disks => Err(KvError::failed(format!(
+                "{why}: see `kvadmin disk list`; mount its disk, wait for the refill, or back up another node"
+            ))),
             // The caller is an administrator, and may see the answer of the object storage. It repeats a read that is
             // `Unavailable`, which cannot help if a key or a right is missing.
             Err(error) if error.object_error().is_some_and(|error| error.kind == ObjectErrorKind::Denied) => {

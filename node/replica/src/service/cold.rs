@@ -79,7 +79,7 @@ pub(super) fn verify_segments(store: &Store) -> Result<VerifyReport, StoreError>
     let has_disks = set_of(store).is_some();
     let is_out_of_reach = |error: &StoreError| {
         let is_any_absent = || statuses(store).iter().any(|disk| disk.state == DiskState::Absent);
-        error.object_error().is_some() || cold::names_missing_object(&error.to_string()) && is_any_absent()
+        error.object_error().is_some() || error.is_missing_object() && is_any_absent()
     };
     let mut report = VerifyReport::default();
     let mut unread_files = 0;

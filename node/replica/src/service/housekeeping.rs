@@ -124,7 +124,7 @@ pub(super) fn report_damage(raft: &RaftNode, store: &Store) {
     let tables = store.damaged_tables();
     let in_tables = tables.first().map(|(_, why)| format!("in {} of its tables: {why}", tables.len()));
     let in_values = store.damaged_values().map(|why| format!("in its segments: {why}"));
-    let problem = |what| {
+    let problem = |what: String| {
         let what = raft.repairer().describe_damage(&what);
         problem_of(id, KIND, format!("node {id} serves all that it can read, but has damage {what}"))
     };

@@ -59,7 +59,7 @@ impl Scrubs {
                 false
             }
             Err(error) if error.is_damage() || is_unreadable(&error) => {
-                let error = repairer.describe_damage(&error);
+                let error = repairer.describe_damage(&error.without_advice());
                 tracing::warn!(target: LOG, %error, ?file, "a scrub has found damage");
                 scrubbed.files += 1;
                 scrubbed.damaged += 1;

@@ -28,8 +28,7 @@ pub(super) use page_turns::PageTurns;
 
 use super::errors::{read_result, to_wire};
 use super::shared::Shared;
-use crate::healing::losses::as_damage;
-use crate::healing::reads::HealedRead;
+use crate::healing::reads::{Healable, HealedRead, healable};
 use crate::raft::Healing;
 
 type ErasedRead = Arc<dyn Fn(&Shared, &Attempt) -> Result<AnyValue, StoreError> + Send + Sync>;
@@ -217,18 +216,20 @@ impl ClientCall {
             let mut healed = HealedRead::default();
             loop {
                 let (shared, attempt, local) = (self.shared.clone(), self.attempt(), read.clone());
-                let local = move || unless_cold(local(&shared, &attempt).map_err(as_damage));
+                let local = move || unless_cold(healable(local(&shared, &attempt)));
                 let found = match threads {
                     Threads::Page if !self.memory.sends() => self.page_turns.run(name, local).await,
                     Threads::Blocking | Threads::Page => read_result(run_blocking_as(name, local).await),
                     Threads::LongWork => self.long_reads.run(local).await,
                 };
-                let found = match found.transpose() {
+                let found = match found? {
                     Some(found) => found,
-                    None => Box::pin(self.read_cold(read.clone())).await,
+                    None => Box::pin(self.read_cold(read.clone())).await?,
                 };
-                let Err(error) = found else { return found };
-                healed.check(&self.store, error)?;
+                match found {
+                    Ok(value) => return Ok(value),
+                    Err(damage) => healed.check(&self.store, &damage)?,
+                }
                 healed.note_round(Box::pin(self.heal()).await);
             }
         })
@@ -244,11 +245,14 @@ impl ClientCall {
         healing
     }
 
-    async fn read_cold(&self, read: ErasedRead) -> Result<AnyValue, KvError> {
+    async fn read_cold(&self, read: ErasedRead) -> Result<Healable<AnyValue>, KvError> {
         let (call, needed) = (self.clone(), self.memory.release().into());
         let waiting = move || {
             let attempt = Attempt { cold_since: Some(Instant::now()), needed, ..call.attempt() };
-            Ok((read(&call, &attempt).map_err(as_damage)?, attempt.needed.into_inner()))
+            let found = healable(read(&call, &attempt))?;
+            // A read that has met damage has no reply.
+            let needed = if found.is_ok() { attempt.needed.into_inner() } else { 0 };
+            Ok((found, needed))
         };
         let ((found, needed), _slot) = self.cold_reads.run_in_slot(waiting).await?;
         if needed > 0 {
