@@ -115,7 +115,7 @@ pub enum Error {
         current: Option<Revision>,
     },
     /// The write may or may not have happened, and may still happen. The client cannot repeat it safely: its session has
-    /// expired, a node has an older version, or a later attempt has failed. Or a call with several writes has failed after
+    /// expired, or a later attempt has failed. Or a call with several writes has failed after
     /// the first one. The text says which.
     #[error("outcome unknown: {0}")]
     Unknown(Reason),
@@ -138,6 +138,7 @@ impl Error {
     }
 
     /// Returns the cause, if it is one that programs tell apart, such as a full disk. The texts of errors may change.
+    /// A write with a cause [may still have happened](Self::may_have_happened): the cause is that of its last attempt.
     ///
     /// ```
     /// # use kv_client::{Cause, Error};
@@ -249,12 +250,28 @@ impl Error {
         Error::Unreachable { endpoints, last: Reason::new(Cause::GroupDown, text) }
     }
 
+    /// Converts the error that the log has recorded as the outcome of a write.
+    pub(crate) fn recorded(error: KvError) -> Self {
+        match error {
+            KvError::Denied(why) => Error::Denied(why),
+            KvError::Invalid(why) => Error::Invalid(why),
+            KvError::Failed(why) => Error::Failed(why),
+            KvError::Unknown(why) => Error::Unknown(why),
+            other => Error::Unknown(other.to_reason()),
+        }
+    }
+
+    /// Returns the whole text with the cause, for another error that quotes this one.
+    fn to_reason(&self) -> Reason {
+        Reason::quoting(self.cause(), self.to_string())
+    }
+
     /// Adapts this error to a write of which an earlier attempt may have taken effect.
     pub(crate) fn after_unknown(self) -> Self {
         match self {
             Error::Unknown(_) => self,
             Error::Deadline { last, .. } => Error::Deadline { may_have_happened: true, last },
-            other => Error::unknown(format!("{other}; the write may have gone through")),
+            other => Error::Unknown(other.to_reason().and("; the write may have gone through")),
         }
     }
 
@@ -266,9 +283,9 @@ impl Error {
         };
         match self {
             Error::Deadline { last, .. } => late(last),
-            Error::Unreachable { .. } => late(self.to_string().into()),
-            Error::Unknown(why) => Error::unknown(format!("{why}; {effect}")),
-            other => Error::unknown(format!("{other}; {effect}")),
+            Error::Unreachable { .. } => late(self.to_reason()),
+            Error::Unknown(why) => Error::Unknown(why.and(format_args!("; {effect}"))),
+            other => Error::Unknown(other.to_reason().and(format_args!("; {effect}"))),
         }
     }
 }
@@ -352,4 +369,36 @@ impl From<KvError> for AttemptFailure {
 pub(crate) fn mismatch(endpoint: &str) -> AttemptFailure {
     let what = "the answer is of another kind".into();
     AttemptFailure::Unreadable { endpoint: endpoint.to_owned(), what }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Catches: a write whose last attempt has met a full disk, and whose error says only that its outcome is unknown.
+    #[test]
+    fn cause_survives_an_earlier_attempt_or_effect() {
+        let why = || Reason::new(Cause::DiskFull, "why");
+        for error in [
+            Error::Failed(why()),
+            Error::Unknown(why()),
+            Error::Deadline { may_have_happened: false, last: why() },
+            Error::Unreachable { endpoints: vec!["a:1".into()], last: why() },
+            Error::NotKvnode { endpoint: "a:1".into(), reason: why() },
+        ] {
+            for later in [error.clone().after_unknown(), error.after_effect("one key is deleted")] {
+                assert_eq!(
+                    (later.cause(), later.may_have_happened()),
+                    (Some(Cause::DiskFull), true),
+                    "{later}"
+                );
+            }
+        }
+    }
+
+    /// Catches: a write that is made again in another group, although an attempt in the first one may have taken effect.
+    #[test]
+    fn unknown_outcome_is_no_move() {
+        assert!(Error::moved().is_moved() && !Error::moved().after_unknown().is_moved());
+    }
 }

@@ -259,3 +259,16 @@ fn log_says_that_a_repair_is_under_way_and_has_ended() {
         assert!(alarms.is_empty(), "{alarms:?}");
     });
 }
+
+/// Catches: a removed node that `kvadmin` takes for a member until it stops, and whose outdated view it shows.
+#[test]
+fn removed_node_reports_itself_as_a_stranger() {
+    simulate(async |world| {
+        let (cluster, _) = node_with_bucket(world.nodes(3)).await;
+        let removed = next_node(cluster.leader().await);
+        let stranger = (Some(removed), "stranger".to_owned());
+        assert!(!problems(&cluster, removed).await.contains(&stranger));
+        cluster.client().admin().change_members(&MemberChange::Remove { id: removed }, false).await.unwrap();
+        wait().until(async || problems(&cluster, removed).await, |found| found.contains(&stranger)).await;
+    });
+}

@@ -50,7 +50,8 @@ pub trait Kv {
     /// node whose [`Welcome`](crate::transport::Welcome) has session ids.
     async fn write_once(request: OnceRequest) -> Result<OnceReply, KvError>;
     /// Returns the answer that another attempt of a write would get; `None` if no attempt is known. One may still arrive.
-    async fn find_write(id: WriteId) -> Result<Option<OnceReply>, KvError>;
+    /// The inner error is the outcome of the write; the outer one is a failure of the search.
+    async fn find_write(id: WriteId) -> Result<Option<Result<OnceReply, KvError>>, KvError>;
     /// Compares the conditions of a write without changes with the newest state. If they hold, returns its revision.
     async fn verify(write: AtomicWrite) -> Result<WriteReply, KvError>;
     /// Reads short values, also from disk. Answers the first requests, at least one, until the reply is full.

@@ -16,7 +16,7 @@ use std::{pin::pin, sync::Arc};
 
 use futures::future::BoxFuture;
 use kv_api::{
-    Cause, KvError, Limit,
+    KvError, Limit,
     cause::texts,
     kv::{KvRequest, KvResponse, Revision, WriteReply, WriteRequest},
     limits::BATCH_OPS_MAX,
@@ -367,8 +367,7 @@ impl OnceCall<'_> {
         id: WriteId,
     ) -> Result<Option<Verdict>, AttemptFailure> {
         match connection.call(KvRequest::FindWrite { id }, self.until).await? {
-            KvResponse::FindWrite(Ok(reply)) => Ok(reply.map(Ok)),
-            KvResponse::FindWrite(Err(error)) => keep_refusal(error).map(|refusal| Some(Err(refusal))),
+            KvResponse::FindWrite(found) => Ok(found?.map(|outcome| outcome.map_err(Error::recorded))),
             _ => Err(mismatch(&connection.endpoint)),
         }
     }
@@ -413,18 +412,6 @@ impl OnceCall<'_> {
         state.awaited -= 1;
         state.open -= u32::from(!stays_open);
         answer
-    }
-}
-
-/// Tells the recorded outcome of a write from a failure of the search for it. Only the log gives a search these causes.
-fn keep_refusal(error: KvError) -> Result<Error, AttemptFailure> {
-    match (error.cause(), &error) {
-        (Some(Cause::VersionLocked), KvError::Denied(why)) => Ok(Error::denied(why.clone())),
-        (Some(Cause::BucketClosed), KvError::Failed(why)) => Ok(Error::failed(why.clone())),
-        (Some(Cause::NoSuchVersion | Cause::DeleteMarker | Cause::BucketState), KvError::Invalid(why)) => {
-            Ok(Error::invalid(why.clone()))
-        }
-        _ => Err(error.into()),
     }
 }
 

@@ -187,7 +187,7 @@ impl FakeService for Fake {
             }
             Request::FindWrite { .. } => {
                 return Some(Response::FindWrite(
-                    self.begin("find", b"").await.and_then(|()| self.next_once_reply()),
+                    self.begin("find", b"").await.map(|()| self.next_once_reply().transpose()),
                 ));
             }
             Request::Verify { .. } => {

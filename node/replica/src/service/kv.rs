@@ -88,7 +88,11 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         }
     }
 
-    async fn find_write(self, _: Context, id: WriteId) -> Result<Option<OnceReply>, KvError> {
+    async fn find_write(
+        self,
+        _: Context,
+        id: WriteId,
+    ) -> Result<Option<Result<OnceReply, KvError>>, KvError> {
         writing::find_write(&self.0.into(), &id).await
     }
 

@@ -223,9 +223,12 @@ async fn takes_space_of_later_sessions(
 }
 
 /// Returns the answer to an earlier attempt of a write, once all entries in the log are applied.
-pub(super) async fn find_write(shared: &Shared, id: &WriteId) -> Result<Option<OnceReply>, KvError> {
+pub(super) async fn find_write(
+    shared: &Shared,
+    id: &WriteId,
+) -> Result<Option<Result<OnceReply, KvError>>, KvError> {
     shared.raft.apply_log().await?;
-    shared.raft.find_write(id).map(|effect| once_reply(shared, effect)).transpose()
+    Ok(shared.raft.find_write(id).map(|effect| once_reply(shared, effect)))
 }
 
 /// Compares the conditions of a write with the newest state.
