@@ -3,18 +3,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_client::Client;
-use serde::Deserialize;
 
 use crate::exit::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLLS_MAX: u32 = 300;
-
-/// Part of an overview.
-#[derive(Deserialize)]
-struct Dated {
-    at_ms: u64,
-}
 
 /// Returns the present second since 1970, once it has ended. Write times are whole seconds, so it separates all earlier
 /// writes from all later ones.
@@ -54,8 +47,5 @@ pub async fn present_ms(client: &Client) -> Result<u64, Failure> {
 
 async fn overview_ms(client: &Client) -> Result<u64, Failure> {
     let recount = false;
-    let overview = client.admin().overview(recount).await?;
-    serde_json::from_str(&overview)
-        .map(|Dated { at_ms }| at_ms)
-        .map_err(|error| Failure::error(format!("cannot read the time of the node: {error}")))
+    Ok(client.admin().read_overview(recount).await?.at_ms)
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join_all};
 use kv_api::backups::{BackupEvent, BackupOutcome, BackupRecord, CreatedBackup, target_id};
-use kv_api::overview::OverviewDocument;
 use kv_api::ranges::GroupId;
 use kv_objects::StorageUrl;
 use kv_vfs::RealVfs;
@@ -56,9 +55,7 @@ impl RecordedTarget {
     /// The cluster expects backups, or does not answer.
     pub async fn require_unexpected(&self, is_scheduled: bool, context: &Context) -> Result<(), Failure> {
         let recount = false;
-        let json = context.client()?.admin().overview(recount).await?;
-        let OverviewDocument { mut backups, .. } = serde_json::from_str(&json)
-            .map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))?;
+        let mut backups = context.client()?.admin().read_overview(recount).await?.backups;
         backups.retain(|record| record.has_succeeded);
         let id = target_id(&self.0);
         let why = if backups.iter().any(|record| record.target == id) {

@@ -192,8 +192,7 @@ impl BackupSource {
 
     /// Describes a value disk of the node that cannot be read, if the node tells of one.
     async fn disk_problem(&self) -> Option<String> {
-        let json = self.admin_within(END_TIMEOUT).disks().await.ok()?;
-        let NodeDisks { node_id, disks, .. } = serde_json::from_str(&json).ok()?;
+        let NodeDisks { node_id, disks, .. } = self.admin_within(END_TIMEOUT).disks().await.ok()?;
         let with_state = |state: &str| disks.iter().find(|disk| disk.state == state);
         let disk = with_state(states::STALLED).or_else(|| with_state(states::ABSENT))?;
         Some(format!("the value disk {} of node {node_id} is {}", disk.path, disk.state))

@@ -158,7 +158,7 @@ async fn versions(client: &Client) -> BTreeMap<u64, String> {
     const WAIT_MAX: Duration = Duration::from_secs(2);
     let admin = client.admin();
     let recount = false;
-    let Ok(Ok((overview, _))) = timeout(WAIT_MAX, super::top::overview(&admin, recount)).await else {
+    let Ok(Ok(overview)) = timeout(WAIT_MAX, admin.read_overview(recount)).await else {
         return BTreeMap::new();
     };
     overview.members.into_iter().filter_map(|member| Some((member.id, member.version?))).collect()

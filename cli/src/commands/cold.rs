@@ -9,9 +9,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_api::admin::RecallReport;
 use kv_api::cold::{ColdFileStatus, ColdStatus};
-use kv_api::disks::{ColdDocument, DiskChange, ListedHold};
+use kv_api::disks::{DiskChange, ListedHold};
 use kv_api::overview::short_size;
-use kv_client::{Admin, Error};
+use kv_client::Admin;
 use kv_lsm::cold::{self, ColdHome, ColdVerdict};
 use kv_objects::{BlockingObjects, ObjectStorage, StorageUrl};
 use serde::Serialize;
@@ -61,23 +61,6 @@ pub async fn run(command: Cold, context: &mut Context) -> Result<Exit, Failure> 
     }
 }
 
-fn decode(answer: Result<String, Error>) -> Result<ColdDocument, Failure> {
-    let status = serde_json::from_str(&answer?);
-    status.map_err(|error| Failure::error(format!("the status of the cold files is unreadable: {error}")))
-}
-
-/// Returns the status of a node.
-///
-/// # Errors
-/// The node does not answer.
-pub async fn status_of(node: &Admin, with_files: bool) -> Result<ColdStatus, Failure> {
-    Ok(document_of(node, with_files).await?.status)
-}
-
-async fn document_of(node: &Admin, with_files: bool) -> Result<ColdDocument, Failure> {
-    decode(node.cold_status(with_files).await)
-}
-
 /// Returns the segment files of a node or of the data directory `dir`, by number. Empty if none is cold or can move.
 ///
 /// # Errors
@@ -85,8 +68,8 @@ async fn document_of(node: &Admin, with_files: bool) -> Result<ColdDocument, Fai
 pub async fn files_of(dir: Option<&Path>, node: &Admin) -> Result<BTreeMap<u64, ColdFileStatus>, Failure> {
     let files = match dir.map(OfflineDirectory::open).transpose()? {
         None => {
-            let ColdDocument { status, has_value_disks } = document_of(node, true).await?;
-            if has_value_disks || status.url.is_some() || status.files > 0 {
+            let status = node.read_cold_status(true).await?;
+            if status.has_value_disks || status.url.is_some() || status.files > 0 {
                 status.segment_files
             } else {
                 Vec::new()
@@ -114,9 +97,8 @@ pub async fn files_of(dir: Option<&Path>, node: &Admin) -> Result<BTreeMap<u64, 
 }
 
 async fn show_status(with_files: bool, context: &mut Context) -> Result<Exit, Failure> {
-    let document = decode(context.chosen_node().await?.1.cold_status(with_files).await)?;
-    context.out.result(&document, &status_lines(&document).join("\n"))?;
-    let status = document.status;
+    let status = context.chosen_node().await?.1.read_cold_status(with_files).await?;
+    context.out.result(&status, &status_lines(&status).join("\n"))?;
     if with_files && !context.out.is_json() {
         let mut table =
             TextTable::new(&[("FILE", Align::Right), ("OBJECT", Align::Left), ("WHY", Align::Left)]);
@@ -131,8 +113,8 @@ async fn show_status(with_files: bool, context: &mut Context) -> Result<Exit, Fa
     Ok(if status.problems.is_empty() { Exit::Ok } else { Exit::Unhealthy })
 }
 
-fn status_lines(ColdDocument { status, has_value_disks }: &ColdDocument) -> Vec<String> {
-    let ColdStatus { node_id, home, files, bytes, reads, failed_reads, .. } = status;
+fn status_lines(status: &ColdStatus) -> Vec<String> {
+    let ColdStatus { node_id, home, files, bytes, reads, failed_reads, has_value_disks, .. } = status;
     let place = match &status.url {
         Some(url) => format!(" in {url}/{home}"),
         None if *has_value_disks => {
@@ -198,8 +180,8 @@ enum HoldStorage {
     ValueDisks(Admin),
 }
 
-fn url_of(ColdDocument { status, has_value_disks }: &ColdDocument) -> Result<StorageUrl, Failure> {
-    let remark = if *has_value_disks {
+fn url_of(status: &ColdStatus) -> Result<StorageUrl, Failure> {
+    let remark = if status.has_value_disks {
         ", but value disks: `kvadmin disk list` names their unused folders"
     } else {
         ""
@@ -215,11 +197,11 @@ async fn storage(given: ColdLocation, context: &mut Context) -> Result<HoldStora
         None => {
             let with_advice = |failure: Failure| failure.and("; --cold names the object storage");
             let (_, node) = context.chosen_node().await.map_err(with_advice)?;
-            let document = decode(node.cold_status(false).await).map_err(with_advice)?;
-            if document.has_value_disks {
+            let status = node.read_cold_status(false).await.map_err(Failure::from).map_err(with_advice)?;
+            if status.has_value_disks {
                 return Ok(HoldStorage::ValueDisks(node));
             }
-            url_of(&document).map_err(with_advice)?
+            url_of(&status).map_err(with_advice)?
         }
     };
     Ok(HoldStorage::Objects(BlockingObjects::open(&url)?))
@@ -301,11 +283,10 @@ async fn homes_of_members(url: &StorageUrl, admin: Admin) -> Result<BTreeSet<Str
     let mut homes = BTreeSet::new();
     for member in admin.members().await? {
         let node = format!("node {}", member.id);
-        let document = document_of(&admin.clone().on(&member.addr), false).await;
+        let status = admin.clone().on(&member.addr).read_cold_status(false).await;
         let needed = "; all members must answer, because each one knows its own folder";
-        let ColdDocument { status, has_value_disks } =
-            document.map_err(|failure| failure.of(&node).and(needed))?;
-        if status.url.is_none() && !has_value_disks && status.files > 0 {
+        let status = status.map_err(|error| Failure::from(error).of(&node).and(needed))?;
+        if status.url.is_none() && !status.has_value_disks && status.files > 0 {
             return Err(
                 Failure::error(format!("has cold files, but no cold.url: set it, perhaps to {url}")).of(node)
             );
@@ -355,7 +336,7 @@ async fn prune(
     yes: bool,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let url = url_of(&decode(context.chosen_node().await?.1.cold_status(false).await)?)?;
+    let url = url_of(&context.chosen_node().await?.1.read_cold_status(false).await?)?;
     let mut rows = other_homes(&url, unused_for, context).await?;
     let deletes = !named.is_empty();
     if deletes {

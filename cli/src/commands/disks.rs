@@ -27,17 +27,12 @@ pub async fn run(command: DiskAction, context: &mut Context) -> Result<Exit, Fai
     }
 }
 
-async fn disks_of(node: &Admin) -> Result<NodeDisks, Failure> {
-    let disks = serde_json::from_str(&node.disks().await?);
-    disks.map_err(|error| Failure::error(format!("the list of the disks is unreadable: {error}")))
-}
-
 /// Returns the paths of the value disks of a node that are absent.
 ///
 /// # Errors
 /// The node does not answer.
 pub(super) async fn absent_disks(node: &Admin) -> Result<Vec<String>, Failure> {
-    let disks = disks_of(node).await?.disks.into_iter();
+    let disks = node.disks().await?.disks.into_iter();
     Ok(disks.filter(|disk| disk.state == states::ABSENT).map(|disk| disk.path).collect())
 }
 
@@ -45,12 +40,12 @@ async fn list(nodes: Nodes, context: &mut Context) -> Result<Exit, Failure> {
     let mut answers = Vec::new();
     if nodes.all_nodes {
         for StoreMember { group, id, address } in StoreMember::all(context).await? {
-            let listed = async { disks_of(&context.client()?.admin().on(address?)).await };
+            let listed = async { Ok::<_, Failure>(context.client()?.admin().on(address?).disks().await?) };
             answers.push((group, id, listed.await));
         }
     } else {
         let (id, node) = context.chosen_node().await?;
-        answers.push((None, Some(id), Ok(disks_of(&node).await?)));
+        answers.push((None, Some(id), Ok(node.disks().await?)));
     }
     let mut exit = Exit::Ok;
     let mut documents = Vec::new();
@@ -111,7 +106,8 @@ async fn change(change: &DiskChange, path: &str, context: &mut Context) -> Resul
     node.change_disks(change)
         .await
         .map_err(|error| failure_with_advice(error, "see `kvadmin disk list`").of(format!("node {id}")))?;
-    let listed = disks_of(&node).await.map_err(|failure| failure.and("; the change itself is done"))?;
+    let listed =
+        node.disks().await.map_err(|error| Failure::from(error).and("; the change itself is done"))?;
     let disk = listed.disks.iter().find(|disk| Path::new(&disk.path) == Path::new(path));
     // The node forgets a retired disk that its settings do not name.
     let state = disk.map_or(states::RETIRED, |disk| &disk.state);

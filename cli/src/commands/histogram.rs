@@ -130,6 +130,5 @@ pub async fn run(args: &args::Du, context: &mut Context) -> Result<Exit, Failure
 
 async fn threshold_of_node(client: &Client) -> Result<Option<u64>, Failure> {
     let recount = false;
-    let (overview, json) = super::top::overview(&client.admin(), recount).await?;
-    Ok(super::top::document_of(overview, &json).separate_values_from_bytes)
+    Ok(client.admin().read_overview(recount).await?.separate_values_from_bytes)
 }

@@ -75,7 +75,7 @@ pub async fn advise(context: &mut Context) -> Result<Exit, Failure> {
     if context.node.is_some() && !context.out.is_json() {
         let (_, node) = context.chosen_node().await?;
         let recount = true;
-        let (overview, _) = super::top::overview(&node, recount).await?;
+        let overview = node.read_overview(recount).await?;
         if let Some(advice) = overview.disk.as_ref().and_then(advice) {
             context.out.text(&advice)?;
         }

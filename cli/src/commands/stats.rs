@@ -25,7 +25,7 @@ async fn show(args: &args::Stats, nodes: args::Nodes, context: &mut Context) -> 
     let stats = node.stats().await?;
     let kept = node.kept_data().await?;
     let recount = true;
-    let disk_use = super::top::overview(&node, recount).await?.0.disk;
+    let disk_use = node.read_overview(recount).await?.disk;
     if context.out.is_json() {
         context.out.json(&StatsJson { stats: &stats, kept: &kept, disk_use: disk_use.as_ref() })?;
         return Ok(Exit::Ok);

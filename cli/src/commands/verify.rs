@@ -5,7 +5,6 @@ use kv_api::overview::short_size;
 use kv_client::Admin;
 use serde::Serialize;
 
-use super::cold::status_of;
 use super::node::on_nodes;
 use crate::args::Verify;
 use crate::context::Context;
@@ -49,7 +48,7 @@ pub async fn segments(cold: bool, context: &mut Context) -> Result<VerifyReport,
 /// # Errors
 /// The node does not answer.
 pub async fn files_in_object_storage(node: &Admin) -> Result<u64, Failure> {
-    let status = status_of(node, false).await?;
+    let status = node.read_cold_status(false).await?;
     Ok(if status.url.is_some() { status.files } else { 0 })
 }
 

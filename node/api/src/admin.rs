@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     KvError,
     backups::{BackupEvent, BackupRecord},
-    disks::{DiskChange, ListedHold},
+    cold::ColdStatus,
+    disks::{DiskChange, ListedHold, NodeDisks},
     members::{Member, MemberChange, MembersChange},
-    overview::{KeyHistory, PartBytes, PrefixUsage},
+    overview::{KeyHistory, Overview, PartBytes, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
     users::{OwnUser, SecretKey, TokenHash, User, UserChange},
@@ -368,15 +369,15 @@ pub trait Admin {
     async fn compare_contents() -> Result<ContentsReport, KvError>;
     /// Replaces the contents of the running member `id` by those of this node, which must be the leader.
     async fn rebuild_node(id: u64) -> Result<(), KvError>;
-    /// Returns an [`Overview`](crate::overview::Overview) as JSON. With `recount`, the node counts its live data first,
+    /// Returns the state of the cluster and of this node. With `recount`, the node counts its live data first,
     /// if that is quick.
-    async fn overview(recount: bool) -> Result<String, KvError>;
+    async fn overview(recount: bool) -> Result<Box<Overview>, KvError>;
     /// Returns the sizes of the keys with a prefix, in at most `limit` groups.
     async fn prefix_usage(prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError>;
     /// Returns the newest `limit` revisions of a key.
     async fn key_history(key: Bytes, limit: u32) -> Result<KeyHistory, KvError>;
-    /// Returns a [`ColdStatus`](crate::cold::ColdStatus) as JSON; with `with_files`, it lists all segment files.
-    async fn cold_status(with_files: bool) -> Result<String, KvError>;
+    /// Returns the state of the cold files; with `with_files`, it lists all segment files.
+    async fn cold_status(with_files: bool) -> Result<ColdStatus, KvError>;
     /// Moves the cold files with these numbers back to the disk; `None`: all. The work continues if the caller
     /// disconnects.
     async fn recall(files: Option<Vec<u64>>) -> Result<RecallReport, KvError>;
@@ -423,8 +424,8 @@ pub trait Admin {
     async fn objects_only_users() -> Result<Vec<String>, KvError>;
     /// Changes the rights of a user, and returns the user; `None`: there is none with this name.
     async fn change_user(name: String, change: UserChange) -> Result<Option<OwnUser>, KvError>;
-    /// Returns the [`NodeDisks`](crate::disks::NodeDisks) of this node as JSON.
-    async fn disks() -> Result<String, KvError>;
+    /// Returns the disks of this node, and its refill.
+    async fn disks() -> Result<NodeDisks, KvError>;
     /// Adds or retires a value disk of this node, or releases a hold.
     async fn change_disks(change: DiskChange) -> Result<(), KvError>;
     /// Returns the holds on the value disks of this node.

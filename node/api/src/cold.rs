@@ -4,8 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::Problem;
 
-/// Cold files of a node. It travels as JSON, so that later versions can add fields. Counters begin at the start of the
-/// node.
+/// Cold files of a node. Counters begin at the start of the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ColdStatus {
@@ -43,6 +42,18 @@ pub struct ColdStatus {
     pub problems: Vec<Problem>,
     /// All segment files, if the caller has asked for them.
     pub segment_files: Vec<ColdFileStatus>,
+    /// True if the cold files are on value disks. The status then has no URL.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_value_disks: bool,
+}
+
+impl ColdStatus {
+    /// Returns the document of `kvadmin cold status`.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        // Texts and numbers can always be encoded.
+        serde_json::to_string(self).unwrap_or_default()
+    }
 }
 
 /// A segment file, and the reason why it is cold or stays on the disk.

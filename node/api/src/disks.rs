@@ -4,14 +4,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cold::ColdStatus;
 use crate::overview::short_size;
 use crate::refill::{RefillState, RefillStatus};
 
 /// Last second of the year 9999. Later times have no text.
 const UNIX_SECONDS_MAX: u64 = 253_402_300_799;
 
-/// Disks of a node, and its refill. It travels as JSON, so that later versions can add fields.
+/// Disks of a node, and its refill.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeDisks {
@@ -96,18 +95,6 @@ pub struct ListedHold {
     pub objects: u64,
     /// Owner of the hold, for people.
     pub note: String,
-}
-
-/// A [`ColdStatus`] as a node sends it, with the fields that were added later.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ColdDocument {
-    /// All other fields.
-    #[serde(flatten)]
-    pub status: ColdStatus,
-    /// True if the cold files are on value disks. The status then has no URL.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_value_disks: bool,
 }
 
 /// Describes a refill in one line; `None` if nothing was missing since the start of the node.

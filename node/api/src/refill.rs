@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Progress of the refill of a node. It travels as JSON, so that later versions can add fields.
+/// Progress of the refill of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RefillStatus {

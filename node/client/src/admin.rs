@@ -14,9 +14,10 @@ use kv_api::{
         RecallReport, ReclaimReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
     },
     backups::{BackupEvent, BackupRecord},
-    disks::{DiskChange, ListedHold},
+    cold::ColdStatus,
+    disks::{DiskChange, ListedHold, NodeDisks},
     members::{Member, MemberChange, MembersChange},
-    overview::{KeyHistory, PrefixUsage},
+    overview::{KeyHistory, Overview, PrefixUsage},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
     stats::Stats,
     users::{OwnUser, SecretKey, Token, User, UserChange},
@@ -107,13 +108,22 @@ impl Admin {
         self.call(&|| AdminRequest::KeptData {}, reply!(KeptData)).await
     }
 
-    /// Returns the [`Overview`](kv_api::overview::Overview) of the node as JSON, as its status page has it. With
+    /// Returns the [`Overview`] of the node as JSON, as its status page has it. With
     /// `recount`, the node counts its live data first, if that is quick.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn overview(&self, recount: bool) -> Result<String, Error> {
-        self.call(&|| AdminRequest::Overview { recount }, reply!(Overview)).await
+        Ok(self.read_overview(recount).await?.to_json())
+    }
+
+    /// Returns the figures that [`Admin::overview`] formats.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    #[doc(hidden)]
+    pub async fn read_overview(&self, recount: bool) -> Result<Overview, Error> {
+        Ok(*self.call(&|| AdminRequest::Overview { recount }, reply!(Overview)).await?)
     }
 
     /// Returns the sizes of the keys with a prefix, in at most `limit` groups, and at most 1,000. The node reads all
@@ -224,12 +234,21 @@ impl Admin {
         self.call(&|| AdminRequest::StoreStatus {}, reply!(StoreStatus)).await
     }
 
-    /// Returns the [`ColdStatus`](kv_api::cold::ColdStatus) of the node as JSON; with `with_files`, it lists all segment
+    /// Returns the [`ColdStatus`] of the node as JSON; with `with_files`, it lists all segment
     /// files.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn cold_status(&self, with_files: bool) -> Result<String, Error> {
+        Ok(self.read_cold_status(with_files).await?.to_json())
+    }
+
+    /// Returns the figures that [`Admin::cold_status`] formats.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    #[doc(hidden)]
+    pub async fn read_cold_status(&self, with_files: bool) -> Result<ColdStatus, Error> {
         self.call(&|| AdminRequest::ColdStatus { with_files }, reply!(ColdStatus)).await
     }
 
@@ -244,12 +263,12 @@ impl Admin {
         self.ask(&self.route(), Repeat::WriteOnce, &request, reply!(Recall)).await
     }
 
-    /// Returns the [`NodeDisks`](kv_api::disks::NodeDisks) of the node as JSON.
+    /// Returns the disks of the node, and its refill.
     ///
     /// # Errors
     /// See [`Error`].
     #[doc(hidden)]
-    pub async fn disks(&self) -> Result<String, Error> {
+    pub async fn disks(&self) -> Result<NodeDisks, Error> {
         self.call(&|| AdminRequest::Disks {}, reply!(Disks)).await
     }
 

@@ -21,8 +21,7 @@ pub struct DiskOperator(pub(crate) Admin);
 impl DiskOperator {
     /// Returns the value disks in the order of their bays, and the refill.
     pub async fn list(&self) -> NodeDisks {
-        let json = self.0.disks().await.expect("a list of disks");
-        let mut listed: NodeDisks = serde_json::from_str(&json).expect("JSON");
+        let mut listed = self.0.disks().await.expect("a list of disks");
         // The first one has the data directory.
         listed.disks.remove(0);
         listed

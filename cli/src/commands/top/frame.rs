@@ -2,8 +2,7 @@
 
 use kv_api::admin::Problem;
 use kv_api::overview::{
-    DiskOverview, JobOverview, LoadHistory, MemberOverview, MoveOverview, Overview, OverviewDocument,
-    part_title, short_size,
+    DiskOverview, JobOverview, LoadHistory, MemberOverview, MoveOverview, Overview, part_title, short_size,
 };
 
 use crate::commands::disks;
@@ -30,16 +29,15 @@ enum Shown {
 }
 
 /// Returns at most `height` lines. Only a single word can be longer than `width`.
-pub fn frame(document: &OverviewDocument, width: usize, height: usize) -> Vec<String> {
+pub fn frame(overview: &Overview, width: usize, height: usize) -> Vec<String> {
     let choices = [Shown::Legend, Shown::Traffic, Shown::Latencies, Shown::Disks, Shown::HealthyMembers];
     let fitting =
-        choices.into_iter().map(|shown| lines(document, width, shown)).find(|lines| lines.len() <= height);
-    fitting.unwrap_or_else(|| lines(document, width, Shown::Essentials).into_iter().take(height).collect())
+        choices.into_iter().map(|shown| lines(overview, width, shown)).find(|lines| lines.len() <= height);
+    fitting.unwrap_or_else(|| lines(overview, width, Shown::Essentials).into_iter().take(height).collect())
 }
 
-fn lines(document: &OverviewDocument, width: usize, shown: Shown) -> Vec<String> {
-    let OverviewDocument { overview, backups, value_disks, .. } = document;
-    let Overview { at_ms, node_id, cluster_id, leader_id, problems, .. } = overview;
+fn lines(overview: &Overview, width: usize, shown: Shown) -> Vec<String> {
+    let Overview { at_ms, node_id, cluster_id, leader_id, problems, backups, value_disks, .. } = overview;
     let leader = leader_id.map_or("no leader".into(), |id| format!("node {id} leads"));
     let (cluster, time) = (cluster_id.get(..8).unwrap_or(cluster_id), views::seconds(at_ms / 1000));
     let group = overview.group.map(|group| format!(" of group {group}")).unwrap_or_default();
@@ -245,16 +243,12 @@ mod tests {
         }
     }
 
-    fn document(members: u64) -> OverviewDocument {
-        OverviewDocument { overview: overview(members), ..OverviewDocument::default() }
-    }
-
     #[test]
     fn frame_fits_into_any_terminal() {
         for (members, width, height) in
             (1..=9).flat_map(|members| (53..130).map(move |width| (members, width, width / 3)))
         {
-            let lines = frame(&document(members), width, height);
+            let lines = frame(&overview(members), width, height);
             assert!(
                 lines.len() <= height && lines.iter().all(|line| line.chars().count() <= width),
                 "{width}: {lines:#?}"
@@ -262,8 +256,8 @@ mod tests {
         }
         for size in 0..53 {
             assert!(
-                frame(&document(3), size, size).len() <= size
-                    && frame(&OverviewDocument::default(), size, size).len() <= size
+                frame(&overview(3), size, size).len() <= size
+                    && frame(&Overview::default(), size, size).len() <= size
             );
         }
     }
@@ -271,7 +265,7 @@ mod tests {
     #[test]
     fn low_terminal_loses_details_first_and_problems_last() {
         let lost_at = |text: &str| {
-            (0..60).rev().find(|height| !frame(&document(3), 80, *height).concat().contains(text))
+            (0..60).rev().find(|height| !frame(&overview(3), 80, *height).concat().contains(text))
         };
         let heights = ["█ live", "sent/s", "99 %", "kvnode-1.", "kvnode-3.", "replace-node"].map(lost_at);
         assert!(heights.windows(2).all(|pair| pair[0] > pair[1]), "{heights:?}");

@@ -5,10 +5,6 @@ mod frame;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use kv_api::overview::{Overview, OverviewDocument};
-use kv_client::Admin;
-use serde::Deserialize as _;
 use tokio::sync::mpsc;
 
 use crate::args;
@@ -22,28 +18,6 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 const DEFAULT_SIZE: (usize, usize) = (80, 24);
 
-/// Returns the overview of a node, and its JSON, which may have fields that this version does not know.
-///
-/// # Errors
-/// The node does not answer.
-#[inline(never)]
-pub fn overview(
-    node: &Admin,
-    recount: bool,
-) -> BoxFuture<'_, Result<(Overview, serde_json::Value), Failure>> {
-    Box::pin(async move {
-        let json = node.overview(recount).await?;
-        let decoded =
-            serde_json::from_str(&json).and_then(|overview| Ok((overview, serde_json::from_str(&json)?)));
-        decoded.map_err(|error| Failure::error(format!("cannot read the answer of the node: {error}")))
-    })
-}
-
-/// Adds the later fields of its JSON to an overview.
-pub(super) fn document_of(overview: Overview, json: &serde_json::Value) -> OverviewDocument {
-    OverviewDocument { overview, ..OverviewDocument::deserialize(json).unwrap_or_default() }
-}
-
 /// Runs the command.
 ///
 /// # Errors
@@ -51,11 +25,10 @@ pub(super) fn document_of(overview: Overview, json: &serde_json::Value) -> Overv
 pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failure> {
     let (_, node) = context.chosen_node().await?;
     let is_once = args.once || context.out.is_json() || !context.out.is_terminal();
-    let (first, json) = overview(&node, is_once).await?;
-    let mut shown = document_of(first, &json);
+    let mut shown = node.read_overview(is_once).await?;
     if is_once {
         match context.out.is_json() {
-            true => context.out.json(&json)?,
+            true => context.out.json(&serde_json::json!(shown))?,
             false => {
                 let lines = frame::frame(&shown, context.out.width().unwrap_or(DEFAULT_SIZE.0), usize::MAX);
                 context.out.line(&lines.join("\n"))?;
@@ -68,9 +41,10 @@ pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failur
         async move {
             loop {
                 tokio::time::sleep(INTERVAL).await;
-                let late = |_| Err(Failure::error("no answer in time"));
-                let asked =
-                    tokio::time::timeout(2 * INTERVAL, overview(&node, false)).await.unwrap_or_else(late);
+                let asked = match tokio::time::timeout(2 * INTERVAL, node.read_overview(false)).await {
+                    Ok(answered) => answered.map_err(Failure::from),
+                    Err(_) => Err(Failure::error("no answer in time")),
+                };
                 if answer.send(asked).await.is_err() {
                     return;
                 }
@@ -88,8 +62,8 @@ pub async fn run(args: &args::Top, context: &mut Context) -> Result<Exit, Failur
         tokio::select! {
             () = screen.quit_key() => return Ok(Exit::Ok),
             Some(answer) = answers.recv() => match answer {
-                Ok((next, json)) => (shown, notice) = (document_of(next, &json), None),
-                Err(why) => notice = Some(format!("! This is the last known state of node {}: {why}", shown.overview.node_id)),
+                Ok(next) => (shown, notice) = (next, None),
+                Err(why) => notice = Some(format!("! This is the last known state of node {}: {why}", shown.node_id)),
             },
             () = tokio::time::sleep(REDRAW_INTERVAL) => {}
         }

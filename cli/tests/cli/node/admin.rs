@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::*;
+use kv_api::cold::ColdStatus;
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
@@ -38,7 +39,7 @@ impl State {
                     command: None,
                 }]))
             }
-            Request::Overview { .. } => Response::Overview(Ok(self.overview())),
+            Request::Overview { .. } => Response::Overview(Ok(Box::new(self.overview()))),
             Request::Stats {} => Response::Stats(Ok(self.stats())),
             Request::KeptData {} => {
                 let log =
@@ -118,8 +119,12 @@ impl State {
                 self.gc_paused = paused;
                 Response::GcPause(Ok(()))
             }
-            Request::ColdStatus { .. } => Response::ColdStatus(Ok(r#"{"node_id":1}"#.into())),
-            Request::Disks {} => Response::Disks(Ok(include_str!("disks.json").into())),
+            Request::ColdStatus { .. } => {
+                Response::ColdStatus(Ok(ColdStatus { node_id: 1, ..ColdStatus::default() }))
+            }
+            Request::Disks {} => {
+                Response::Disks(Ok(serde_json::from_str(include_str!("disks.json")).unwrap()))
+            }
             Request::ChangeDisks { .. } => Response::ChangeDisks(Ok(())),
             Request::Recall { .. } => {
                 Response::Recall(Ok(RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 }))
@@ -240,12 +245,12 @@ impl State {
         }
     }
 
-    fn overview(&self) -> String {
-        let json = include_str!("overview.json");
-        let Some(store) = self.stores.front() else { return json.into() };
-        let mut overview: Overview = serde_json::from_str(json).unwrap();
-        overview.add_store(store);
-        serde_json::to_string(&overview).unwrap()
+    fn overview(&self) -> Overview {
+        let mut overview: Overview = serde_json::from_str(include_str!("overview.json")).unwrap();
+        if let Some(store) = self.stores.front() {
+            overview.add_store(store);
+        }
+        overview
     }
 
     fn stats(&self) -> Stats {

@@ -1,7 +1,7 @@
 //! What an operator looks at: the figures of the status page, of `kvadmin top`, `stats` and `report`, and the answers to
 //! `kvadmin du` and `history`. `docs/json.md` describes the fields.
 //!
-//! An [`Overview`] travels as JSON, so that later versions can add fields. It has no keys and no values.
+//! An [`Overview`] has no keys and no values.
 
 mod disk;
 mod groups;
@@ -70,23 +70,23 @@ pub struct Overview {
     /// Running moves between groups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveOverview>,
-}
-
-/// An [`Overview`] as a node sends it, with the fields that were added later.
-#[doc(hidden)]
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct OverviewDocument {
-    /// All other fields.
-    #[serde(flatten)]
-    pub overview: Overview,
-    /// Length from which this node keeps a value in the value log.
+    /// Length from which this node keeps a value in the value log; `None` for a stopped directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub separate_values_from_bytes: Option<u64>,
     /// Age of the last backup of this group to each target.
     pub backups: Vec<crate::backups::BackupAge>,
     /// Disks of this node, if it has value disks or a refill.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value_disks: Option<crate::disks::NodeDisks>,
+}
+
+impl Overview {
+    /// Returns the document of the status page.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        // Texts and numbers can always be encoded.
+        serde_json::to_string(self).unwrap_or_default()
+    }
 }
 
 /// A member. Figures are `None` if it does not answer.

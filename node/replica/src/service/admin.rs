@@ -10,9 +10,10 @@ use kv_api::admin::{
     ReclaimReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
 };
 use kv_api::backups::{BackupEvent, BackupRecord};
-use kv_api::disks::{DiskChange, ListedHold};
+use kv_api::cold::ColdStatus;
+use kv_api::disks::{DiskChange, ListedHold, NodeDisks};
 use kv_api::members::{Member, MemberChange, MembersChange};
-use kv_api::overview::{KeyHistory, PrefixUsage, ROWS_MAX};
+use kv_api::overview::{KeyHistory, Overview, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::stats::Stats;
 use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange};
@@ -70,20 +71,19 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         run_job(&self.0.into(), "verification of cold files".into(), verify).await
     }
 
-    async fn cold_status(self, _: Context, with_files: bool) -> Result<String, KvError> {
+    async fn cold_status(self, _: Context, with_files: bool) -> Result<ColdStatus, KvError> {
         let call = self.0.into();
         // The paths of value disks are also hidden from an administrator with prefixes.
         let sees_all = call.is_admin() && (call.covers(b"") || call.store.options().cold.disks.is_none());
-        call.blocking(move |shared| cold::status_json(shared, with_files, sees_all)).await
+        call.blocking(move |shared| cold::status(shared, with_files, sees_all)).await
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {
         cold::recall(&self.0.into(), files).await
     }
 
-    async fn disks(self, _: Context) -> Result<String, KvError> {
-        // Texts and whole numbers can always be encoded.
-        Ok(serde_json::to_string(&disks::list(&self.0.into())).unwrap_or_default())
+    async fn disks(self, _: Context) -> Result<NodeDisks, KvError> {
+        Ok(disks::list(&self.0.into()))
     }
 
     async fn change_disks(self, _: Context, change: DiskChange) -> Result<(), KvError> {
@@ -185,10 +185,10 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         self.0.into().blocking(|shared| reports::kept_data(&shared.store)).await
     }
 
-    async fn overview(self, _: Context, recount: bool) -> Result<String, KvError> {
+    async fn overview(self, _: Context, recount: bool) -> Result<Box<Overview>, KvError> {
         let call = self.0.into();
         let viewer = if call.covers(b"") { OverviewViewer::Operator } else { OverviewViewer::Tenant };
-        Ok(call.overviews.json(&call, recount, viewer).await)
+        Ok(Box::new(call.overviews.for_viewer(&call, recount, viewer).await))
     }
 
     async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use kv_api::KvError;
 use kv_api::admin::{Problem, RecallReport, VerifyReport};
 use kv_api::cold::{ColdFileStatus, ColdStatus};
-use kv_api::disks::ColdDocument;
 use kv_lsm::cold::{self, ColdStats, ColdVerdict, DiskState};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::{ObjectErrorKind, Patience};
@@ -24,8 +23,8 @@ const UNREACHABLE_AFTER_MS: u64 = 60_000;
 const DISK_WORK_FAILED: &str =
     "work on a value disk has failed; an administrator without prefixes sees the reason";
 
-/// Returns a [`ColdStatus`] as JSON.
-pub(super) fn status_json(shared: &Shared, with_files: bool, sees_all: bool) -> Result<String, StoreError> {
+/// Returns the state of the cold files.
+pub(super) fn status(shared: &Shared, with_files: bool, sees_all: bool) -> Result<ColdStatus, StoreError> {
     let (store, node_id) = (&shared.store, shared.raft.id());
     let stats = store.cold_status();
     let file = |ColdVerdict { file, object, decision }| {
@@ -37,7 +36,7 @@ pub(super) fn status_json(shared: &Shared, with_files: bool, sees_all: bool) -> 
     let last_error =
         stats.failure.clone().map(|failure| text(failure.error.into())).or(stats.last_error.clone());
     let hides_paths = !sees_all && set_of(store).is_some();
-    let status = ColdStatus {
+    Ok(ColdStatus {
         node_id,
         url: object_storage_url(store),
         home: cold::home_name(stats.home),
@@ -55,10 +54,8 @@ pub(super) fn status_json(shared: &Shared, with_files: bool, sees_all: bool) -> 
         last_error: last_error.map(|why| if hides_paths { DISK_WORK_FAILED.into() } else { why }),
         lost_objects: stats.lost_objects,
         segment_files: verdicts.into_iter().map(file).collect(),
-    };
-    let document = ColdDocument { status, has_value_disks: set_of(store).is_some() };
-    // Texts and whole numbers can always be encoded.
-    Ok(serde_json::to_string(&document).unwrap_or_default())
+        has_value_disks: set_of(store).is_some(),
+    })
 }
 
 /// Moves these files back to the disk; `None`: all.

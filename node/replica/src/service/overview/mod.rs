@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kv_api::blocking::run_blocking;
 use kv_api::disks::NodeDisks;
 use kv_api::erased::spawn;
-use kv_api::overview::{DiskOverview, JobOverview, Overview, OverviewDocument, PartBytes, SegmentOverview};
+use kv_api::overview::{DiskOverview, JobOverview, Overview, PartBytes, SegmentOverview};
 use kv_lsm::{Census, FileParts, Store, StoreError};
 use kv_vfs::Clock;
 use parking_lot::Mutex;
@@ -139,16 +139,16 @@ impl Overviews {
             return json.clone();
         }
         let recount = false;
-        let json = Bytes::from(self.json(shared, recount, OverviewViewer::StatusPage).await);
+        let json = Bytes::from(self.for_viewer(shared, recount, OverviewViewer::StatusPage).await.to_json());
         document.insert((Instant::now(), json)).1.clone()
     }
 
-    pub(super) async fn json(
+    pub(super) async fn for_viewer(
         self: &Arc<Self>,
         shared: &Shared,
         recount: bool,
         viewer: OverviewViewer,
-    ) -> String {
+    ) -> Overview {
         let ((), store) = futures::future::join(self.renew_disk_figures(recount), self.ranges.status()).await;
         let mut overview = self.overview();
         if let Some(store) = store {
@@ -163,14 +163,7 @@ impl Overviews {
         let is_shown = |listed: &NodeDisks| listed.disks.len() > 1 || listed.refill_summary.is_some();
         let value_disks = (viewer != OverviewViewer::Tenant).then(|| disks::list(shared)).filter(is_shown);
         let separate_values_from_bytes = Some(self.store.options().separate_bytes_min);
-        let document = OverviewDocument {
-            overview,
-            separate_values_from_bytes,
-            backups: self.backups.ages(),
-            value_disks,
-        };
-        // Texts and finite numbers can always be encoded.
-        serde_json::to_string(&document).unwrap_or_default()
+        Overview { separate_values_from_bytes, backups: self.backups.ages(), value_disks, ..overview }
     }
 
     async fn renew_disk_figures(self: &Arc<Self>, recount: bool) {
