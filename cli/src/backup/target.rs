@@ -453,7 +453,7 @@ mod tests {
         let target = Target::open(dir.path().to_str().unwrap()).unwrap();
         let name = |day: usize| format!("202612{day:02}T101530Z-3f9c");
         let put = async |day: usize, cluster: &str| {
-            let pinned = PinnedBackup { cluster_id: cluster.into(), ..PinnedBackup::default() };
+            let pinned = kv_api::report!(PinnedBackup { cluster_id: cluster.into() });
             let catalogue = Catalogue::new(name(day), 1, &pinned, vec![]).encode().unwrap();
             target.put(&format!("{BACKUPS}/{}", name(day)), catalogue.into()).await.unwrap();
         };

@@ -6,7 +6,7 @@ fn a_changed_catalogue_is_refused() {
     let file =
         |name: &str| StoredFile { name: name.into(), bytes: 5, folder: "f".into(), parts: vec!["5f".into()] };
     let encode = |name: &str| {
-        let pinned = PinnedBackup { revision: 70_000, ..PinnedBackup::default() };
+        let pinned = kv_api::report!(PinnedBackup { revision: 70_000 });
         Catalogue::new("b".into(), 1, &pinned, vec![file(name)]).encode().unwrap()
     };
     let good = encode("00000012.seg");
@@ -50,7 +50,7 @@ fn catalogue_of_a_store_has_each_key_once() {
 const CHECKSUM: &str = "5f";
 
 fn file(name: &str, bytes: u64, identity: u64) -> BackupFile {
-    BackupFile { name: name.into(), bytes, identity }
+    kv_api::report!(BackupFile { name: name.into(), bytes, identity })
 }
 
 fn store(parts: &[MissingPart]) -> StoredParts {

@@ -578,7 +578,7 @@ mod tests {
     }
 
     fn written(user_bytes: u64, segment_bytes: u64, table_bytes: u64) -> Written {
-        Written { user_bytes, segment_bytes, table_bytes, ..Written::default() }
+        kv_api::report!(Written { user_bytes, segment_bytes, table_bytes })
     }
 
     #[test]

@@ -47,9 +47,9 @@ async fn compare(context: &mut Context) -> Result<Exit, Failure> {
     context.client()?.admin().members().await?;
     let compared = context.long_request(async |admin: Admin| admin.compare_contents().await).await?;
     let report = compared.map_err(|error| failure_with_advice(error, "run the command again"))?;
-    let ContentsReport { nodes, keys, ranges, differing, has_majority, differences } = &report;
+    let ContentsReport { nodes, keys, ranges, differing, has_majority, differences, .. } = &report;
     let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-    let describe = |DifferingRange { from, to, nodes }: &DifferingRange| {
+    let describe = |DifferingRange { from, to, nodes, .. }: &DifferingRange| {
         let from = if from.is_empty() { "the first key".into() } else { keys::format(from) };
         let to = to.as_ref().map_or("the last key".into(), |to| format!("before {}", keys::format(to)));
         format!("differs: node {} from {from} to {to}", list(nodes))
@@ -68,7 +68,7 @@ async fn compare(context: &mut Context) -> Result<Exit, Failure> {
         }
         false => lines.push("no majority of the nodes has equal contents: see docs/runbook.md".into()),
     }
-    let range = |DifferingRange { from, to, nodes }: &DifferingRange| json!({ "from": BASE64.encode(from), "to": to.as_ref().map(|to| BASE64.encode(to)), "nodes": nodes });
+    let range = |DifferingRange { from, to, nodes, .. }: &DifferingRange| json!({ "from": BASE64.encode(from), "to": to.as_ref().map(|to| BASE64.encode(to)), "nodes": nodes });
     let document = json!({
         "nodes": nodes,
         "keys": keys,
@@ -138,7 +138,7 @@ async fn status(context: &mut Context) -> Result<Exit, Failure> {
     let is_member = !is_removed(&health);
     let problems = health.problems;
     if context.out.is_json() {
-        let ClusterStatus { cluster_id, leader_id, nodes } = &status;
+        let ClusterStatus { cluster_id, leader_id, nodes, .. } = &status;
         let nodes = nodes.iter().map(|node| NodeJson { node, version: versions.get(&node.id) }).collect();
         context.out.json(&StatusJson { cluster_id, leader_id: *leader_id, nodes, problems: &problems })?;
     } else {
@@ -432,7 +432,7 @@ fn show(
     dry_run: bool,
     context: &mut Context,
 ) -> Result<(), Failure> {
-    let MembersChange { before, after } = done;
+    let MembersChange { before, after, .. } = done;
     if context.out.is_json() {
         let replaced = match change {
             MemberChange::Replace { old, new, addr } => {
@@ -532,7 +532,7 @@ mod tests {
 
     #[test]
     fn json_of_the_status_has_the_documented_fields() {
-        let node = NodeStatus {
+        let node = kv_api::report!(NodeStatus {
             id: 1,
             addr: "127.0.0.1:7400".into(),
             role: Role::Leader,
@@ -543,8 +543,9 @@ mod tests {
             applied: 7,
             flushed: 6,
             log_time: 5,
-        };
-        let status = ClusterStatus { cluster_id: "ab".into(), leader_id: None, nodes: vec![node] };
+        });
+        let status =
+            kv_api::report!(ClusterStatus { cluster_id: "ab".into(), leader_id: None, nodes: vec![node] });
         let json = serde_json::to_value(&status).expect("JSON");
         assert!(json["leader_id"].is_null());
         let node = &json["nodes"][0];

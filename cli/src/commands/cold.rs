@@ -161,7 +161,7 @@ async fn recall(files: Option<&[u64]>, context: &mut Context) -> Result<Exit, Fa
     let report = done.map_err(|error| {
         failure_with_advice(error, "the node may still be working on it: see `kvadmin cold status`")
     })?;
-    let RecallReport { node_id, files, bytes, kept_objects } = report;
+    let RecallReport { node_id, files, bytes, kept_objects, .. } = report;
     let text = format!("node {node_id}: recalled {}, {}", count(files, "file"), short_size(bytes));
     context.out.result(&report, &text)?;
     if kept_objects > 0 {

@@ -43,7 +43,7 @@ pub async fn run(command: &args::Scrub, context: &mut Context) -> Result<Exit, F
 
 async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     let report = context.long_request(async |admin: Admin| admin.scrub(run).await).await??;
-    let ScrubReport { node_id, days, files, bytes, damaged, damages } = &report;
+    let ScrubReport { node_id, days, files, bytes, damaged, damages, .. } = &report;
     let keys = if damages.is_empty() {
         Ok(DamagedKeys { is_complete: true, ..DamagedKeys::default() })
     } else {

@@ -110,7 +110,7 @@ fn levels(levels: &[Level], out: &mut Output) -> Result<(), Failure> {
     let columns = ["LEVEL", "TABLES", "SIZE", "VERSIONS", "TOMBSTONES", "VALUES", "VALUE SIZE"];
     let mut table = TextTable::new(&columns.map(|name| (name, Align::Right)));
     for level in levels {
-        let Level { level, tables, bytes, entries, tombstones, values, value_bytes } = level;
+        let Level { level, tables, bytes, entries, tombstones, values, value_bytes, .. } = level;
         let size = |bytes: &u64| short_size(*bytes);
         let cells = vec![
             level.to_string(),

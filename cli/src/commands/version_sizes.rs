@@ -51,11 +51,11 @@ impl VersionSizes {
                     if name.len() > prefix.len() && name.ends_with(b"/") {
                         live = admin.usage_within(&name, KeySpan::prefix(&name).into(), 1).await?.total;
                     } else if let Some(stored) = client.stored_info(name.clone()).await? {
-                        live = KeyGroup { keys: 1, live_bytes: stored.value_bytes, ..live };
+                        live = kv_api::report!(KeyGroup { keys: 1, live_bytes: stored.value_bytes, ..live });
                     }
                     usage.other_groups -= u64::from(live.keys > 0);
                 }
-                usage.groups.push(KeyGroup { prefix: name.clone(), ..live });
+                usage.groups.push(kv_api::report!(KeyGroup { prefix: name.clone(), ..live }));
                 sizes.rows.insert(name, row);
             }
             usage

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use kv_api::admin::{GcHeld, GcPin, SegmentStatus, VerifyReport};
 use kv_api::overview::short_size;
+use kv_api::report;
 use kv_lsm::gc::FileGarbage;
 use kv_lsm::{SegmentInfo, StoreError, list_segments};
 use kv_manifest::names::FileName;
@@ -91,8 +92,8 @@ impl SegmentRow {
 
     /// Creates the row of an obsolete file that still has readers.
     fn held(held: &GcHeld) -> Self {
-        let GcHeld { file, segments, bytes, pins } = held;
-        let segment = SegmentStatus {
+        let GcHeld { file, segments, bytes, pins, .. } = held;
+        let segment = report!(SegmentStatus {
             segment: segments.first().copied().unwrap_or_default(),
             file: *file,
             bytes: *bytes,
@@ -102,7 +103,7 @@ impl SegmentRow {
             moved: false,
             first_index: None,
             last_index: None,
-        };
+        });
         let gc = Some("obsolete: deleted when its last reader ends".into());
         Self {
             segment,
@@ -339,7 +340,7 @@ fn state_text(state: &str) -> String {
 }
 
 fn verified(report: &VerifyReport, context: &mut Context) -> Result<Exit, Failure> {
-    let VerifyReport { segments, records, bytes, damages } = report;
+    let VerifyReport { segments, records, bytes, damages, .. } = report;
     let mut lines: Vec<String> = damages.iter().map(|damage| format!("damaged: {damage}")).collect();
     let node = context.node.as_ref().map(|(id, _)| format!("node {id}: ")).unwrap_or_default();
     lines.push(format!(
@@ -363,7 +364,7 @@ fn segments_in(directory: &OfflineDirectory) -> Result<Vec<SegmentStatus>, Failu
 fn status(info: SegmentInfo) -> SegmentStatus {
     let SegmentInfo { segment, file, bytes, live_bytes, free, sealed, moved, indexes } = info;
     let (first_index, last_index) = indexes.unzip();
-    SegmentStatus { segment, file, bytes, live_bytes, free, sealed, moved, first_index, last_index }
+    report!(SegmentStatus { segment, file, bytes, live_bytes, free, sealed, moved, first_index, last_index })
 }
 
 /// Reads and verifies all segments. The report lists all damage; damage alone is no error. Also returns the exit code
@@ -371,7 +372,7 @@ fn status(info: SegmentInfo) -> SegmentStatus {
 fn verify_files(files: &FileSet, style: Style) -> Result<(VerifyReport, Exit), Failure> {
     let mut skipped = 0;
     let progress = ProgressLine::start(style, "verify", Unit::Bytes, None);
-    let mut report = VerifyReport { segments: 0, records: 0, bytes: 0, damages: Vec::new() };
+    let mut report = report!(VerifyReport { segments: 0, records: 0, bytes: 0, damages: Vec::new() });
     for source in files.segments()? {
         let is_skipped = files.is_skipped(&source);
         let found =
@@ -491,7 +492,7 @@ mod tests {
 
     #[test]
     fn a_segment_is_a_row() {
-        let segment = SegmentStatus {
+        let segment = report!(SegmentStatus {
             segment: 17,
             file: 93,
             bytes: 8 << 20,
@@ -501,9 +502,9 @@ mod tests {
             moved: false,
             first_index: Some(5),
             last_index: None,
-        };
+        });
         // The file also has values of other segments.
-        let file = GcFile {
+        let file = report!(GcFile {
             file: 93,
             owner: 17,
             segments: vec![17, 4],
@@ -513,9 +514,9 @@ mod tests {
             age_ms: Some(61_500),
             chosen: false,
             why: "too young".into(),
-        };
-        let pins = vec![GcPin { by: "checkpoints".into(), count: 1 }];
-        let gc = GcFindings::of_node(GcStatus { files: vec![file], pins, ..GcStatus::default() });
+        });
+        let pins = vec![report!(GcPin { by: "checkpoints".into(), count: 1 })];
+        let gc = GcFindings::of_node(report!(GcStatus { files: vec![file], pins }));
         let cells = row(&SegmentRow::of(segment.clone(), &gc, FROM_NODE));
         let expected = [
             "17",
@@ -533,24 +534,34 @@ mod tests {
         ];
         assert_eq!(cells, expected);
         // Cells by column: 0 segment, 1 file, 2 bytes, 4 garbage, 5 garbage in %, 7 state, 10 pins, 11 GC.
-        let without_pins = GcFindings::of_node(GcStatus { pins: Vec::new(), ..gc.status.clone() });
+        let without_pins = GcFindings::of_node(report!(GcStatus { pins: Vec::new(), ..gc.status.clone() }));
         assert_eq!(row(&SegmentRow::of(segment.clone(), &without_pins, FROM_NODE))[10], "none");
         assert_eq!(row(&SegmentRow::of(segment.clone(), &gc, FROM_DIRECTORY))[10], "-");
-        let held = GcHeld { file: 90, segments: vec![3, 4], bytes: 4096, pins: gc.status.pins.clone() };
+        let held =
+            report!(GcHeld { file: 90, segments: vec![3, 4], bytes: 4096, pins: gc.status.pins.clone() });
         let held = row(&SegmentRow::held(&held));
         assert_eq!((&held[0][..], &held[1][..], &held[7][..]), ("3", "90", "obsolete"));
         assert_eq!(held[10], "checkpoints (1)");
-        let moved =
-            row(&SegmentRow::of(SegmentStatus { moved: true, bytes: 0, ..segment.clone() }, &gc, FROM_NODE));
+        let moved = row(&SegmentRow::of(
+            report!(SegmentStatus { moved: true, bytes: 0, ..segment.clone() }),
+            &gc,
+            FROM_NODE,
+        ));
         assert_eq!(moved[4..8], ["-", "-", "-", "moved"]);
-        let free = SegmentStatus { segment: 0, live_bytes: 0, free: true, sealed: false, ..segment.clone() };
+        let free = report!(SegmentStatus {
+            segment: 0,
+            live_bytes: 0,
+            free: true,
+            sealed: false,
+            ..segment.clone()
+        });
         let free = row(&SegmentRow::of(
-            SegmentStatus { bytes: 4096, ..free },
+            report!(SegmentStatus { bytes: 4096, ..free }),
             &GcFindings::of_node(GcStatus::default()),
             FROM_NODE,
         ));
         assert_eq!((&free[0][..], &free[2][..], &free[7][..]), ("-", "4.0 KiB", "free"));
-        let active = SegmentStatus { sealed: false, bytes: 0, ..segment };
+        let active = report!(SegmentStatus { sealed: false, bytes: 0, ..segment });
         let active = row(&SegmentRow::of(active, &GcFindings::of_node(GcStatus::default()), FROM_NODE));
         assert_eq!((&active[7][..], &active[5][..], &active[11][..]), ("active", "0.0", ""));
     }

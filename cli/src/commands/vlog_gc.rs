@@ -6,6 +6,7 @@ use std::path::Path;
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals};
 use kv_api::cold::ColdFileStatus;
 use kv_api::overview::short_size;
+use kv_api::report;
 use kv_client::Admin;
 use kv_lsm::Options;
 use kv_lsm::gc::{Candidate, FileDecision, FileGarbage, Plan, Priority};
@@ -108,18 +109,17 @@ fn offline(dir: &Path, any_garbage: bool) -> Result<GcFindings, Failure> {
     let garbage =
         report.decision.verdicts.iter().map(|(file, verdict)| (*file, FileGarbage::of(verdict))).collect();
     let judged = report.candidates.into_iter().zip(report.decision.verdicts);
-    let status = GcStatus {
+    let status = report!(GcStatus {
         emergency: report.decision.priority == Priority::Emergency,
         plan: report.decision.plan.map(plan),
-        files: judged.map(|(candidate, (_, verdict))| file(candidate, &verdict)).collect(),
-        ..GcStatus::default()
-    };
+        files: judged.map(|(candidate, (_, verdict))| file(candidate, &verdict)).collect()
+    });
     Ok(GcFindings { status, garbage })
 }
 
 fn file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
     let usage = candidate.usage;
-    GcFile {
+    report!(GcFile {
         file: usage.file,
         owner: usage.owner,
         segments: usage.segments,
@@ -129,13 +129,13 @@ fn file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
         age_ms: None,
         chosen: *verdict == FileDecision::Chosen,
         why: verdict.to_string(),
-    }
+    })
 }
 
 fn plan(plan: Plan) -> GcPlan {
     let (reclaimed_bytes, peak_bytes) = (plan.reclaimed_bytes(), plan.peak_bytes());
     let Plan { files, values, read_bytes, written_bytes, freed_bytes } = plan;
-    GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes }
+    report!(GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes })
 }
 
 fn show_plan(findings: &GcFindings, context: &mut Context) -> Result<(), Failure> {
@@ -217,7 +217,7 @@ pub fn percent_text(unreferenced_bytes: u64, bytes: u64, garbage: FileGarbage) -
 
 /// Lists the kinds of readers, each with the number of its readers.
 pub fn pins_text(pins: &[GcPin]) -> String {
-    let pin = |GcPin { by, count }: &GcPin| format!("{by} ({count})");
+    let pin = |GcPin { by, count, .. }: &GcPin| format!("{by} ({count})");
     pins.iter().map(pin).collect::<Vec<_>>().join(", ")
 }
 
@@ -363,13 +363,12 @@ async fn collect(id: u64, segment: Option<&NumberOrFile>, context: &mut Context)
         None => context.long_request(async |admin| admin.gc_run().await).await??,
     };
     let sum = |of: fn(&GcTotals) -> u64| runs.iter().map(|run| of(&run.done)).sum();
-    let all = GcTotals {
+    let all = report!(GcTotals {
         files: sum(|done| done.files),
         values: sum(|done| done.values),
         written_bytes: sum(|done| done.written_bytes),
-        freed_bytes: sum(|done| done.freed_bytes),
-        ..GcTotals::default()
-    };
+        freed_bytes: sum(|done| done.freed_bytes)
+    });
     let text = if runs.is_empty() { "nothing to collect".to_owned() } else { done_text(&all) };
     let json = json!({ "node_id": id, "runs": runs.iter().map(run_json).collect::<Vec<_>>() });
     context.out.result(&json, &format!("node {id}: {text}"))?;

@@ -21,7 +21,7 @@ pub use crate::stats::GcTotals;
 pub const READ_BYTES_MAX: u32 = 4 << 20;
 
 /// Raft role of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Accepts writes.
@@ -33,6 +33,7 @@ pub enum Role {
     /// Follows the leader, and has no vote.
     Learner,
     /// Stopped or failed.
+    #[default]
     Down,
 }
 
@@ -51,7 +52,7 @@ impl Role {
 }
 
 /// One node of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// Number of the node.
     pub id: u64,
@@ -77,7 +78,7 @@ pub struct NodeStatus {
 }
 
 /// The cluster as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// Cluster identity, hexadecimal.
     pub cluster_id: String,
@@ -101,7 +102,7 @@ pub struct Problem {
 }
 
 /// Health of the cluster as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHealth {
     /// Cluster identity, hexadecimal.
     pub cluster_id: String,
@@ -127,7 +128,7 @@ pub struct VerifyReport {
 }
 
 /// One segment, as `kvadmin vlog list` shows it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentStatus {
     /// Logical number of the segment; 0 for a recycled file.
     pub segment: u64,
@@ -169,7 +170,7 @@ pub struct GcPlan {
 }
 
 /// File with values, and the decision of value GC about it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcFile {
     /// Number of the file.
     pub file: u64,
@@ -194,7 +195,7 @@ pub struct GcFile {
 }
 
 /// Obsolete file that a reader still uses.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcHeld {
     /// Number of the file.
     pub file: u64,
@@ -207,7 +208,7 @@ pub struct GcHeld {
 }
 
 /// Readers of one kind. They keep the files that they may still read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcPin {
     /// Kind of reader, for display: `scans or iterators`, `exports or transfers`, `checkpoints`,
     /// `collections`, `downloads`.
@@ -242,7 +243,7 @@ pub struct GcStatus {
 }
 
 /// Requested garbage collection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GcRun {
     /// Estimate before the collection.
     pub plan: GcPlan,
@@ -535,7 +536,7 @@ pub struct ScrubReport {
 }
 
 /// Data that a node keeps on its disk for others, or for past revisions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptData {
     /// For whom or for what, for display: `log for other nodes`, `past revisions`, or a kind of reader.
     pub kept_for: String,
@@ -569,7 +570,7 @@ pub struct PinnedBackup {
 }
 
 /// A pinned file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFile {
     /// Name in the data directory.
     pub name: String,
@@ -580,7 +581,7 @@ pub struct BackupFile {
 }
 
 /// Part of a pinned file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPart {
     /// Contents.
     #[serde(with = "crate::encoding")]

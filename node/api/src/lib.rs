@@ -44,6 +44,7 @@ pub mod ranges;
 mod reason;
 #[doc(hidden)]
 pub mod refill;
+mod report;
 pub mod stats;
 pub mod transport;
 pub mod units;

@@ -143,9 +143,8 @@ impl ReportedStates {
 pub fn levels<'a>(tables: impl Iterator<Item = &'a TableMeta>) -> Vec<Level> {
     let mut levels = BTreeMap::<u64, Level>::new();
     for table in tables.filter(|table| !table.is_staged()) {
-        let level = levels
-            .entry(table.level.into())
-            .or_insert(Level { level: table.level.into(), ..Level::default() });
+        let level =
+            levels.entry(table.level.into()).or_insert(kv_api::report!(Level { level: table.level.into() }));
         level.tables += 1;
         level.bytes += table.bytes;
         level.entries += table.entries;

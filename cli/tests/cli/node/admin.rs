@@ -9,6 +9,7 @@ use kv_api::admin::*;
 use kv_api::cold::ColdStatus;
 use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
+use kv_api::report;
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
 use kv_api::users::User;
 use kv_lsm::{Db, Environment, FilesExport, Options};
@@ -42,11 +43,14 @@ impl State {
             Request::Overview { .. } => Response::Overview(Ok(Box::new(self.overview()))),
             Request::Stats {} => Response::Stats(Ok(self.stats())),
             Request::KeptData {} => {
-                let log =
-                    KeptData { kept_for: "log for other nodes".into(), count: 300, bytes: Some(5 << 20) };
+                let log = report!(KeptData {
+                    kept_for: "log for other nodes".into(),
+                    count: 300,
+                    bytes: Some(5 << 20)
+                });
                 Response::KeptData(Ok(vec![
                     log,
-                    KeptData { kept_for: "past revisions".into(), count: 100, bytes: None },
+                    report!(KeptData { kept_for: "past revisions".into(), count: 100, bytes: None }),
                 ]))
             }
             Request::PrefixUsage { .. } => Response::PrefixUsage(Ok(prefix_usage())),
@@ -55,34 +59,28 @@ impl State {
             Request::Segments {} => Response::Segments(Ok(vec![segment()])),
             Request::Verify {} => Response::Verify(Ok(self.verify())),
             Request::VerifyCold {} => Response::VerifyCold(Ok(self.verify())),
-            Request::VerifyTables {} => Response::VerifyTables(Ok(TablesReport {
+            Request::VerifyTables {} => Response::VerifyTables(Ok(report!(TablesReport {
                 tables: 4,
                 bytes: 500,
                 damages: self.table_damages.clone(),
-            })),
+            }))),
             Request::Scrub { run } => {
                 let is_in_backup = self.backups.0 > self.backups.1;
                 let damages =
                     if run || is_in_backup { vec![] } else { vec!["00000007.seg, offset 4096: why".into()] };
-                Response::Scrub(Ok(ScrubReport {
+                Response::Scrub(Ok(report!(ScrubReport {
                     node_id: 1,
                     days: 14,
                     files: 300,
                     bytes: 5 << 20,
                     damaged: 1,
                     damages,
-                }))
+                })))
             }
             Request::DamagedKeys {} => Response::DamagedKeys(Ok(damaged_keys())),
             Request::CollectSegment { segment: 17 } => {
-                let done = GcTotals {
-                    runs: 1,
-                    files: 1,
-                    written_bytes: 900,
-                    freed_bytes: 1000,
-                    ..GcTotals::default()
-                };
-                Response::CollectSegment(Ok(GcRun { plan: gc_plan(), done }))
+                let done = report!(GcTotals { runs: 1, files: 1, written_bytes: 900, freed_bytes: 1000 });
+                Response::CollectSegment(Ok(report!(GcRun { plan: gc_plan(), done })))
             }
             Request::CollectSegment { .. } => {
                 Response::CollectSegment(Err(KvError::Failed("why not".into())))
@@ -90,22 +88,16 @@ impl State {
             Request::Flush {} => Response::Flush(Ok(())),
             Request::Compact { from, to } => {
                 self.compacted.push((from, to));
-                let before = TableSum { tables: 3, bytes: 300, entries: 30 };
-                let after = TableSum { tables: 1, bytes: 100, entries: 10 };
-                Response::Compact(Ok(CompactReport { node_id: 1, before, after }))
+                let before = report!(TableSum { tables: 3, bytes: 300, entries: 30 });
+                let after = report!(TableSum { tables: 1, bytes: 100, entries: 10 });
+                Response::Compact(Ok(report!(CompactReport { node_id: 1, before, after })))
             }
             Request::GcStatus { any_garbage } => Response::GcStatus(Ok(self.gc_status(any_garbage))),
             Request::GcRun {} => {
-                let done = GcTotals {
-                    runs: 1,
-                    files: 1,
-                    written_bytes: 251,
-                    freed_bytes: 1000,
-                    ..GcTotals::default()
-                };
-                Response::GcRun(Ok(vec![GcRun { plan: gc_plan(), done }]))
+                let done = report!(GcTotals { runs: 1, files: 1, written_bytes: 251, freed_bytes: 1000 });
+                Response::GcRun(Ok(vec![report!(GcRun { plan: gc_plan(), done })]))
             }
-            Request::Reclaim {} => Response::Reclaim(Ok(ReclaimReport {
+            Request::Reclaim {} => Response::Reclaim(Ok(report!(ReclaimReport {
                 node_id: 1,
                 before_bytes: 900 << 20,
                 after_bytes: 300 << 20,
@@ -113,7 +105,7 @@ impl State {
                 obstacles: Vec::from_iter(
                     (self.backups.0 > self.backups.1).then(|| "5 MiB: a backup".into()),
                 ),
-            })),
+            }))),
             Request::VotersAt { .. } => Response::VotersAt(Ok(1)),
             Request::GcPause { paused } => {
                 self.gc_paused = paused;
@@ -126,9 +118,12 @@ impl State {
                 Response::Disks(Ok(serde_json::from_str(include_str!("disks.json")).unwrap()))
             }
             Request::ChangeDisks { .. } => Response::ChangeDisks(Ok(())),
-            Request::Recall { .. } => {
-                Response::Recall(Ok(RecallReport { node_id: 1, files: 2, bytes: 3 << 20, kept_objects: 4 }))
-            }
+            Request::Recall { .. } => Response::Recall(Ok(report!(RecallReport {
+                node_id: 1,
+                files: 2,
+                bytes: 3 << 20,
+                kept_objects: 4
+            }))),
             Request::Checkpoint { dir } => Response::Checkpoint(checkpoint(dir)),
             // The directory in the answer shows that the command has sent this request.
             Request::CopyCheckpoint { dir } => Response::CopyCheckpoint(checkpoint(format!("{dir} by copy"))),
@@ -139,8 +134,7 @@ impl State {
             }
             Request::CompareContents {} => {
                 let nodes = vec![1, 2, 3];
-                let report =
-                    ContentsReport { nodes, keys: 300, ranges: 1, has_majority: true, ..Default::default() };
+                let report = report!(ContentsReport { nodes, keys: 300, ranges: 1, has_majority: true });
                 Response::CompareContents(Ok(report))
             }
             Request::RebuildNode { .. } => Response::RebuildNode(Ok(())),
@@ -179,16 +173,17 @@ impl State {
             Request::BackupFiles { after, .. } => {
                 // One file per page, so that the list has several pages.
                 let files = self.backup.as_ref().unwrap().files_after(&after, 1).into_iter();
-                let files = files.map(|file| BackupFile {
-                    name: file.name,
-                    bytes: file.bytes,
-                    identity: file.identity,
+                let files = files.map(|file| {
+                    report!(BackupFile { name: file.name, bytes: file.bytes, identity: file.identity })
                 });
                 Response::BackupFiles(Ok(files.collect()))
             }
             Request::ReadBackup { file, offset, length, .. } => {
                 let bytes = self.backup.as_ref().unwrap().read(&file, offset, length).unwrap();
-                Response::ReadBackup(Ok(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes }))
+                Response::ReadBackup(Ok(report!(BackupPart {
+                    checksum: xxhash_rust::xxh3::xxh3_64(&bytes),
+                    bytes
+                })))
             }
             Request::ReleaseBackup { before, .. } => {
                 self.backup.as_ref().unwrap().release_before(&before);
@@ -211,7 +206,7 @@ impl State {
     }
 
     fn cluster_status(&self) -> ClusterStatus {
-        let node = NodeStatus {
+        let node = report!(NodeStatus {
             id: 1,
             addr: self.address.clone(),
             role: if self.leaderless { Role::Candidate } else { Role::Leader },
@@ -222,12 +217,12 @@ impl State {
             applied: 7,
             flushed: 6,
             log_time: 1_700_000_000,
-        };
-        ClusterStatus {
+        });
+        report!(ClusterStatus {
             cluster_id: "07".repeat(16),
             leader_id: (!self.leaderless).then_some(1),
             nodes: vec![node],
-        }
+        })
     }
 
     fn cluster_health(&self) -> ClusterHealth {
@@ -237,12 +232,12 @@ impl State {
             message: "no majority answers".into(),
             command: Some("start the other nodes".into()),
         };
-        ClusterHealth {
+        report!(ClusterHealth {
             cluster_id: "07".repeat(16),
             node_id: 1,
             leader_id: (!self.leaderless).then_some(1),
             problems: self.leaderless.then(problem).into_iter().collect(),
-        }
+        })
     }
 
     fn overview(&self) -> Overview {
@@ -254,24 +249,23 @@ impl State {
     }
 
     fn stats(&self) -> Stats {
-        let waits = vec![Waits { below_micros: 1024, count: 3 }];
+        let waits = vec![report!(Waits { below_micros: 1024, count: 3 })];
         let user_bytes = if self.counts_written { self.keys.written_bytes } else { 0 };
-        Stats {
-            written: Written { user_bytes, segment_bytes: 2 * user_bytes, ..Written::default() },
+        report!(Stats {
+            written: report!(Written { user_bytes, segment_bytes: 2 * user_bytes }),
             node_id: 1,
-            levels: vec![Level { tables: 4, entries: 77, ..Level::default() }],
-            disk: Disk { bytes: 3000, needed_bytes: 2000, amplification: Some(1.5) },
-            stalls: Stalls { slowed: 3, waits, ..Stalls::default() },
-            ..Stats::default()
-        }
+            levels: vec![report!(Level { tables: 4, entries: 77 })],
+            disk: report!(Disk { bytes: 3000, needed_bytes: 2000, amplification: Some(1.5) }),
+            stalls: report!(Stalls { slowed: 3, waits })
+        })
     }
 
     fn verify(&self) -> VerifyReport {
-        VerifyReport { segments: 2, records: 30, bytes: 4000, damages: self.damages.clone() }
+        report!(VerifyReport { segments: 2, records: 30, bytes: 4000, damages: self.damages.clone() })
     }
 
     fn gc_status(&self, as_if_disk_space_were_low: bool) -> GcStatus {
-        let file = GcFile {
+        let file = report!(GcFile {
             file: 93,
             owner: 17,
             segments: vec![17, 18],
@@ -281,17 +275,16 @@ impl State {
             age_ms: Some(2_000),
             chosen: as_if_disk_space_were_low,
             why: "below ratio".to_owned(),
-        };
-        let pins = vec![GcPin { by: "exports or transfers".to_owned(), count: 1 }];
-        GcStatus {
+        });
+        let pins = vec![report!(GcPin { by: "exports or transfers".to_owned(), count: 1 })];
+        report!(GcStatus {
             paused: self.gc_paused,
             plan: as_if_disk_space_were_low.then(gc_plan),
             files: vec![file],
-            held: vec![GcHeld { file: 90, segments: vec![16, 18], bytes: 400, pins: pins.clone() }],
+            held: vec![report!(GcHeld { file: 90, segments: vec![16, 18], bytes: 400, pins: pins.clone() })],
             pins,
-            snapshots: 2,
-            ..GcStatus::default()
-        }
+            snapshots: 2
+        })
     }
 
     /// Returns one voter, and the node that was added last. The added node can vote from the second request on,
@@ -304,7 +297,10 @@ impl State {
 
     fn change_members(&mut self, change: MemberChange, dry_run: bool) -> MembersChange {
         let has_vote = true;
-        let done = MembersChange { before: members(None, has_vote), after: members(Some(&change), has_vote) };
+        let done = report!(MembersChange {
+            before: members(None, has_vote),
+            after: members(Some(&change), has_vote)
+        });
         self.changes.push((change, dry_run));
         done
     }
@@ -320,7 +316,7 @@ impl State {
         self.backups.0 += 1;
         let backup = self.backup.get_or_insert_with(|| Arc::new(store_files()));
         let (files, bytes) = backup.size();
-        PinnedBackup {
+        report!(PinnedBackup {
             backup: 7,
             node_id: 1,
             cluster_id: "07".repeat(16),
@@ -329,12 +325,12 @@ impl State {
             log_time: 1_700_000_000,
             files,
             bytes,
-        }
+        })
     }
 }
 
 fn segment() -> SegmentStatus {
-    SegmentStatus {
+    report!(SegmentStatus {
         segment: 17,
         file: 93,
         bytes: 1000,
@@ -344,7 +340,7 @@ fn segment() -> SegmentStatus {
         moved: false,
         first_index: Some(1),
         last_index: None,
-    }
+    })
 }
 
 /// Two directories make the request fail.
@@ -352,30 +348,40 @@ fn checkpoint(dir: String) -> Result<CheckpointReport, KvError> {
     match dir.as_str() {
         "/late" => Err(KvError::Unknown("the node ended".into())),
         "/full" => Err(KvError::Failed("no room on the disk".into())),
-        _ => Ok(CheckpointReport { node_id: 1, dir, files: 5, bytes: 600 }),
+        _ => Ok(report!(CheckpointReport { node_id: 1, dir, files: 5, bytes: 600 })),
     }
 }
 
 fn prefix_usage() -> PrefixUsage {
-    let photos =
-        KeyGroup { prefix: "photos/".into(), keys: 160, live_bytes: 145 << 20, past_bytes: 379 << 20 };
-    let total = KeyGroup { prefix: Bytes::new(), keys: 6081, live_bytes: 377 << 20, past_bytes: 666 << 20 };
+    let photos = report!(KeyGroup {
+        prefix: "photos/".into(),
+        keys: 160,
+        live_bytes: 145 << 20,
+        past_bytes: 379 << 20
+    });
+    let total =
+        report!(KeyGroup { prefix: Bytes::new(), keys: 6081, live_bytes: 377 << 20, past_bytes: 666 << 20 });
     let largest = vec![("movies/harbour.mkv".into(), 88 << 20), ("photos/0157.jpg".into(), 1800 << 10)];
-    PrefixUsage { groups: vec![photos], other_groups: 4, total, largest }
+    report!(PrefixUsage { groups: vec![photos], other_groups: 4, total, largest })
 }
 
 fn key_history(key: &[u8]) -> KeyHistory {
     if key != b"fruit/apple" {
         return KeyHistory::default();
     }
-    let newest = KeyRevision {
+    let newest = report!(KeyRevision {
         revision: 9 << 16,
         written_at: Some(1_700_000_000),
         value_bytes: Some(5),
         current: true,
-    };
-    let revisions = vec![newest, KeyRevision { revision: 7 << 16, ..KeyRevision::default() }];
-    KeyHistory { revisions, count: 15, value_bytes: 70, keep: Some("engine.keep_versions = 100".into()) }
+    });
+    let revisions = vec![newest, report!(KeyRevision { revision: 7 << 16 })];
+    report!(KeyHistory {
+        revisions,
+        count: 15,
+        value_bytes: 70,
+        keep: Some("engine.keep_versions = 100".into())
+    })
 }
 
 /// Returns the files of a small store.
@@ -401,13 +407,7 @@ fn members(change: Option<&MemberChange>, has_vote: bool) -> Vec<Member> {
 }
 
 fn gc_plan() -> GcPlan {
-    GcPlan {
-        files: vec![93],
-        written_bytes: 250,
-        freed_bytes: 1000,
-        reclaimed_bytes: 750,
-        ..GcPlan::default()
-    }
+    report!(GcPlan { files: vec![93], written_bytes: 250, freed_bytes: 1000, reclaimed_bytes: 750 })
 }
 
 fn damaged_keys() -> DamagedKeys {

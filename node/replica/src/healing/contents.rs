@@ -145,7 +145,7 @@ impl Comparing<'_> {
 
     async fn run(&mut self) -> Result<ContentsReport, String> {
         let nodes = self.contents.core.addresses().into_iter().map(|(id, _)| id).collect();
-        let mut report = ContentsReport { nodes, has_majority: true, ..ContentsReport::default() };
+        let mut report = kv_api::report!(ContentsReport { nodes, has_majority: true });
         let (mut next, mut all_differing) = (Some(Bytes::new()), BTreeSet::new());
         while let Some(from) = next {
             let mut compared = self.compare_range(&from).await;
@@ -159,7 +159,7 @@ impl Comparing<'_> {
             report.ranges += 1;
             all_differing.extend(nodes.iter().copied());
             if !nodes.is_empty() && report.differences.len() < LISTED_MAX {
-                report.differences.push(DifferingRange { from, to: to.clone(), nodes });
+                report.differences.push(kv_api::report!(DifferingRange { from, to: to.clone(), nodes }));
             }
             next = to;
         }

@@ -240,12 +240,12 @@ impl MemberPoll {
             problems.push(problem_of(id, "joining", message));
         }
         problems.extend(self.directories.removal());
-        ClusterHealth {
+        kv_api::report!(ClusterHealth {
             cluster_id: hex::encode(self.core.cluster_id()),
             node_id: self.core.id(),
             leader_id,
             problems,
-        }
+        })
     }
 }
 

@@ -42,17 +42,19 @@ pub(crate) struct Answer {
 impl Answer {
     /// Converts the answer for clients. A member without an answer is `Down`.
     pub(super) fn status(self) -> NodeStatus {
-        let down = |id, addr| NodeStatus {
-            id,
-            addr,
-            role: Role::Down,
-            term: 0,
-            first_log: 0,
-            last_log: 0,
-            committed: 0,
-            applied: 0,
-            flushed: 0,
-            log_time: 0,
+        let down = |id, addr| {
+            kv_api::report!(NodeStatus {
+                id,
+                addr,
+                role: Role::Down,
+                term: 0,
+                first_log: 0,
+                last_log: 0,
+                committed: 0,
+                applied: 0,
+                flushed: 0,
+                log_time: 0,
+            })
         };
         self.report.map_or_else(|_| down(self.id, self.addr), |report| report.status)
     }
@@ -418,7 +420,8 @@ mod tests {
     /// the entries up to `committed` to be committed.
     fn answer(id: u64, durable_next: u64, committed: u64) -> Answer {
         let last_log = durable_next - 1;
-        let status = NodeStatus { role: Role::Follower, last_log, committed, ..refused(id).status() };
+        let status =
+            kv_api::report!(NodeStatus { role: Role::Follower, last_log, committed, ..refused(id).status() });
         let report = StatusReport {
             status,
             address: String::new(),

@@ -1,5 +1,6 @@
 //! Tests of the text format, and of the metrics of all parts.
 
+use kv_api::report;
 use kv_api::stats::{Disk, Waits};
 use kv_vfs::Histogram;
 
@@ -54,10 +55,10 @@ fn text(stats: &Stats) -> String {
 /// Catches: a histogram without its empty buckets, from which Prometheus computes wrong quantiles.
 #[test]
 fn ranges_without_a_stall_have_a_bucket_too() {
-    let waits = [Waits { below_micros: 1024, count: 3 }, Waits { below_micros: 1 << 20, count: 2 }];
-    let stalls =
-        Stalls { slowed: 4, stopped: 1, micros_sum: 1_500_000, waits: waits.into(), ..Stalls::default() };
-    let text = text(&Stats { stalls, ..Stats::default() });
+    let waits =
+        [report!(Waits { below_micros: 1024, count: 3 }), report!(Waits { below_micros: 1 << 20, count: 2 })];
+    let stalls = report!(Stalls { slowed: 4, stopped: 1, micros_sum: 1_500_000, waits: waits.into() });
+    let text = text(&report!(Stats { stalls }));
     assert!(text.contains("# TYPE kvnode_stall_seconds histogram\n"), "{text}");
     for (bound, count) in [
         ("0.000001", 0),
@@ -77,9 +78,9 @@ fn ranges_without_a_stall_have_a_bucket_too() {
 
 #[test]
 fn each_value_follows_the_head_of_its_metric() {
-    let disk = Disk { bytes: 3, needed_bytes: 2, amplification: Some(1.5) };
-    let levels = vec![Level { tables: 7, ..Level::default() }, Level { level: 1, ..Level::default() }];
-    let text = text(&Stats { disk, levels, ..Stats::default() });
+    let disk = report!(Disk { bytes: 3, needed_bytes: 2, amplification: Some(1.5) });
+    let levels = vec![report!(Level { tables: 7 }), report!(Level { level: 1 })];
+    let text = text(&report!(Stats { disk, levels }));
     let mut heads = std::collections::BTreeSet::new();
     let mut name = "";
     for line in text.lines() {

@@ -260,7 +260,7 @@ impl Core {
     pub(crate) fn own_status(&self) -> NodeStatus {
         let metrics = self.metrics();
         let node = metrics.membership_config.membership().get_node(&self.node_id);
-        NodeStatus {
+        kv_api::report!(NodeStatus {
             id: self.node_id,
             addr: node.map(|node| node.addr.clone()).unwrap_or_default(),
             role: match metrics.state {
@@ -277,7 +277,7 @@ impl Core {
             applied: self.store().applied().map_or(0, |at| at.index),
             flushed: self.store().flushed().map_or(0, |at| at.index),
             log_time: self.store().log_time().into(),
-        }
+        })
     }
 
     /// Returns once this node has applied everything that was acknowledged before the call. A follower asks

@@ -15,6 +15,7 @@ use kv_api::disks::{DiskChange, ListedHold, NodeDisks};
 use kv_api::members::{Member, MemberChange, MembersChange};
 use kv_api::overview::{KeyHistory, Overview, PrefixUsage, ROWS_MAX};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
+use kv_api::report;
 use kv_api::stats::Stats;
 use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange};
 use kv_lsm::ScanRange;
@@ -39,25 +40,27 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn cluster_status(self, _: Context) -> Result<ClusterStatus, KvError> {
         let raft = &self.0.into().raft;
         let cluster_id = raft.cluster_id();
-        Ok(ClusterStatus {
+        Ok(report!(ClusterStatus {
             cluster_id: hex::encode(cluster_id),
             leader_id: raft.leader(),
             nodes: raft.all_status().await,
-        })
+        }))
     }
 
     async fn segments(self, _: Context) -> Result<Vec<SegmentStatus>, KvError> {
         let segments = self.0.into().blocking(|shared| shared.store.segments()).await?;
-        let status = |info: kv_lsm::SegmentInfo| SegmentStatus {
-            segment: info.segment,
-            file: info.file,
-            bytes: info.bytes,
-            live_bytes: info.live_bytes,
-            free: info.free,
-            sealed: info.sealed,
-            moved: info.moved,
-            first_index: info.indexes.map(|indexes| indexes.0),
-            last_index: info.indexes.map(|indexes| indexes.1),
+        let status = |info: kv_lsm::SegmentInfo| {
+            report!(SegmentStatus {
+                segment: info.segment,
+                file: info.file,
+                bytes: info.bytes,
+                live_bytes: info.live_bytes,
+                free: info.free,
+                sealed: info.sealed,
+                moved: info.moved,
+                first_index: info.indexes.map(|indexes| indexes.0),
+                last_index: info.indexes.map(|indexes| indexes.1),
+            })
         };
         Ok(segments.into_iter().map(status).collect())
     }
@@ -110,7 +113,10 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         let call = self.0.into();
         let runs = call.blocking(|shared| shared.store.gc_run()).await?;
         Box::pin(reclaim::release(&call)).await?;
-        Ok(runs.into_iter().map(|run| GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }).collect())
+        Ok(runs
+            .into_iter()
+            .map(|run| report!(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }))
+            .collect())
     }
 
     async fn collect_segment(self, _: Context, segment: u64) -> Result<GcRun, KvError> {
@@ -119,7 +125,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         match run_job(&call, format!("request to collect segment {segment}"), collect).await? {
             Ok(run) => {
                 Box::pin(reclaim::release(&call)).await?;
-                Ok(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) })
+                Ok(report!(GcRun { plan: gc_plan(run.plan), done: gc_totals(run.done) }))
             }
             Err(reason) => {
                 Err(KvError::failed(format!("segment {segment} cannot be collected now: {reason}")))
@@ -211,7 +217,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn scrub(self, _: Context, run: bool) -> Result<ScrubReport, KvError> {
         let call = self.0.into();
         let so_far = |Shared { raft, store, scrubs, .. }: &Shared| {
-            Ok(ScrubReport { node_id: raft.id(), damages: store.damages(), ..scrubs.counts() })
+            Ok(report!(ScrubReport { node_id: raft.id(), damages: store.damages(), ..scrubs.counts() }))
         };
         if run { scrub::run(&call).await } else { call.blocking(so_far).await }
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use kv_api::KvError;
 use kv_api::admin::{BackupFile, BackupPart, PinnedBackup, READ_BYTES_MAX};
 use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_api::report;
 use kv_api::transport::ReplyMemory;
 use kv_lsm::{ExportedFile, FilesExport, Store, StoreError};
 use kv_vfs::{ObjectErrorKind, Patience};
@@ -105,7 +106,7 @@ pub(super) async fn begin(call: ClientCall) -> Result<PinnedBackup, KvError> {
         Ok(number)
     };
     let backup = call.blocking(begin).await?;
-    Ok(PinnedBackup {
+    Ok(report!(PinnedBackup {
         backup,
         node_id: call.raft.id(),
         // The number distinguishes the backups of two clusters with the same `--initial-cluster` list.
@@ -116,7 +117,7 @@ pub(super) async fn begin(call: ClientCall) -> Result<PinnedBackup, KvError> {
         log_time: last_entry.map_or(0, |index| call.store.log_time_at(index)).into(),
         files: number_of_files,
         bytes,
-    })
+    }))
 }
 
 /// Returns the files whose names follow `after`.
@@ -129,7 +130,7 @@ pub(super) async fn files(call: &ClientCall, backup: u64, after: String) -> Resu
             && let Some(next) = files.files_after(page.last().map_or(&after, |last| &last.name), 1).pop()
         {
             let ExportedFile { name, bytes, identity } = next;
-            page.push(BackupFile { name, bytes, identity });
+            page.push(report!(BackupFile { name, bytes, identity }));
         }
         Ok(page)
     })
@@ -179,9 +180,8 @@ pub(super) async fn read(
                 Err(KvError::failed(error.to_string()))
             }
             Err(error) if error.object_error().is_some() => Err(KvError::unavailable(error.to_string())),
-            bytes => {
-                Ok(bytes.map(|bytes| BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes })?)
-            }
+            bytes => Ok(bytes
+                .map(|bytes| report!(BackupPart { checksum: xxhash_rust::xxh3::xxh3_64(&bytes), bytes }))?),
         })
     };
     call.blocking(read).await?

@@ -63,7 +63,7 @@ pub(super) async fn recall(shared: &Arc<Shared>, files: Option<Vec<u64>>) -> Res
     run_job(shared, "recall of cold files".into(), move |shared| {
         let done = files.map_or_else(|| shared.store.recall_all(), |files| shared.store.recall(&files))?;
         let cold::ColdRecall { files, bytes, kept_objects } = done;
-        Ok(RecallReport { node_id: shared.raft.id(), files, bytes, kept_objects })
+        Ok(kv_api::report!(RecallReport { node_id: shared.raft.id(), files, bytes, kept_objects }))
     })
     .await
 }

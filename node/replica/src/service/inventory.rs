@@ -91,7 +91,7 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
         let (store, gate) = (&node.store, node.ranges.gate());
         // Of the time before the key came to this group, only the version that has arrived counts.
         let arrival = gate.state().map_or(0, |group| group.arrival_of(&key));
-        let mut history = KeyHistory { keep: keep_settings(store), ..KeyHistory::default() };
+        let mut history = kv_api::report!(KeyHistory { keep: keep_settings(store) });
         store.visit_versions(range.clone(), |KeptVersion { revision, value, metadata, usage, .. }| {
             if *usage != VersionUse::Dead && (*revision > arrival || *value != InternalValue::Tombstone) {
                 history.count += 1;
@@ -100,7 +100,7 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
                     // Versions without a write time have that of their log entry, while it is known.
                     let logged_at =
                         || store.time_of(*revision).map(|time| node.raft.core().time().to_wall_clock(time));
-                    KeyRevision {
+                    kv_api::report!(KeyRevision {
                         revision: match value {
                             InternalValue::Tombstone => gate.revision_of(*revision),
                             _ => metadata.revision().unwrap_or(*revision),
@@ -108,7 +108,7 @@ pub(super) async fn key_history(call: &ClientCall, key: Bytes, limit: u32) -> Re
                         written_at: metadata.written_at().map(u64::from).or_else(logged_at),
                         value_bytes: (*value != InternalValue::Tombstone).then(|| value.value_bytes()),
                         current: *usage == VersionUse::Live,
-                    }
+                    })
                 }));
             }
             *revision > arrival

@@ -9,6 +9,7 @@ use kv_api::KvError;
 use kv_api::admin::{CheckpointReport, CompactReport, TableSum, TablesReport};
 use kv_api::blocking::run_blocking;
 use kv_api::erased::{AnyValue, TypedFuture, erase};
+use kv_api::report;
 use kv_api::transport::run_to_end;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vfs::Vfs;
@@ -89,7 +90,7 @@ pub(super) async fn compact(shared: &Arc<Shared>, range: ScanRange) -> Result<Co
         store.flush()?;
         let before = sum_of_tables(store);
         store.compact_range(&range)?;
-        Ok(CompactReport { node_id: shared.raft.id(), before, after: sum_of_tables(store) })
+        Ok(report!(CompactReport { node_id: shared.raft.id(), before, after: sum_of_tables(store) }))
     })
     .await
 }
@@ -120,12 +121,12 @@ pub(super) async fn checkpoint(
             WithoutLinks::Copy => shared.store.checkpoint(&path)?,
         }
         let files = vfs.list(&path)?;
-        Ok(CheckpointReport {
+        Ok(report!(CheckpointReport {
             node_id: shared.raft.id(),
             dir,
             files: files.len() as u64,
             bytes: files.iter().map(|file| file.len).sum(),
-        })
+        }))
     })
     .await
 }
@@ -155,10 +156,12 @@ fn refused(error: &StoreError) -> KvError {
 }
 
 fn sum_of_tables(store: &Store) -> TableSum {
-    let sum = |sum: TableSum, table: &kv_manifest::TableMeta| TableSum {
-        tables: sum.tables + 1,
-        bytes: sum.bytes + table.bytes,
-        entries: sum.entries + table.entries,
+    let sum = |sum: TableSum, table: &kv_manifest::TableMeta| {
+        report!(TableSum {
+            tables: sum.tables + 1,
+            bytes: sum.bytes + table.bytes,
+            entries: sum.entries + table.entries,
+        })
     };
     store.tables().iter().fold(TableSum::default(), sum)
 }

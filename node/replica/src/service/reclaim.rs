@@ -68,13 +68,13 @@ pub(super) async fn run(call: &ClientCall) -> Result<ReclaimReport, KvError> {
     let kept = kept.into_iter().filter(|(_, bytes)| *bytes >= OBSTACLE_BYTES_MIN);
     let text = |(obstacle, bytes)| format!("{}: {}", short_size(bytes), reason(&obstacle, &lagging));
     obstacles.extend(kept.map(text));
-    Ok(ReclaimReport {
+    Ok(kv_api::report!(ReclaimReport {
         node_id: call.raft.id(),
         before_bytes,
         after_bytes: parts.values().sum(),
         parts,
         obstacles,
-    })
+    }))
 }
 
 /// Waits until the disk has the space of the files that GC has collected. Returns false if that takes too long.

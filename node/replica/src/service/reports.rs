@@ -1,6 +1,7 @@
 //! Reports on the store for clients: statistics, GC and kept data. `kvadmin` makes those on files that it reads itself.
 
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcStatus, GcTotals, KeptData};
+use kv_api::report;
 use kv_api::stats::{
     BlockCache, Compactions, Disk, Flushes, Level, Memory, Reads, Segments, Stalls, Stats, ValueCache, Waits,
     Written,
@@ -15,17 +16,17 @@ pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
     let kv_lsm::WriteStats { user_bytes, segment_bytes, gc_bytes, table_bytes, other_bytes } = stats.written;
     let kv_lsm::ReadStats { gets, blocks, values } = stats.reads;
     let amplification = stats.written.amplification();
-    Stats {
+    report!(Stats {
         node_id,
         levels: (0..).zip(&stats.levels).map(level).collect(),
-        memory: Memory {
+        memory: report!(Memory {
             memtable_bytes: stats.memtable_bytes,
             memtables_waiting: stats.memtables_waiting,
             unflushed_bytes: stats.unflushed_bytes,
             waiting_bytes: stats.waiting_bytes,
             snapshots: stats.snapshots,
-        },
-        segments: Segments {
+        }),
+        segments: report!(Segments {
             count: stats.segments,
             bytes: stats.segment_bytes,
             live_bytes: stats.live_bytes,
@@ -33,15 +34,22 @@ pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
             recycled_files: stats.recycled_files,
             recycled_bytes: stats.recycled_bytes,
             held_bytes: stats.held_bytes,
-        },
-        disk: Disk {
+        }),
+        disk: report!(Disk {
             bytes: stats.disk_bytes,
             needed_bytes: stats.needed_bytes(),
             amplification: stats.space_amplification(),
-        },
-        written: Written { user_bytes, segment_bytes, gc_bytes, table_bytes, other_bytes, amplification },
-        reads: Reads { gets, blocks, values, amplification: stats.reads.amplification() },
-        block_cache: BlockCache {
+        }),
+        written: report!(Written {
+            user_bytes,
+            segment_bytes,
+            gc_bytes,
+            table_bytes,
+            other_bytes,
+            amplification
+        }),
+        reads: report!(Reads { gets, blocks, values, amplification: stats.reads.amplification() }),
+        block_cache: report!(BlockCache {
             hits: caches.hits,
             misses: caches.misses,
             bytes: caches.bytes,
@@ -50,37 +58,37 @@ pub fn stats(node_id: u64, stats: &kv_lsm::Stats) -> Stats {
             bytes_read: caches.bytes_read,
             open_files: caches.open_files,
             files_opened: caches.files_opened,
-        },
-        value_cache: ValueCache {
+        }),
+        value_cache: report!(ValueCache {
             hits: value_cache.hits,
             misses: value_cache.misses,
             values: value_cache.values,
             bytes: value_cache.bytes,
             bytes_max: value_cache.bytes_max,
-        },
+        }),
         stalls: stalls(&stats.stalls),
-        flushes: Flushes { done: stats.flushes, running: stats.is_flushing },
-        compactions: Compactions {
+        flushes: report!(Flushes { done: stats.flushes, running: stats.is_flushing }),
+        compactions: report!(Compactions {
             running: stats.compactions_running,
             running_max: compactions.running_max,
             merges: compactions.merges,
             moves: compactions.moves,
             read_bytes: compactions.read_bytes,
             written_bytes: compactions.written_bytes,
-        },
+        }),
         gc: gc_totals(stats.collected),
-    }
+    })
 }
 
 pub(super) fn level((number, level): (u64, &kv_lsm::LevelStats)) -> Level {
     let kv_lsm::LevelStats { tables, bytes, entries, tombstones, values, value_bytes } = *level;
-    Level { level: number, tables, bytes, entries, tombstones, values, value_bytes }
+    report!(Level { level: number, tables, bytes, entries, tombstones, values, value_bytes })
 }
 
 fn stalls(stalls: &kv_lsm::StallStats) -> Stalls {
     // Element `bits` of `micros` counts the waits of less than 2^`bits` microseconds.
-    let waits = |(bits, count): (u32, &u64)| Waits { below_micros: 1 << bits, count: *count };
-    Stalls {
+    let waits = |(bits, count): (u32, &u64)| report!(Waits { below_micros: 1 << bits, count: *count });
+    report!(Stalls {
         slowed: stalls.slowed,
         slowed_for_space: stalls.slowed_for_space,
         stopped: stalls.stopped,
@@ -88,7 +96,7 @@ fn stalls(stalls: &kv_lsm::StallStats) -> Stalls {
         space_micros_sum: stalls.space_micros_sum,
         micros_max: stalls.micros_max,
         waits: (0..).zip(&stalls.micros).filter(|(_, count)| **count > 0).map(waits).collect(),
-    }
+    })
 }
 
 /// Returns the state and the plan of value GC. `any_garbage`: plans as if disk space were low.
@@ -97,7 +105,7 @@ pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreErro
     let report = store.gc_report(priority_min)?;
     let downloads = HeldValue::census(store);
     let files = report.candidates.into_iter().zip(report.decision.verdicts);
-    Ok(GcStatus {
+    Ok(report!(GcStatus {
         paused: store.gc_is_paused(),
         emergency: report.decision.priority == Priority::Emergency,
         plan: report.decision.plan.map(gc_plan),
@@ -107,7 +115,7 @@ pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreErro
         snapshots: report.snapshots,
         totals: gc_totals(store.gc_stats()),
         last_error: store.gc_last_error(),
-    })
+    }))
 }
 
 /// Returns what the store keeps besides its current data, and for whom.
@@ -122,24 +130,29 @@ pub fn kept_data(store: &Store) -> Result<Vec<KeptData>, StoreError> {
     let log_bytes =
         log.map(|candidate| candidate.usage.file_bytes.saturating_sub(candidate.usage.live_bytes));
     let entries = flushed.map_or(0, |at| at.index).saturating_sub(first.map_or(0, |at| at.index));
-    let log =
-        KeptData { kept_for: "log for other nodes".into(), count: entries, bytes: Some(log_bytes.sum()) };
+    let log = report!(KeptData {
+        kept_for: "log for other nodes".into(),
+        count: entries,
+        bytes: Some(log_bytes.sum())
+    });
     let newest = store.applied().map_or(0, |at| at.index);
-    let past = store.oldest_revision().map(|oldest| KeptData {
-        kept_for: "past revisions".into(),
-        count: newest.saturating_sub(oldest >> 16),
-        bytes: None,
+    let past = store.oldest_revision().map(|oldest| {
+        report!(KeptData {
+            kept_for: "past revisions".into(),
+            count: newest.saturating_sub(oldest >> 16),
+            bytes: None,
+        })
     });
     let HeldCensus { values, by_file, .. } = HeldValue::census(store);
     let downloads = (values > 0).then(|| {
         let held = report.held.iter().filter(|file| by_file.contains_key(&file.file));
         let bytes = Some(held.map(|file| file.bytes).sum());
-        KeptData { kept_for: DOWNLOADS.into(), count: values as u64, bytes }
+        report!(KeptData { kept_for: DOWNLOADS.into(), count: values as u64, bytes })
     });
     let readers = report.pins.into_iter().map(|(owner, count)| {
         let held = report.held.iter().filter(|file| file.by.iter().any(|(by, _)| *by == owner));
         let bytes = Some(held.map(|file| file.bytes).sum());
-        KeptData { kept_for: owner.name().into(), count: count as u64, bytes }
+        report!(KeptData { kept_for: owner.name().into(), count: count as u64, bytes })
     });
     Ok([log].into_iter().chain(past).chain(readers).chain(downloads).collect())
 }
@@ -154,7 +167,7 @@ pub(super) fn keep_settings(store: &Store) -> Option<String> {
 
 fn gc_file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
     let Candidate { usage, age, .. } = candidate;
-    GcFile {
+    report!(GcFile {
         file: usage.file,
         owner: usage.owner,
         segments: usage.segments,
@@ -164,7 +177,7 @@ fn gc_file(candidate: Candidate, verdict: &FileDecision) -> GcFile {
         age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         chosen: *verdict == FileDecision::Chosen,
         why: verdict.to_string(),
-    }
+    })
 }
 
 /// Name of held values in reports.
@@ -172,24 +185,26 @@ const DOWNLOADS: &str = "downloads";
 
 fn gc_held(held: PinnedFile, downloads: &HeldCensus) -> GcHeld {
     let PinnedFile { file, segments, bytes, by } = held;
-    let downloads =
-        downloads.by_file.get(&file).map(|count| GcPin { by: DOWNLOADS.into(), count: *count as u64 });
-    GcHeld { file, segments, bytes, pins: by.into_iter().map(gc_pin).chain(downloads).collect() }
+    let downloads = downloads
+        .by_file
+        .get(&file)
+        .map(|count| report!(GcPin { by: DOWNLOADS.into(), count: *count as u64 }));
+    report!(GcHeld { file, segments, bytes, pins: by.into_iter().map(gc_pin).chain(downloads).collect() })
 }
 
 fn gc_pin((holder, count): (PinOwner, usize)) -> GcPin {
-    GcPin { by: holder.name().into(), count: count as u64 }
+    report!(GcPin { by: holder.name().into(), count: count as u64 })
 }
 
 pub fn gc_plan(plan: Plan) -> GcPlan {
     let (reclaimed_bytes, peak_bytes) = (plan.reclaimed_bytes(), plan.peak_bytes());
     let Plan { files, values, read_bytes, written_bytes, freed_bytes } = plan;
-    GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes }
+    report!(GcPlan { files, values, read_bytes, written_bytes, freed_bytes, reclaimed_bytes, peak_bytes })
 }
 
 pub fn gc_totals(done: GcStats) -> GcTotals {
     let GcStats { runs, files, values, read_bytes, written_bytes, freed_bytes } = done;
-    GcTotals { runs, files, values, read_bytes, written_bytes, freed_bytes }
+    report!(GcTotals { runs, files, values, read_bytes, written_bytes, freed_bytes })
 }
 
 #[cfg(test)]
@@ -211,9 +226,10 @@ mod tests {
         }
         db.compact_range(&kv_lsm::ScanRange::default()).unwrap();
         store.purge(store.flushed().unwrap()).unwrap();
-        let pins = [GcPin { by: "downloads".into(), count: 2 }];
+        let pins = [report!(GcPin { by: "downloads".into(), count: 2 })];
         let file = gc_status(store, false).unwrap().held.into_iter().find(|file| file.pins.ends_with(&pins));
-        let kept = KeptData { kept_for: "downloads".into(), count: 2, bytes: Some(file.unwrap().bytes) };
+        let kept =
+            report!(KeptData { kept_for: "downloads".into(), count: 2, bytes: Some(file.unwrap().bytes) });
         assert_eq!(kept_data(store).unwrap().last(), Some(&kept));
     }
 
@@ -222,7 +238,8 @@ mod tests {
         let mut found = kv_lsm::StallStats::default();
         (found.micros[0], found.micros[3], found.slowed) = (2, 5, 7);
         let shown = stalls(&found);
-        let waits = [Waits { below_micros: 1, count: 2 }, Waits { below_micros: 8, count: 5 }];
+        let waits =
+            [report!(Waits { below_micros: 1, count: 2 }), report!(Waits { below_micros: 8, count: 5 })];
         assert_eq!((shown.waits.as_slice(), shown.slowed), (&waits[..], 7));
     }
 

@@ -114,7 +114,7 @@ fn is_due(file: VerifiableFile, now: Duration, elapsed: Duration, period: Durati
 pub(super) async fn run(shared: &Arc<Shared>) -> Result<ScrubReport, KvError> {
     let node_id = shared.raft.id();
     let verified = run_job(shared, "scrub".into(), move |shared| {
-        let mut report = ScrubReport { node_id, ..ScrubReport::default() };
+        let mut report = kv_api::report!(ScrubReport { node_id });
         for file in shared.store.files() {
             let verified = shared.store.verify_file(file);
             report.files += 1;
