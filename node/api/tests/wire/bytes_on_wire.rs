@@ -159,6 +159,28 @@ async fn the_preamble_has_the_documented_bytes() {
     }
 }
 
+/// Catches: a field of the welcome that is renamed, or new and required; a client that refuses a later field.
+#[tokio::test]
+async fn a_welcome_has_the_documented_fields_and_may_have_more() {
+    let body: [&[u8]; 10] = [
+        b"\xa7\x6acluster_id\x90\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07\x07",
+        b"\x67node_id\x03",
+        b"\x66limits\xa6\x6dkey_bytes_max\x01\x6fvalue_bytes_max\x02",
+        b"\x6fbatch_bytes_max\x03\x6dbatch_ops_max\x04",
+        b"\x6epage_bytes_max\x05\x6fframe_bytes_max\x19\x03\xe8",
+        b"\x6ffounding_number\x19\x01\x02",
+        b"\x68sessions\xa2\x66issued\x09",
+        b"\x66random\x88\x01\x02\x03\x04\x05\x06\x07\x08",
+        b"\x6fcluster_version\x02",
+        b"\x65later\x82\x01\x02",
+    ];
+    let body = body.concat();
+    let answer = [&b"KVNODE\r\n\x03\0\0"[..], &(body.len() as u32).to_le_bytes(), &body].concat();
+    let read = greet(&mut tokio::io::join(&answer[..], Vec::new()), Service::KV).await.unwrap();
+    assert_eq!((read.cluster_id, read.node_id, read.founding_number), ([7; 16], 3, 258));
+    assert_eq!((read.limits.frame_bytes_max, read.cluster_version), (1000, 2));
+}
+
 /// Preamble for `Kv` of a program with cluster version 2, with the 32 bytes of the token 0x01 to 0x20.
 const HELLO_WITH_TOKEN: &[u8] = b"KVNODE\r\n\x03\0\0\x20\x02\0\0\0\
     \x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x0e\x0f\x10\

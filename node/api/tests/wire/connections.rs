@@ -151,6 +151,41 @@ async fn an_unknown_service_is_refused() {
     assert!(matches!(refused, PreambleError::Refused(ConnectionRefusal::UnknownService)));
 }
 
+/// Lines of a log. Clones share them.
+#[derive(Clone, Default)]
+struct Log(Arc<parking_lot::Mutex<Vec<String>>>);
+
+impl io::Write for Log {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.lock().push(String::from_utf8_lossy(line).into_owned());
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Catches: an old application that fails without a trace on the node, or whose attempts flood the log.
+#[tokio::test(start_paused = true)]
+async fn a_node_logs_what_to_do_about_an_old_program_once_a_minute() {
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
+    let _default = tracing::subscriber::set_default(subscriber);
+    let node = Node::plain(Echo::default());
+    for expected in [1, 1, 1, 2] {
+        let mut old = node.pipe();
+        old.write_all(b"KVNODE\r\n\x02\0\0\0\0\0\0\0").await.unwrap();
+        old.read_to_end(&mut Vec::new()).await.unwrap();
+        drop(old);
+        sleep(Duration::from_secs(25)).await;
+        let lines = log.0.lock();
+        assert_eq!(lines.len(), expected, "{lines:?}");
+        assert!(lines[0].contains("protocol version 2") && lines[0].contains("stop all nodes"), "{lines:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_silent_connection_is_closed_and_frees_its_slot() {
     let options = ListenOptions { connections_max: 1, ..ListenOptions::new(welcome(), [Service::KV]) };
