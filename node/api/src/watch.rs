@@ -97,6 +97,9 @@ pub enum ChangeKind {
     VersionRemoved,
     /// New tags or a new lock of a value that stays, or a touch.
     Amendment,
+    /// A kind that only a later node knows. [`Change::put`] still tells what the key has now.
+    #[serde(other)]
+    Other,
 }
 
 /// A change with its kind, its version and its time.

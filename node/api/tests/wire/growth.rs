@@ -1,6 +1,7 @@
 //! Two versions of one service. The newer one has further fields, arguments, methods and causes.
 
 use kv_api::transport::{ClientTransport, ListenOptions, Service, context, preamble::greet, serve};
+use kv_api::watch::ChangeKind;
 use kv_api::{Cause, KvError};
 use tarpc::client::RpcError;
 
@@ -144,6 +145,14 @@ fn an_older_client_reads_an_error_with_a_later_cause() {
             };
             assert_eq!((reason.cause(), &*reason), (expected, "why"));
         }
+    }
+}
+
+/// Catches: a watch of a released client that fails for ever at the first change of a later kind.
+#[test]
+fn an_older_client_reads_a_later_kind_of_change() {
+    for (number, kind) in [(4, ChangeKind::Amendment), (5, ChangeKind::Other), (99, ChangeKind::Other)] {
+        assert_eq!(postcard::from_bytes(&[number]), Ok(kind));
     }
 }
 
