@@ -126,8 +126,7 @@ impl Cluster {
     }
 
     /// Starts all nodes, and waits until each has its vote and reaches the others. A node that is slow or killed during the
-    /// bootstrap loses its vote until it has caught up, and the cluster would not survive the loss of another one. While the
-    /// leader takes a member for unreachable, it switches no feature on, so a first long value would become an object.
+    /// bootstrap loses its vote until it has caught up, and the cluster would not survive the loss of another one.
     #[must_use]
     pub fn start(mut self) -> Self {
         self.launch_all(self.ids());

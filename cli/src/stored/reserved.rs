@@ -30,7 +30,7 @@ type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
 const KINDS: &[(&[u8], Describe)] = &[
     (kv_api::backups::RECORD_PREFIX, backup),
     (BUCKET_PREFIX, bucket),
-    (b"\0kv/feature/", |name, _| Some(format!("switch of the feature {}", keys::format(name)))),
+    (b"\0kv/feature/", mark),
     (FEED_PREFIX, feed),
     (KEEP_RULES_KEY, keep_rules),
     (KEPT_PREFIX, |rest, _| Some(key_text(&[KEPT_PREFIX, rest].concat()))),
@@ -62,6 +62,16 @@ pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
         _ => return None,
     };
     Some(value.iter().enumerate().map(|(at, byte)| if secret.contains(&at) { 0 } else { *byte }).collect())
+}
+
+fn mark(name: &[u8], value: Option<&[u8]>) -> Option<String> {
+    Some(match (name, value) {
+        (b"cluster-version", None) => "cluster version".into(),
+        (b"cluster-version", Some(digits)) => {
+            format!("cluster version {}", str::from_utf8(digits).ok()?.parse::<u32>().ok()?)
+        }
+        _ => format!("mark of the first use of {}", keys::format(name)),
+    })
 }
 
 fn backup(target: &[u8], value: Option<&[u8]>) -> Option<String> {

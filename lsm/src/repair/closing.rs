@@ -11,7 +11,7 @@ use crate::key::InternalValue;
 use crate::read::values::ScanRange;
 use crate::settings_history::SettingsHistory;
 
-/// Start of the keys that each node writes at its first start.
+/// Start of the keys that each cluster writes before all others.
 const FEATURE_PREFIX: &[u8] = b"\0kv/feature/";
 
 /// What the files of the old directory show, besides their keys.

@@ -18,7 +18,6 @@ use kv_lsm::cold::ColdOptions;
 use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
 use kv_replica::disk::DiskGuard;
-use kv_replica::raft::features::{FEATURES, Feature, SESSIONS};
 use kv_replica::raft::{Join, NodeConfig, RaftNode, peer};
 use kv_replica::service::{self, Serving, Shared};
 use kv_replica::{FixedLimits, fatal};
@@ -47,8 +46,8 @@ pub struct NodeEnvironment {
     /// Called with the reason when the node cannot continue, such as a failed write or a panic in Raft. The
     /// node must not answer requests after that.
     pub on_fatal: OnFatal,
-    /// See [`NodeConfig::features`](kv_replica::raft::NodeConfig::features).
-    pub features: &'static [Feature],
+    /// Cluster version of this program. A test gives other ones to some nodes.
+    pub cluster_version: u32,
     /// Limits that no setting changes.
     pub limits: FixedLimits,
     /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
@@ -66,7 +65,7 @@ impl NodeEnvironment {
             environment: Environment { vfs, clock, executor },
             dialer: Arc::new(TcpDialer),
             on_fatal: Arc::new(process::exit_on_fatal_error),
-            features: FEATURES,
+            cluster_version: kv_api::transport::CLUSTER_VERSION,
             limits: FixedLimits::default(),
             objects: None,
         }
@@ -179,7 +178,7 @@ impl RunningNode {
             retained_log_bytes: settings.raft.retained_log_bytes,
             snapshot_bytes_per_second_max: settings.raft.snapshot_bytes_per_second_max,
             on_fatal: world.on_fatal.clone(),
-            features: world.features,
+            cluster_version: world.cluster_version,
             limits: world.limits.clone(),
             disk: disk.clone(),
             join: settings.join.as_ref().map(|join| Join {
@@ -440,9 +439,8 @@ async fn open_store(
     let object_storage =
         world.objects.clone().map(|objects| object_storage_options(&settings.cold, objects, home));
     let cold_settings = settings.cold.clone();
-    if world.features.contains(&SESSIONS) {
-        options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
-    }
+    // An addition reads its counter while its entry is applied, and only from a table.
+    options.separate_bytes_min = options.separate_bytes_min.max(kv_lsm::COUNTER_BYTES_END);
     let open = move || {
         if let Some(defaults) = disks.open(home)?.map(ColdOptions::on_disks).or(object_storage) {
             options.cold = cold_options(&cold_settings, defaults);

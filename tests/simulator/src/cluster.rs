@@ -17,7 +17,6 @@ use kv_lsm::Environment;
 use kv_lsm::transfer::RoundLimits;
 use kv_proof::shelf::DiskShelf;
 use kv_replica::FixedLimits;
-use kv_replica::raft::features::FEATURES;
 use kv_vfs::Vfs;
 use kv_vfs::mem::Survival;
 use kv_vlog::OnFatal;
@@ -87,8 +86,8 @@ pub struct Cluster {
     /// Limits of the nodes that start from now on.
     pub limits: FixedLimits,
     pub settings: NodeSettings,
-    /// Nodes that support no features from their next start on, like an older version.
-    pub outdated: BTreeSet<Host>,
+    /// Cluster versions of the programs that nodes run from their next start on. Others run that of kvnode.
+    pub versions: BTreeMap<Host, u32>,
     /// Size of each disk after its next repair; `None`: more than a run writes.
     pub disk_bytes: Option<u64>,
     /// Receiver of the webhooks of the nodes that start from now on.
@@ -161,7 +160,7 @@ impl Cluster {
                 ..FixedLimits::default()
             },
             settings: NodeSettings::default(),
-            outdated: BTreeSet::new(),
+            versions: BTreeMap::new(),
             disk_bytes: None,
             receiver: SimulatedReceiver::new(seed),
         }
@@ -336,7 +335,7 @@ impl Cluster {
         };
         let mut settings = self.settings.load(id, &own, members_flag);
         settings.raft.lease_reads = self.lease_reads;
-        let features = if self.outdated.contains(&id) { &[] } else { FEATURES };
+        let cluster_version = self.versions.get(&id).copied().unwrap_or(kv_api::transport::CLUSTER_VERSION);
         let limits = self.limits.clone();
         let objects = objects().filter(|_| self.has_objects);
         let exits = self.expects_damage.then(|| self.exits.clone());
@@ -350,7 +349,7 @@ impl Cluster {
             environment: Environment { vfs: vfs.clone(), clock: Arc::new(machine.clock.clone()), executor },
             on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone(), exits),
             dialer: Arc::new(dialer),
-            features,
+            cluster_version,
             limits,
             objects,
         };
@@ -384,6 +383,12 @@ impl Cluster {
             Err(failure) if self.expects_damage && failure.code == Code::Damaged => {
                 note!("node {id} exits: {failure}");
                 self.exits.lock().insert(id, failure.message);
+            }
+            Err(failure)
+                if self.versions.contains_key(&id) && failure.message.contains("cluster version") =>
+            {
+                note!("node {id} exits: {failure}");
+                self.dismissed.lock().insert(id, failure.message);
             }
             Err(failure) => panic!("node {id} does not start: {failure}"),
         }

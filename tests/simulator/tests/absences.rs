@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kv_replica::FixedLimits;
-use kv_replica::raft::features::TRANSFER;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, next_node, noise, wait};
 
@@ -218,7 +217,6 @@ async fn with_slow_transfer(world: &World) -> (SimulatedCluster, u64, u64) {
     let client = cluster.client();
     client.put("first", "").await.unwrap();
     let leader = cluster.leader().await;
-    cluster.wait_for_feature(leader, TRANSFER).await;
     let away = next_node(leader);
     cluster.kill(away);
     for number in 0..80 {

@@ -100,18 +100,6 @@ fn restored_cluster_has_no_records() {
     });
 }
 
-/// Catches: a key that an older member would list to its clients.
-#[test]
-fn nothing_is_recorded_beside_an_older_member() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3).start().await;
-        let admin = cluster.client().admin();
-        assert!(matches!(admin.record_backup(TARGET, &created()).await, Err(Error::Failed(_))));
-        cluster.upgrade(3).await;
-        wait().until(async || admin.record_backup(TARGET, &created()).await, Result::is_ok).await.unwrap();
-    });
-}
-
 /// Catches: the backup of one group that counts for another.
 #[test]
 fn each_group_has_its_own_records() {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use kv_api::buckets::BucketChange;
 use kv_api::members::MemberChange;
 use kv_client::{BucketCalls, UserRole};
-use kv_replica::raft::features::TRANSFER;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::{IDS, PassedBytes, next_node, noise, wait};
 use tokio::time::{Instant, sleep};
@@ -137,7 +136,6 @@ fn replaced_node_refuses_s3_at_once_until_it_has_caught_up() {
         let client = cluster.client();
         let leader = cluster.leader().await;
         let new = next_node(leader);
-        cluster.wait_for_feature(leader, TRANSFER).await;
         let policy = r#"{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject",
             "Resource": "arn:aws:s3:::shop/*"}]}"#;
         let cors = "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>PUT</AllowedMethod>\

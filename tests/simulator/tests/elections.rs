@@ -31,7 +31,7 @@ fn restarted_follower_elects_no_leader_while_its_lease_lasts() {
         let nodes = world.nodes(3).setting("raft.election_timeout_ms_max", lease.as_millis());
         let mut cluster = nodes.start().await;
         cluster.client().put("key", "value").await.unwrap();
-        // Later, the leader switches features on, and the candidate would lack these entries.
+        // Until then, the candidate may lack entries of the start.
         tokio::time::sleep(3 * lease).await;
         let leader = cluster.leader().await;
         let restarted = next_node(leader);

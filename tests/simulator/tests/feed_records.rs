@@ -301,21 +301,6 @@ fn restored_feeds_have_a_gap() {
     });
 }
 
-/// Catches: a key that an older member would list to its clients; a bucket that cannot be deleted during an upgrade.
-#[test]
-fn no_feed_is_added_beside_an_older_member() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3).start().await;
-        let calls = FeedCalls::new(&cluster.client());
-        let start = position(&cluster.client()).await;
-        calls.set_notifications("shop", vec![]).await.unwrap();
-        calls.add("a", b"shop/", None, &start).await.unwrap_err();
-        assert_eq!(calls.list().await, Ok(vec![]));
-        cluster.upgrade(3).await;
-        wait().until(async || calls.add("a", b"shop/", None, &start).await, Result::is_ok).await.unwrap();
-    });
-}
-
 /// Catches: a record in the group that a client happens to ask; a revision that ranges have shifted.
 #[test]
 fn first_group_has_all_records() {

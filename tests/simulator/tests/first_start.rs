@@ -199,21 +199,6 @@ fn key_is_rotated_while_the_disk_refuses_puts() {
     });
 }
 
-/// Catches: a user that an older member would ignore; a job that gives up during an upgrade.
-#[test]
-fn key_is_applied_after_the_last_upgrade() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3);
-        cluster.set(&[1], "s3.access_key", "app");
-        cluster.set(&[1], "s3.secret_key", PASSWORD);
-        let mut cluster = cluster.start().await;
-        wait().until(async || world.log(), |log| log.contains("are not applied yet")).await;
-        assert!(user_names(&cluster.client_of(2)).await.is_empty());
-        cluster.upgrade(3).await;
-        assert_eq!(user_names(&administrator(&world, &mut cluster, 1).await).await, ["admin@node-1", "app"]);
-    });
-}
-
 /// Catches: a token file that `group add` makes useless; a bucket, or a rotation, that misses another group.
 #[test]
 fn further_group_shares_the_user_and_keeps_its_administrator() {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use kv_replica::raft::features::PAIRED_READS;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::next_node;
 use tokio::time::Instant;
@@ -32,9 +31,6 @@ fn follower_and_leader_confirm_a_read_among_three_voters() {
     simulate(async |world| {
         let cluster = world.nodes(3).start().await;
         cluster.client().put("first", "write").await.unwrap();
-        for id in cluster.ids() {
-            cluster.wait_for_feature(id, PAIRED_READS).await;
-        }
         assert_eq!(round_trips(&world, &cluster).await, 1);
     });
 }

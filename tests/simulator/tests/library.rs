@@ -2,7 +2,7 @@
 
 use kv_simulator::{Fault, simulate};
 
-/// The example of `docs/dev/testing.md`. Catches: a feature that comes on while the nodes stop one after the other.
+/// The example of `docs/dev/testing.md`. Catches: an entry that the leader writes while the nodes stop one after the other.
 #[test]
 fn object_outlasts_its_leader() {
     simulate(async |world| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use kv_client::{Attributes, Batch, ContentHeader, Scan};
+use kv_client::{Batch, Scan};
 use kv_simulator::{SimulatedCluster, simulate};
 use kv_tests::s3::{S3Client, encoded};
 use kv_tests::{IDS, next_node, noise, wait};
@@ -146,27 +146,6 @@ fn slow_put_does_not_bring_back_its_bucket() {
         s3.ask("DELETE /shop").await.ok();
         put.send(&content[9 << 20..]).await.answer().await.fails(404, "NoSuchBucket");
         assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
-    });
-}
-
-/// Catches: attributes in a log that an older member cannot read; an object that is stored without them.
-#[test]
-fn writes_wait_for_an_older_member() {
-    simulate(async |world| {
-        let cluster = world.nodes(3).outdated(3).start().await;
-        let (client, s3) = (cluster.client(), cluster.s3(1));
-        client.put("shop/old", "1").await.unwrap();
-        for request in ["PUT /shop/a", "POST /shop/a?uploads"] {
-            assert!(s3.ask(request).await.fails(503, "ServiceUnavailable").text().contains("node 3"));
-        }
-        let typed = Batch::new()
-            .put("a", "1")
-            .attributes(&Attributes::new().with_header(ContentHeader::ContentType, "a/b"));
-        assert_eq!(client.commit(typed).await.unwrap_err().cause(), Some(kv_client::Cause::FeatureOff));
-        assert_eq!(
-            s3.ask("GET /shop/old").await.ok().header("last-modified"),
-            Some("Thu, 01 Jan 1970 00:00:00 GMT")
-        );
     });
 }
 

@@ -237,21 +237,3 @@ fn time_to_live_stays_unless_the_write_names_another() {
         assert!(expiry(&client, "lock").await.is_some());
     });
 }
-
-/// Catches: an addition that cannot read a number which an earlier version has stored in a segment.
-#[test]
-fn counter_from_before_the_sessions_can_be_in_a_segment() {
-    simulate(async |world| {
-        let mut node =
-            world.nodes(1).outdated(1).setting("engine.separate_values_from_bytes", 1).start().await;
-        let old = node.client();
-        old.put_with_ttl("n", "41", HOUR).await.unwrap();
-        assert!(matches!(old.add("n", 1).await, Err(Error::Failed(_))));
-        old.admin().flush().await.unwrap();
-        let levels = old.admin().stats().await.unwrap().levels;
-        assert_eq!(levels.iter().map(|level| level.values).sum::<u64>(), 1, "pointers to segments");
-        node.upgrade(1).await;
-        assert_eq!(node.client().add("n", 1).await, Ok(42));
-        assert!(expiry(&node.client(), "n").await.is_some());
-    });
-}

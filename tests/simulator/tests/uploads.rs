@@ -338,31 +338,6 @@ fn unfinished_uploads_are_limited() {
     });
 }
 
-/// Catches: a join that an older member cannot apply; an object that cannot be read or converted after the upgrade.
-#[test]
-fn long_values_are_objects_until_all_members_can_join() {
-    simulate(async |world| {
-        let mut cluster = with_short_parts(world.nodes(3)).outdated(3).start().await;
-        let (client, content) = (cluster.client(), LongValue { seed: 1, bytes: 10_000 });
-        let stored_keys = async || client.walk(Scan::all().keys_only()).count().await;
-        client.put_stream("object", content.stream()).await.unwrap();
-        client.put(part_key(b"killed", 7, 0), "part of a killed writer").await.unwrap();
-        let with_ttl = PutOptions::new().ttl(Duration::from_secs(60));
-        let refused = client.put_stream_with("expiring", content.stream(), with_ttl).await;
-        assert!(matches!(&refused, Err(Error::Failed(why)) if why.contains("node 3")), "{refused:?}");
-        let waiting = client.convert_objects(Scan::all(), false).await.unwrap();
-        assert_eq!((waiting.converted, waiting.waits_for.is_some(), stored_keys().await), (0, true, 5));
-
-        cluster.upgrade(3).await;
-        wait().until(async || client.can_join_parts("object").await.unwrap(), |can| *can).await;
-        content.assert_is(&client, "object").await;
-        let done = client.convert_objects(Scan::all(), true).await.unwrap();
-        assert_eq!((done.converted, done.unused_parts, stored_keys().await), (1, 1, 1));
-        content.assert_is(&client, "object").await;
-        cluster.stop().await;
-    });
-}
-
 /// Catches: a conversion that leaves its upload behind, or changes the key, when a part of the object is missing.
 #[test]
 fn damaged_object_is_reported_and_leaves_no_upload() {
@@ -379,28 +354,6 @@ fn damaged_object_is_reported_and_leaves_no_upload() {
         assert_eq!(client.uploads(Scan::all()).await, Ok(vec![]));
         assert_eq!(client.raw().get("object").await.unwrap().unwrap().revision, revision);
         node.stop().await;
-    });
-}
-
-/// Catches: a new cluster that takes a busy member for one without features, and stores a long value in the old way.
-#[test]
-fn first_long_value_waits_for_a_member_that_answers_late() {
-    simulate(async |world| {
-        // A request waits 2 s for the answer.
-        for late_ms in [600, 1_200, 1_800] {
-            let cluster = with_short_parts(world.nodes(3)).start().await;
-            let leader = cluster.leader().await;
-            let client = cluster.client_of(leader);
-            world.net().cut(cluster.ids().into_iter().find(|id| *id != leader).unwrap(), leader);
-            let late_answers = async {
-                sleep(Duration::from_millis(late_ms)).await;
-                world.net().heal();
-            };
-            let value = LongValue { seed: 1, bytes: 100_000 };
-            let (stored, ()) = tokio::join!(client.put_stream("long", value.broken(50_000)), late_answers);
-            assert_eq!(stored, Err(Error::Content("interrupted".into())));
-            assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), 1);
-        }
     });
 }
 

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `KV_TESTS_DETOUR` | redirects connections to other nodes (see `Detour`) |
 //! | `KV_TESTS_LOG` | log filter |
-//! | `KV_TESTS_FEATURES` | `none`: the node supports no features, like an older version |
+//! | `KV_TESTS_VERSION` | cluster version of the program |
 //! | `KV_TESTS_CLOCK` | seconds by which the wall clock is ahead from the start on |
 //! | `KV_TESTS_BOOT` | number of the machine's boot. With another number than before, the machine has been off |
 //!
@@ -60,8 +60,8 @@ fn main() -> anyhow::Result<ExitCode> {
         let real = NodeEnvironment::real(Arc::new(vfs));
         let mut with_faults = NodeEnvironment { dialer: Arc::new(detour), ..real };
         with_faults.environment.clock = clock;
-        if std::env::var("KV_TESTS_FEATURES").is_ok_and(|features| features == "none") {
-            with_faults.features = &[];
+        if let Ok(version) = std::env::var("KV_TESTS_VERSION") {
+            with_faults.cluster_version = version.parse()?;
         }
         anyhow::Ok(run_in(with_faults, loaded.settings, shutdown).await)
     })?;

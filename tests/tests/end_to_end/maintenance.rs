@@ -54,12 +54,12 @@ async fn statistics_match_the_contents_and_the_disk() {
     assert_eq!(number_at(&flushed, "/memory/unflushed_bytes"), 0);
     assert_eq!(
         number_at(&flushed, "/levels/0/entries"),
-        KEYS as u64 + 2,
-        "a flush keeps only the newest versions, and the keys of two features"
+        KEYS as u64 + 3,
+        "a flush keeps only the newest versions, and the keys of the first entry"
     );
     // Two rounds with keys of 6 bytes and values of 3,000 bytes.
-    let feature_bytes = "\0kv/feature/sessions".len() + "\0kv/feature/attributes".len();
-    let user_bytes = (2 * KEYS * (6 + 3_000) + feature_bytes) as u64;
+    let first_entry = ["\0kv/feature/cluster-version", "1", "\0kv/feature/sessions", "\0kv/feature/checksum"];
+    let user_bytes = (2 * KEYS * (6 + 3_000) + first_entry.concat().len()) as u64;
     assert_eq!(number_at(&flushed, "/written/user_bytes"), user_bytes);
     assert!(number_at(&flushed, "/written/segment_bytes") > user_bytes, "{flushed}");
     assert!(flushed["written"]["amplification"].as_f64().unwrap() > 1.0, "{flushed}");

@@ -44,8 +44,6 @@ async fn transfer_sends_the_missed_values_once_although_both_sides_are_killed() 
     for number in 0..400 {
         client.put(format!("old{number}"), value(number)).await.unwrap();
     }
-    // A notice says that a feature is still off.
-    wait().until(async || client.admin().notices().await.unwrap(), Vec::is_empty).await;
     let away = next_node(cluster.leader().await);
     let away_client = Client::builder().endpoints([&cluster.addresses[&away]]).build().unwrap();
     away_client.get("old399").await.unwrap().unwrap();

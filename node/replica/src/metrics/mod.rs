@@ -162,6 +162,10 @@ impl<'a> Metrics<'a> {
         let help = "1 until this node has caught up with the cluster, and while it is behind, else 0.";
         self.gauge("kvnode_behind", help, raft.check_caught_up().is_err().into());
         self.gauge("kvnode_members", "Number of members of the cluster.", raft.members().len() as u64);
+        let help = "Cluster version of the group; 0 before its first entry.";
+        self.gauge("kvnode_cluster_version", help, raft.cluster_version().recent().into());
+        let help = "Highest cluster version that this program supports.";
+        self.gauge("kvnode_program_cluster_version", help, raft.cluster_version().of_program().into());
         self.peers(&raft.peers());
         self.transfers(&raft.core().peers().contacts.transfers());
         let help = "1 if this node leads and a majority has acknowledged it recently, else 0.";

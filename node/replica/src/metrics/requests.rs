@@ -117,9 +117,8 @@ replies!(AdminResponse, kind_of_error:
     Disks ChangeDisks DiskHolds Reclaim VotersAt;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
-    NewerMap Users PrepareBuckets ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
-    DirectoryEntry PrepareVersions EmptyParts Provision CreateBucket PrepareSharedParts PrepareRights ProvisionObjectsOnly
-    PrepareBucketExtras);
+    NewerMap Users ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
+    DirectoryEntry EmptyParts Provision CreateBucket ProvisionObjectsOnly);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
     SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare

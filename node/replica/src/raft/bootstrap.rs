@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::admission::waits_for;
+use super::cluster_version::ClusterVersion;
 use super::core::Core;
 use super::joint::JointChange;
 use super::peer::{ReportedBy, peer_call};
@@ -29,7 +30,6 @@ use super::restored::DIFFERS;
 use super::types::{RaftMembership, Step, StoredRaftMembership};
 use crate::address::Address;
 use crate::identity::{BootstrapPhase, Directory, RaftMember, Stage, new_bootstrap, unnumbered_bootstrap};
-use crate::members::facts::MemberFacts;
 
 const LOG: &str = "kvnode::raft::bootstrap";
 
@@ -276,12 +276,12 @@ impl Bootstrap {
 pub(crate) struct DirectoryRecorder {
     core: Arc<Core>,
     bootstrap: Arc<Bootstrap>,
-    facts: Arc<MemberFacts>,
+    version: Arc<ClusterVersion>,
 }
 
 impl DirectoryRecorder {
-    pub(super) fn new(core: Arc<Core>, bootstrap: Arc<Bootstrap>, facts: Arc<MemberFacts>) -> Self {
-        Self { core, bootstrap, facts }
+    pub(super) fn new(core: Arc<Core>, bootstrap: Arc<Bootstrap>, version: Arc<ClusterVersion>) -> Self {
+        Self { core, bootstrap, version }
     }
 
     /// While this node leads, records the directories of awaited members that have caught up, and changed
@@ -461,11 +461,10 @@ impl DirectoryRecorder {
         for (id, theirs) in known {
             let member = members.get_node(&id)?;
             let set_node = |member: RaftMember| Step::SetNodes([(id, member)].into());
-            let has_features = id == self.core.id() || self.facts.missing_in_member(id).is_none();
             let has_caught_up = theirs.holds_writes && theirs.durable_next >= earlier_end;
             let is_recorded = matches!(member.directory, Directory::Is(_));
             let directory = Directory::Is(theirs.directory);
-            if !is_recorded && !is_alone && has_caught_up && has_features {
+            if !is_recorded && !is_alone && has_caught_up && self.version.may_vote(id) {
                 tracing::info!(target: LOG, "node {id} has caught up: its data directory is recorded");
                 let mut steps = vec![set_node(RaftMember { directory, ..member.clone() })];
                 if !voters.contains(&id) && !member.learner {

@@ -11,12 +11,12 @@ use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep};
 
 use super::admission::waits_for;
+use super::cluster_version::ClusterVersion;
 use super::core::Core;
 use super::health::problem_of;
 use super::restored::{DIFFERS, Difference};
 use super::types::{RaftVote, log_id, position};
 use crate::identity::{BootstrapPhase, ClusterState, Directory, MessageRefusal, Stage};
-use crate::members::facts::MemberFacts;
 use crate::members::state::{Members, command};
 
 const LOG: &str = "kvnode::raft::directories";
@@ -90,7 +90,7 @@ impl AddressChanges {
 pub(crate) struct Directories {
     core: Arc<Core>,
     members: Arc<Members>,
-    facts: Arc<MemberFacts>,
+    version: Arc<ClusterVersion>,
     /// True until this node has skipped the terms that a moved directory must not use again.
     is_moved: AtomicBool,
 }
@@ -99,10 +99,10 @@ impl Directories {
     pub(super) fn new(
         core: Arc<Core>,
         members: Arc<Members>,
-        facts: Arc<MemberFacts>,
+        version: Arc<ClusterVersion>,
         is_moved: bool,
     ) -> Self {
-        Self { core, members, facts, is_moved: is_moved.into() }
+        Self { core, members, version, is_moved: is_moved.into() }
     }
 
     /// Compares the members in the settings with those in the data directory. Returns an error if the node
@@ -305,7 +305,7 @@ impl Directories {
 
     /// Describes how far a member without a vote has caught up.
     fn joining_progress(&self, id: u64) -> String {
-        if let Some(why) = self.facts.why_features_are_missing(id) {
+        if let Some(why) = self.version.why_no_vote(id) {
             return why;
         }
         if let Some(progress) = self.core.peers().contacts.of(id).transfer() {

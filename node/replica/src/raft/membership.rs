@@ -14,13 +14,13 @@ use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_vfs::planted_bug;
 
 use super::bootstrap::Bootstrap;
+use super::cluster_version::ClusterVersion;
 use super::core::Core;
 use super::handover::Handover;
 use super::types::{RaftMembership, Step, client_view};
 use crate::address::Address;
 use crate::identity::{BootstrapPhase, Directory, RaftMember, Stage, new_bootstrap};
 use crate::members::MemberPoll;
-use crate::members::facts::MemberFacts;
 
 const LOG: &str = "kvnode::raft::membership";
 
@@ -302,7 +302,7 @@ fn with_role(members: &RaftMembership, id: u64, role: MemberRole) -> Vec<Member>
 pub(super) async fn change(
     core: &Core,
     bootstrap: &Arc<Bootstrap>,
-    facts: &MemberFacts,
+    version: &ClusterVersion,
     poll: &MemberPoll,
     handover: &Handover,
     change: MemberChange,
@@ -341,7 +341,7 @@ pub(super) async fn change(
         behind,
     };
     let plan = current.plan(&change)?;
-    facts.check_features_of_new_member(&change).await?;
+    version.check_new_member(&change).await?;
     let done = MembersChange { before: client_view(members), after: plan.after };
     if dry_run || plan.steps.is_empty() {
         return Ok(done);

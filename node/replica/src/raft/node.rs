@@ -26,15 +26,15 @@ use tokio::task::AbortHandle;
 
 use super::admission::Admission;
 use super::bootstrap::{Bootstrap, DirectoryRecorder};
+use super::cluster_version::{ClusterVersion, StoredVersion};
 use super::core::{Core, stopping};
 use super::directories::{Directories, Observed};
-use super::features::Feature;
 use super::handover::Handover;
 use super::health::{round_trip_ms_max, send_heartbeats};
 use super::log_holds::LogHolds;
 use super::membership;
 use super::peer::server::Responder;
-use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, Withholding};
+use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, StatusReport, Withholding};
 use super::retention::{LeaderFirstEntry, LogLimit, PurgeFloor, Retention};
 use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
 use super::storage::{LogStore, StateMachine};
@@ -47,7 +47,7 @@ use crate::identity::{BootstrapId, BootstrapPhase, ClusterState, Stage, unnumber
 use crate::log_time::Timekeeper;
 use crate::log_time::clock::NodeClock;
 use crate::members::MemberPoll;
-use crate::members::facts::{MemberFacts, SwitchedOn};
+use crate::members::facts::MemberFacts;
 use crate::members::join::Joining;
 use crate::members::state::{MemberMetrics, Members};
 use crate::tasks;
@@ -68,6 +68,7 @@ struct Parts {
     timekeeper: Timekeeper,
     bootstrap: Arc<Bootstrap>,
     facts: Arc<MemberFacts>,
+    version: Arc<ClusterVersion>,
     joining: Arc<Joining>,
     directories: Arc<Directories>,
     poll: Arc<MemberPoll>,
@@ -98,8 +99,8 @@ impl RaftNode {
     }
 
     async fn assemble(config: &NodeConfig, store: Arc<Store>) -> anyhow::Result<Self> {
+        let stored_version = StoredVersion::at_start(&store, config.cluster_version).await?;
         adopt(config, &store)?;
-        let on = SwitchedOn::read(&store, config.features).await?;
         let admission = Admission::new(store.clone(), config.directory_number);
         // Free the memory of the uncommitted entries: openraft reads them from the log when they are
         // committed.
@@ -114,6 +115,7 @@ impl RaftNode {
             admission: admission.clone(),
             addresses: MemberAddresses::new(config.members.clone(), admission.clone()),
             dialer: config.dialer.clone(),
+            cluster_version: config.cluster_version,
             disk: config.disk.clone(),
             store: store.clone(),
             floor: floor.clone(),
@@ -166,14 +168,19 @@ impl RaftNode {
         // Each part gets only parts that exist already. So no two of them call each other.
         let timekeeper = Timekeeper::new(core.clone());
         let bootstrap = Arc::new(Bootstrap::new(core.clone()));
-        let (supported, changes) = (config.features, progress.system_changes.clone());
-        let facts =
-            MemberFacts::new(core.clone(), bootstrap.clone(), timekeeper.clone(), supported, on, changes);
-        let facts = Arc::new(facts);
-        let recorder = Arc::new(DirectoryRecorder::new(core.clone(), bootstrap.clone(), facts.clone()));
+        let facts = Arc::new(MemberFacts::new(core.clone()));
+        let version = Arc::new(ClusterVersion::new(
+            core.clone(),
+            bootstrap.clone(),
+            timekeeper.clone(),
+            facts.clone(),
+            progress.system_changes.clone(),
+            stored_version,
+        ));
+        let recorder = Arc::new(DirectoryRecorder::new(core.clone(), bootstrap.clone(), version.clone()));
         let joining = Arc::new(Joining::new(core.clone(), members.clone(), recorder.clone(), joins, joined));
         let directories =
-            Arc::new(Directories::new(core.clone(), members.clone(), facts.clone(), config.is_moved));
+            Arc::new(Directories::new(core.clone(), members.clone(), version.clone(), config.is_moved));
         let poll =
             Arc::new(MemberPoll::new(core.clone(), members.clone(), directories.clone(), facts.clone()));
         let handover = Arc::new(Handover::new(core.clone(), poll.clone()));
@@ -196,6 +203,7 @@ impl RaftNode {
             timekeeper,
             bootstrap,
             facts,
+            version,
             joining,
             directories,
             poll,
@@ -263,7 +271,8 @@ impl RaftNode {
             ),
             tasks::spawn_vital("the record of the members", on_fatal, recorder.run()),
             tasks::spawn_vital("the search for the members", on_fatal, joining.clone().run(search_addresses)),
-            tasks::spawn_vital("the watch on features", on_fatal, facts.clone().run()),
+            tasks::spawn_vital("the poll of facts", on_fatal, facts.clone().run()),
+            tasks::spawn_vital("the watch on the cluster version", on_fatal, node.0.version.clone().run()),
             tasks::spawn_vital("the decision on checks", on_fatal, decide_checks(core.clone(), undecided)),
             tasks::spawn_vital("the fetch of copies", on_fatal, repairer.clone().run(round_requests)),
             tasks::spawn_vital("the repair of damage", on_fatal, repairing),
@@ -311,7 +320,7 @@ impl RaftNode {
 
     /// Replicates and applies operations. They are durable on a quorum when this function returns.
     pub fn write(&self, ops: Vec<Op>) -> impl Future<Output = Result<EntryEffect, KvError>> {
-        self.0.core.write(ops, self.0.bootstrap.gate())
+        self.0.core.write(ops, self.0.version.gate())
     }
 
     /// Number of this node.
@@ -545,8 +554,8 @@ impl RaftNode {
         change: MemberChange,
         dry_run: bool,
     ) -> BoxFuture<'_, Result<MembersChange, KvError>> {
-        let Parts { core, bootstrap, facts, poll, handover, .. } = &*self.0;
-        Box::pin(membership::change(core, bootstrap, facts, poll, handover, change, dry_run))
+        let Parts { core, bootstrap, version, poll, handover, .. } = &*self.0;
+        Box::pin(membership::change(core, bootstrap, version, poll, handover, change, dry_run))
     }
 
     /// Returns once this node belongs to a cluster: the one that it joins, or its own.
@@ -569,7 +578,13 @@ impl RaftNode {
     /// message that says what to do.
     #[inline(never)]
     pub fn dismissed(&self) -> BoxFuture<'_, String> {
-        Box::pin(self.0.directories.dismissed(self.0.joining.join_refused()))
+        Box::pin(async {
+            tokio::select! {
+                biased;
+                why = self.0.directories.dismissed(self.0.joining.join_refused()) => why,
+                why = self.0.version.outgrown() => why,
+            }
+        })
     }
 
     /// Returns the membership in force on this node, and its data directory.
@@ -607,26 +622,17 @@ impl RaftNode {
         Box::pin(self.0.handover.leave_to_another_leader(refused))
     }
 
-    /// Returns true if the feature is on: all members support it, and entries of the log may use it.
+    /// Returns the version of the group, which says which entries and messages all members can read.
     #[must_use]
-    pub fn has_feature(&self, feature: Feature) -> bool {
-        self.0.facts.has_feature(feature)
+    pub fn cluster_version(&self) -> &ClusterVersion {
+        &self.0.version
     }
 
-    /// Switches a feature on, if this node leads and all members support it. Does nothing if it is on.
-    ///
-    /// # Errors
-    /// [`KvError::Failed`], which names the members that do not support it; or those of a write.
-    #[inline(never)]
-    pub fn switch_on(&self, feature: Feature) -> BoxFuture<'_, Result<(), KvError>> {
-        Box::pin(self.0.facts.switch_on(feature))
-    }
-
-    /// Returns messages for operators that are no problems: the members whose value GC is paused, and
-    /// those for which features wait.
+    /// Returns messages for operators that are no problems, such as the members that wait for their upgrade.
     #[must_use]
     pub fn notices(&self) -> Vec<Problem> {
-        self.0.facts.notices()
+        let notices = self.0.facts.notices().into_iter().chain(self.0.version.notices());
+        notices.take(StatusReport::PROBLEMS_MAX).collect()
     }
 
     /// Fetches the values that reads could not read, and repairs damaged tables. Reads at the same time wait for one

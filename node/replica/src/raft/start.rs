@@ -17,7 +17,6 @@ use openraft::metrics::WaitError;
 use openraft::{Config, Raft, RaftMetrics, SnapshotPolicy};
 
 use super::core::Core;
-use super::features::Feature;
 use super::health::heartbeat_timeout_ms;
 use super::storage::StateMachine;
 use super::types::{TypeConfig, decode_membership, sole_voter, to_vlog_vote};
@@ -69,9 +68,8 @@ pub struct NodeConfig {
     pub on_fatal: OnFatal,
     /// Admission of writes by free disk space.
     pub disk: DiskGuard,
-    /// Features that this node supports: [`FEATURES`](super::features::FEATURES). A simulation gives fewer ones to
-    /// some nodes, as if they ran an older version.
-    pub features: &'static [Feature],
+    /// [Cluster version](super::ClusterVersion) of this program. A test gives other ones to some nodes.
+    pub cluster_version: u32,
     /// Cluster that a node with a new directory joins. `None`: the node starts a new cluster with `members`.
     pub join: Option<Join>,
 }

@@ -33,6 +33,9 @@ use crate::healing::requests::{Healer, OUTAGE_INTERVAL};
 
 const LOG: &str = "kvnode::raft::storage";
 
+/// Start of the keys with the progress of the lifecycle. They change often, and no right or setting depends on them.
+pub(crate) const PROGRESS_PREFIX: &[u8] = b"\0kv/lifecycle/";
+
 /// Maximum size of the entries in one request to a follower. A single larger entry is sent alone.
 const REPLICATION_BYTES_MAX: u64 = 4 << 20;
 
@@ -500,7 +503,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     && !op.key().starts_with(kv_vlog::PART_PREFIX)
                     && !op.key().starts_with(kv_vlog::KEPT_PREFIX)
                     && !op.key().starts_with(kv_vlog::FEED_PREFIX)
-                    && !op.key().starts_with(super::features::PROGRESS_PREFIX)
+                    && !op.key().starts_with(PROGRESS_PREFIX)
             };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);
             if has_system_key {

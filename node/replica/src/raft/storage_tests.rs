@@ -28,7 +28,6 @@ use kv_lsm::{Environment, Options, Store, StoreIdentity};
 use kv_vfs::{Clock, MemVfs, Reserve, SystemClock, ThreadExecutor};
 use openraft::testing::log::{StoreBuilder, Suite};
 
-use super::features::FEATURES;
 use super::start::NodeConfig;
 use super::storage::{LogStore, StateMachine};
 use super::types::TypeConfig;
@@ -79,7 +78,7 @@ pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
         retained_log_bytes: u64::MAX,
         on_fatal: Arc::new(|_| {}),
         disk: DiskGuard::new(empty_reserve, &Default::default()),
-        features: FEATURES,
+        cluster_version: kv_api::transport::CLUSTER_VERSION,
     }
 }
 

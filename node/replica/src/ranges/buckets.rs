@@ -32,17 +32,16 @@ use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
-use crate::raft::features::{ATTRIBUTES, BUCKET_EXTRAS, BUCKETS, Feature, RIGHTS, TRANSFER, VERSIONS};
 
 const LOG: &str = "kvnode::ranges::buckets";
 
 /// Pause between two rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// Features of single settings, which all groups have, or none.
-const OF_ALL_GROUPS: [Feature; 3] = [VERSIONS, RIGHTS, BUCKET_EXTRAS];
+/// Key that is written with the first head. If a repair loses the head, it shows that the records are settings.
+const IN_USE_KEY: &[u8] = b"\0kv/feature/buckets";
 
-/// Value of the key [`BUCKET_PREFIX`]. It exists once all groups have the feature. Each variant is a version of the format.
+/// Value of the key [`BUCKET_PREFIX`]. It exists from the first setting on. Each variant is a version of the format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum SettingsHead {
     V1 {
@@ -63,7 +62,7 @@ pub(crate) struct StoredBuckets {
     records: BTreeMap<String, Bytes>,
     /// Buckets whose records a repair has lost. Their versioning in `records` comes from their keep rules.
     lost: BTreeSet<String>,
-    /// True if there are records without a head.
+    /// True if a repair has lost the head, but not all settings.
     lacks_head: bool,
     /// True if a repair has lost keep rules that the records demand.
     lacks_rules: bool,
@@ -92,7 +91,7 @@ impl StoredBuckets {
                         older_than_rules.insert(name.to_owned());
                     }
                 }
-                Some(Ok(_)) => stored.lacks_head = true,
+                Some(Ok(_)) => stored.lacks_head = snapshot.find(&IN_USE_KEY.into())?.is_some(),
                 _ => {}
             }
         }
@@ -141,7 +140,7 @@ impl StoredBuckets {
         })
     }
 
-    /// Returns `None` until all groups have the feature.
+    /// Returns `None` until there is a head.
     pub(crate) fn public_token(&self) -> Option<Token> {
         self.head.as_ref().map(|(SettingsHead::V1 { public, .. }, _)| public.token())
     }
@@ -181,6 +180,7 @@ impl StoredBuckets {
             }
         }
         let mut ops = vec![self.unchanged(), put(key_of(""), head)];
+        ops.extend(self.head.is_none().then(|| put(IN_USE_KEY.into(), Bytes::new())));
         let removed = self.records.keys().filter(|name| !records.contains_key(*name));
         ops.extend(removed.map(|name| Op::Delete { key: key_of(name) }));
         let changed = records
@@ -217,84 +217,10 @@ impl BucketSharing {
         Self { group, links, own_bytes: Mutex::default(), other_bytes: Mutex::default() }
     }
 
-    /// Switches the feature on in all groups, and then writes the first head. The caller leads the first group.
+    /// Writes the first head. The caller leads the first group.
     pub(crate) async fn prepare(&self) -> Result<(), KvError> {
-        self.group.raft().facts().can_switch_on(BUCKETS).await?.map_err(texts::feature_off)?;
-        for (id, group) in self.other_groups() {
-            self.prepare_group(&group)
-                .await
-                .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
-        }
-        self.switch_on().await?;
         let head = SettingsHead::V1 { version: 1, public: SecretKey::new(&Token::new(rand::random())) };
-        self.write(vec![put(key_of(""), head.encode())]).await
-    }
-
-    /// Switches the feature on in a cluster that is about to become a group, if this store uses it.
-    pub(super) async fn prepare_new_group(&self, group: &MappedGroup) -> Result<(), KvError> {
-        self.pass_on_features(group).await?;
-        if self.stored().await?.head.is_some() { self.prepare_group(group).await } else { Ok(()) }
-    }
-
-    /// Switches one of [`OF_ALL_GROUPS`] on in all groups. The caller leads the first group, which comes last.
-    pub(crate) async fn prepare_feature(&self, feature: Feature) -> Result<(), KvError> {
-        if self.group.raft().has_feature(feature) {
-            return Ok(());
-        }
-        self.group.raft().facts().can_switch_on(feature).await?.map_err(texts::feature_off)?;
-        for (id, group) in self.other_groups() {
-            self.prepare_feature_in(&group, feature)
-                .await
-                .map_err(|error| texts::feature_off(format!("group {id}: {error}")))?;
-        }
-        self.switch_on_feature(feature).await.map_err(|error| match error {
-            // The caller has changed nothing yet.
-            KvError::Unknown(why) => KvError::Unavailable(why),
-            other => other,
-        })
-    }
-
-    /// Switches [`OF_ALL_GROUPS`] on in a further group, as far as this store uses them.
-    async fn pass_on_features(&self, group: &MappedGroup) -> Result<(), KvError> {
-        for feature in OF_ALL_GROUPS {
-            if self.group.raft().has_feature(feature) {
-                self.prepare_feature_in(group, feature).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn prepare_feature_in(&self, group: &MappedGroup, feature: Feature) -> Result<(), KvError> {
-        let call = |peer: GroupPeerClient, context| async move {
-            let (answer, ability) = match feature {
-                RIGHTS => (peer.prepare_rights(context).await, "limit users and retentions"),
-                BUCKET_EXTRAS => {
-                    (peer.prepare_bucket_extras(context).await, "store ACLs and further settings")
-                }
-                _ => (peer.prepare_versions(context).await, "keep versions of objects"),
-            };
-            unless_unknown(answer, || {
-                Err(KvError::failed(format!("its program cannot {ability}: upgrade it")))
-            })
-        };
-        self.links.call(group, CALL_TIME, call).await
-    }
-
-    /// Switches one of [`OF_ALL_GROUPS`] on in this group.
-    pub(super) async fn switch_on_feature(&self, feature: Feature) -> Result<(), KvError> {
-        if feature == VERSIONS {
-            return self.switch_on_versions().await;
-        }
-        self.group.raft().facts().require(feature).await?.map_err(texts::feature_off)
-    }
-
-    async fn switch_on_versions(&self) -> Result<(), KvError> {
-        self.switch_on().await?;
-        let facts = self.group.raft().facts();
-        facts.require(VERSIONS).await?.map_err(texts::feature_off)?;
-        // A snapshot would send shared parts for each version. Each program with versions has transfers, and the periodic check
-        // makes up for a failure here.
-        facts.require(TRANSFER).await.map(drop)
+        self.write(vec![put(key_of(""), head.encode()), put(IN_USE_KEY.into(), Bytes::new())]).await
     }
 
     /// Fails unless each key of an interval has neither a value nor a version in the group that serves it.
@@ -328,22 +254,6 @@ impl BucketSharing {
         if has_keys { Err(texts::bucket_not_empty()) } else { Ok(parts.into()) }
     }
 
-    async fn prepare_group(&self, group: &MappedGroup) -> Result<(), KvError> {
-        let call = |peer: GroupPeerClient, context| async move {
-            let older =
-                || Err(KvError::Failed("it runs a version without bucket settings: upgrade it".into()));
-            unless_unknown(peer.prepare_buckets(context).await, older)
-        };
-        self.links.call(group, CALL_TIME, call).await
-    }
-
-    pub(super) async fn switch_on(&self) -> Result<(), KvError> {
-        for feature in [ATTRIBUTES, BUCKETS] {
-            self.group.raft().facts().require(feature).await?.map_err(texts::feature_off)?;
-        }
-        Ok(())
-    }
-
     /// Replaces the records of one bucket, unless any setting has changed since `before`. The default settings have none.
     pub(crate) async fn change(
         &self,
@@ -371,16 +281,10 @@ impl BucketSharing {
         self.write_with_rules(ops, &records, &[]).await
     }
 
-    /// Writes what a repair has lost beside the records: the head, the features, or keep rules. `recent` may be outdated. The
+    /// Writes what a repair has lost beside the records: the head, or keep rules. `recent` may be outdated. The
     /// caller has the turn to change settings.
     pub(crate) async fn mend(&self, recent: &StoredBuckets) -> Result<(), KvError> {
-        let raft = self.group.raft();
-        let has_rules = !KeepRules::of(self.group.store()).by_prefix().is_empty();
-        let needs_head =
-            |stored: &StoredBuckets| stored.lacks_head && (has_rules || raft.has_feature(BUCKETS));
-        let lacks_feature =
-            recent.head.is_some() && !raft.has_feature(BUCKETS) || has_rules && !raft.has_feature(VERSIONS);
-        if !raft.is_leader() || !(needs_head(recent) || recent.lacks_rules || lacks_feature) {
+        if !self.group.raft().is_leader() || !(recent.lacks_head || recent.lacks_rules) {
             return Ok(());
         }
         // A group gets the settings of the others when it is attached.
@@ -389,12 +293,7 @@ impl BucketSharing {
         let stored = self.stored().await?;
         if stored.head.is_none() {
             let is_first = state.is_none_or(|state| state.record().group == FIRST_GROUP);
-            return if is_first && needs_head(&stored) { self.prepare().await } else { Ok(()) };
-        }
-        if has_rules {
-            self.switch_on_versions().await?
-        } else {
-            self.switch_on().await?
+            return if is_first && stored.lacks_head { self.prepare().await } else { Ok(()) };
         }
         if stored.lacks_rules {
             self.write_with_rules(vec![stored.unchanged()], &stored.records, &[]).await?;
@@ -410,18 +309,10 @@ impl BucketSharing {
         records: &BTreeMap<String, Bytes>,
         deleted: &[Bytes],
     ) -> Result<(), KvError> {
-        // A restored group may be older than the first limit, which a member without the feature would ignore.
-        if records.keys().any(|name| RetentionLimit::bucket_of(name).is_some()) {
-            self.switch_on_feature(RIGHTS).await?;
-        }
-        if records.keys().any(|name| BucketExtras::bucket_of(name).is_some()) {
-            self.switch_on_feature(BUCKET_EXTRAS).await?;
-        }
         let before = KeepRules::of(self.group.store());
         let mut rules = rules_for(records, before.by_prefix());
         rules.retain(|prefix, _| !deleted.contains(prefix));
         if rules != *before.by_prefix() {
-            self.switch_on_versions().await?;
             ops.push(KeepRules::put(&rules));
         }
         self.write(ops).await
@@ -449,7 +340,6 @@ impl BucketSharing {
 
     /// Tells a new or restored group the settings, before it answers for a bucket or deletes by its old rules.
     pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
-        self.pass_on_features(group).await?;
         let stored = self.stored().await?;
         if stored.head.is_none() {
             return Ok(());
@@ -468,7 +358,6 @@ impl BucketSharing {
 
     async fn adopt(&self, buckets: SharedBuckets) -> Result<(), KvError> {
         let Some((ops, records)) = self.stored().await?.replaced_by(buckets) else { return Ok(()) };
-        self.switch_on().await?;
         // A restored group has missed the closing of the buckets that were deleted since. It keeps the rule of each one in
         // which it has versions: it cannot tell a deletion from lost settings.
         let is_unwanted = |(prefix, rule): &(&Bytes, &KeepRule)| {
@@ -534,7 +423,6 @@ impl BucketSharing {
         let mut reported = BTreeMap::new();
         loop {
             if self.group.next_turn().await.record().group == FIRST_GROUP
-                && self.group.raft().has_feature(BUCKETS)
                 && let Err(why) = self.round(&mut reported).await
             {
                 tracing::debug!(target: LOG, why, "cannot share the settings of buckets");
@@ -545,6 +433,9 @@ impl BucketSharing {
 
     async fn round(&self, reported: &mut BTreeMap<GroupId, BucketBytes>) -> Result<(), String> {
         let head = self.head_bytes().await.map_err(|error| error.to_string())?;
+        if head.is_empty() {
+            return Ok(());
+        }
         let mut groups = self.other_groups();
         reported.retain(|id, _| groups.contains_key(id));
         reported.insert(FIRST_GROUP, self.own_bytes.lock().clone());

@@ -281,7 +281,6 @@ impl Coordinator {
             return if store.of(id).is_ok() { Ok(()) } else { self.record_group(id, place).await };
         }
         check_new_group(&store, &self.terms.current(), id, &new)?;
-        self.buckets.prepare_new_group(&any).await.map_err(unreachable)?;
         if !is_founded {
             self.found().await?;
         }

@@ -16,16 +16,14 @@ use tokio::time::{Instant, sleep};
 
 use super::ages::MovedAges;
 use super::group::OwnGroup;
-use super::links::{GroupLinks, group_call, unless_unknown};
+use super::links::{GroupLinks, group_call};
 use super::moved_parts::{MovedParts, PartsHolder};
 use super::record::MoveTicket;
 use super::state::{kept_span, scan_range};
 use super::uploads::upload_items;
-use super::wire::{GroupPeerClient, MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
+use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 use crate::healing::losses::with_advice;
 use crate::tenants::UNREADABLE_VALUE;
-
-const LOG: &str = "kvnode::ranges::copier";
 
 /// Length of the keys and values after which a page ends.
 pub(super) const PAGE_BYTES: u64 = 4 << 20;
@@ -60,8 +58,8 @@ pub(super) struct RangeCopier<'a> {
     /// Keys of uploads that the target has, with their sequence numbers here.
     sent_uploads: BTreeMap<Bytes, u64>,
     moved_parts: MovedParts,
-    /// True if versions can share their parts in the target; `None` until some do here.
-    can_share: Option<bool>,
+    /// Cluster version of the target at the start of the move.
+    target_version: u32,
     page: Vec<PendingVersion>,
     page_bytes: u64,
     page_number: u64,
@@ -143,6 +141,7 @@ impl<'a> RangeCopier<'a> {
         target: &'a MappedGroup,
         ticket: &'a MoveTicket,
         ages: MovedAges,
+        target_version: u32,
     ) -> Self {
         Self {
             group,
@@ -157,7 +156,7 @@ impl<'a> RangeCopier<'a> {
             },
             sent_uploads: BTreeMap::new(),
             moved_parts: MovedParts::default(),
-            can_share: None,
+            target_version,
             page: Vec::new(),
             page_bytes: 0,
             page_number: 0,
@@ -240,8 +239,8 @@ impl<'a> RangeCopier<'a> {
         };
         let name = PartsName::of(parts.list());
         match self.moved_parts.holder_of(name) {
-            Some(holder) if self.can_share().await? => self.add_shared(&item, parts.list(), holder).await?,
-            _ => self.add_joined(&item, parts.list()).await?,
+            Some(holder) => self.add_shared(&item, parts.list(), holder).await?,
+            None => self.add_joined(&item, parts.list()).await?,
         }
         // A version with a time to live may have expired in the target when the next one needs its parts.
         if item.slot.expires().time().is_some() {
@@ -250,24 +249,6 @@ impl<'a> RangeCopier<'a> {
             self.moved_parts.note(&item.key, name, self.page_number);
         }
         Ok(())
-    }
-
-    async fn can_share(&mut self) -> Result<bool, KvError> {
-        if let Some(known) = self.can_share {
-            return Ok(known);
-        }
-        let prepare = |peer: GroupPeerClient, context| async move {
-            unless_unknown(peer.prepare_shared_parts(context).await, || Ok(false))
-        };
-        let can_share = self.links.call(self.target, PAGE_TIME.0, prepare).await?;
-        if !can_share {
-            tracing::warn!(
-                target: LOG,
-                "a node of group {} is down or runs an older version, so each version gets a copy of the parts that it shares",
-                self.ticket.planned.target
-            );
-        }
-        Ok(*self.can_share.insert(can_share))
     }
 
     async fn add_whole(&mut self, item: ScanItem) -> Result<(), KvError> {
@@ -415,6 +396,8 @@ impl<'a> RangeCopier<'a> {
 
     async fn send(&mut self, versions: Vec<MovedVersion>, bytes: u64) -> Result<LogTime, KvError> {
         let (ticket, time) = (self.ticket, PAGE_TIME.0 + PAGE_TIME.1 * (bytes >> 20) as u32);
+        // The version of this group may have risen since the start.
+        self.group.check_target_version(ticket.planned.target, self.target_version).await?;
         loop {
             self.page_number += 1;
             let number = self.page_number;

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use kv_api::KvError;
 use kv_api::blocking::run_blocking_as;
 use kv_api::cause::texts::{self, GROUP_REPLACED};
 use kv_api::erased::{AnyValue, TypedFuture, erase};
 use kv_api::members::BootstrapId;
-use kv_api::ranges::{FIRST_GROUP, MappedGroup, StoreMap};
+use kv_api::ranges::{FIRST_GROUP, GroupId, MappedGroup, StoreMap};
+use kv_api::{Cause, KvError, Reason};
 use kv_lsm::{EntryEffect, Fork, Ownership, ScanRange, Store, StoreError, WriteOutcome};
 use kv_vfs::Patience;
-use kv_vlog::{Compression, Entry, Expect, Op, OpValue, StoredValue};
+use kv_vlog::{Compression, Entry, Op, OpValue, StoredValue};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -25,7 +25,6 @@ use super::state::GroupState;
 use crate::disk::DiskGuard;
 use crate::healing::reads::HealedRead;
 use crate::raft::RaftNode;
-use crate::raft::features::{ATTRIBUTES, LOST_KEYS, NUMBERED_PARTS, PARTS, RANGES, SESSIONS};
 
 const LOG: &str = "kvnode::ranges::group";
 
@@ -141,6 +140,20 @@ impl OwnGroup {
         })
     }
 
+    /// Refuses a move to a group of a lower cluster version, whose members may not read what this group stores.
+    pub(super) async fn check_target_version(&self, target: GroupId, theirs: u32) -> Result<(), KvError> {
+        let own = self.raft.cluster_version().current().await?;
+        if theirs >= own {
+            return Ok(());
+        }
+        Err(KvError::Failed(Reason::new(
+            Cause::FeatureOff,
+            format!(
+                "group {target} has cluster version {theirs}, and these keys need {own}: upgrade all of its nodes first"
+            ),
+        )))
+    }
+
     /// Returns the present identity and addresses of this cluster.
     pub(super) fn place(&self) -> MappedGroup {
         let (mut members, present) = (self.raft.members(), self.raft.core().address());
@@ -203,29 +216,19 @@ impl OwnGroup {
         Ok(record)
     }
 
-    /// Writes the first record, and switches on the features that moves need. `conditions` must hold. A record
-    /// without a cluster is for this one.
+    /// Writes the first record. `conditions` must hold. A record without a cluster is for this one.
     pub(super) async fn found(
         &self,
         record: impl FnOnce(MappedGroup) -> GroupRecord,
-        mut conditions: Vec<Op>,
+        conditions: Vec<Op>,
     ) -> Result<(), KvError> {
-        let facts = self.raft.facts();
-        facts.can_switch_on(RANGES).await?.map_err(texts::feature_off)?;
-        // A cluster gets its identity with its first write.
-        self.write(vec![Op::Check { key: RANGES.key(), expect: Expect::Absent }]).await?;
-        let features = [SESSIONS, PARTS, ATTRIBUTES, NUMBERED_PARTS, RANGES].into_iter();
-        conditions.extend(
-            features
-                .filter(|feature| !facts.has_feature(*feature))
-                .map(|feature| put(feature.key(), Bytes::new())),
-        );
+        // A cluster gets its identity with its first entry, which the gate writes.
+        self.raft.cluster_version().gate().await?;
         let mut record = record(self.place());
         if record.cluster == BootstrapId::default() {
             record.cluster = self.raft.cluster();
         }
-        self.replace(None, &record, conditions).await?;
-        facts.require(RANGES).await.map(drop)
+        self.replace(None, &record, conditions).await
     }
 
     /// Writes a record and further operations, unless the state has changed since `before`.
@@ -235,9 +238,6 @@ impl OwnGroup {
         record: &GroupRecord,
         more: Vec<Op>,
     ) -> Result<(), KvError> {
-        if !record.lost.is_empty() {
-            self.raft.facts().require(LOST_KEYS).await?.map_err(texts::feature_off)?;
-        }
         let ops = GroupState::change(before, record)?.into_iter().chain(more).collect();
         let WriteOutcome::Done { .. } = self.write(ops).await?.outcome() else { return Err(again()) };
         match before.map(|state| &state.record().moving) {

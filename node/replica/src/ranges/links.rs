@@ -18,6 +18,7 @@ use tarpc::context::Context;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::wire::{GROUPS, GroupPeerClient};
+use crate::raft::cluster_version::check_distance;
 use crate::raft::peer::FRAME_BYTES_MAX;
 
 /// Time for a call that writes at most a record.
@@ -57,6 +58,8 @@ type ErasedCall<'a> =
 /// One link for each list of addresses.
 pub(super) struct GroupLinks {
     dialer: Arc<dyn Dialer>,
+    /// Cluster version of this program.
+    cluster_version: u32,
     links: Mutex<BTreeMap<Vec<String>, GroupLink>>,
 }
 
@@ -85,8 +88,8 @@ impl From<&str> for AttemptFailure {
 }
 
 impl GroupLinks {
-    pub(super) fn new(dialer: Arc<dyn Dialer>) -> Self {
-        Self { dialer, links: Mutex::default() }
+    pub(super) fn new(dialer: Arc<dyn Dialer>, cluster_version: u32) -> Self {
+        Self { dialer, cluster_version, links: Mutex::default() }
     }
 
     /// Repeats a call until the leader of a group has answered it. An attempt may take half of the time. A group without an
@@ -198,6 +201,8 @@ impl GroupLinks {
             }
             error => AttemptFailure::Silence(crate::raft::peer::tls::explain(&error)),
         })?;
+        check_distance(self.cluster_version, welcome.cluster_version)
+            .map_err(|why| AttemptFailure::Silence(format!("it {why}")))?;
         if !is_wanted(welcome.cluster()) {
             return Err(AttemptFailure::OtherCluster);
         }

@@ -82,7 +82,10 @@ pub struct Ranges {
 
 impl Ranges {
     pub(crate) fn new(raft: RaftNode, limits: &Limits, tokens: TokenRule) -> Arc<Self> {
-        let links = Arc::new(GroupLinks::new(raft.core().peers().dialer.clone()));
+        let links = Arc::new(GroupLinks::new(
+            raft.core().peers().dialer.clone(),
+            raft.cluster_version().of_program(),
+        ));
         let group = Arc::new(OwnGroup::new(raft));
         Ownership::drop_past_of(group.store(), state::without_past);
         let cold_url = crate::value_disks::object_storage_url(group.store());
@@ -95,7 +98,7 @@ impl Ranges {
         let directory = GroupDirectory::new(group.clone(), links.clone());
         let fence = GroupFence::new(group.clone(), links.clone());
         let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
-        let provisioner = Provisioner::new(group.clone(), links.clone(), buckets.clone());
+        let provisioner = Provisioner::new(group.clone(), links.clone());
         let coordinator =
             Coordinator::new(group.clone(), links, buckets.clone(), terms.clone(), watch.clone());
         let responder = GroupResponder::new(

@@ -1,7 +1,7 @@
 //! The leader's part in moves: starts and runs those of which its group is the source, and cleans up after all.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use kv_api::KvError;
@@ -50,6 +50,8 @@ pub(super) struct RangeMover {
     surveyor: Arc<Surveyor>,
     /// Nonce of the move that this node has started, until its copy begins. No copy runs twice.
     started: AtomicU64,
+    /// Cluster version of the target of that move.
+    target_version: AtomicU32,
 }
 
 impl RangeMover {
@@ -59,7 +61,7 @@ impl RangeMover {
         gate: Arc<RangeGate>,
         surveyor: Arc<Surveyor>,
     ) -> Self {
-        Self { group, links, gate, surveyor, started: AtomicU64::new(0) }
+        Self { group, links, gate, surveyor, started: AtomicU64::new(0), target_version: AtomicU32::new(0) }
     }
 
     /// Starts a move, unless it runs already.
@@ -82,13 +84,17 @@ impl RangeMover {
         if target.moving.is_some() {
             return Err(in_another_move(planned.target));
         }
+        self.group.check_target_version(planned.target, report.cluster_version).await?;
         self.check_keys(&state, &planned, report.space_for_next_move()).await?;
         let start = |record: &mut GroupRecord, _: &GroupState| {
             record.map.merge(&map);
             check_move(&record.map, &planned.span, planned.target)?;
             let number = record.last_move.max(target.last_move).saturating_add(1);
             let ticket = MoveTicket { number, planned, nonce: rand::random::<u64>() | 1 };
-            record.start(&ticket).inspect(|()| self.started.store(ticket.nonce, Relaxed))
+            record.start(&ticket)?;
+            self.target_version.store(report.cluster_version, Relaxed);
+            self.started.store(ticket.nonce, Relaxed);
+            Ok(())
         };
         self.group.update(start).await.map(drop)
     }
@@ -254,7 +260,8 @@ impl RangeMover {
         let (reception, target_map) =
             self.links.call(target, CALL_TIME, group_call!(begin(ticket, map, time))).await?;
         let ages = MovedAges::new(reception, &group.read(StoredBuckets::read).await?);
-        let mut copier = RangeCopier::new(group, &self.links, target, ticket, ages);
+        let mut copier =
+            RangeCopier::new(group, &self.links, target, ticket, ages, self.target_version.load(Relaxed));
         self.catch_up(&mut copier).await?;
         check_expiry_wait(&mut copier, reception.translate(group.raft().log_time().await?)).await?;
         group.update(|record, _| record.advance(ticket, MoveStep::Sending, Some(MoveStep::Frozen))).await?;

@@ -226,6 +226,13 @@ impl<'a> Planner<'a> {
             };
             reasons.push(format!("group {id} {why}"));
         }
+        let highest = idle.iter().map(|group| group.report.cluster_version).max();
+        for group in idle.iter().filter(|group| Some(group.report.cluster_version) < highest) {
+            reasons.push(format!(
+                "group {} gets no keys of upgraded groups until its nodes are upgraded",
+                group.id
+            ));
+        }
         idle.sort_by(|a, b| a.used().total_cmp(&b.used()));
         let staying = || idle.iter().filter(|group| !group.is_draining);
         let mean = staying().map(|group| group.live).sum::<f64>()
@@ -261,7 +268,11 @@ impl<'a> Planner<'a> {
     fn pairs(&self) -> impl Iterator<Item = (&IdleGroup<'a>, &IdleGroup<'a>)> {
         let pairs =
             self.idle.iter().rev().flat_map(|source| self.idle.iter().map(move |target| (source, target)));
-        pairs.filter(|(source, target)| source.id != target.id && !target.is_draining)
+        pairs.filter(|(source, target)| {
+            source.id != target.id
+                && !target.is_draining
+                && source.report.cluster_version <= target.report.cluster_version
+        })
     }
 
     fn for_pins(&self, obstacles: &mut Vec<String>) -> Choice {

@@ -9,18 +9,16 @@ use futures::future::BoxFuture;
 use kv_api::KvError;
 use kv_api::buckets::is_bucket_name;
 use kv_api::buckets::prefix_of;
-use kv_api::cause::texts;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup};
 use kv_api::users::{SecretKey, Token};
-use kv_lsm::{Store, WriteOutcome};
+use kv_lsm::{SettingsHistory, Store, WriteOutcome};
 use kv_vlog::{Expect, Op};
 
-use super::buckets::{BucketSharing, StoredBuckets};
+use super::buckets::StoredBuckets;
 use super::commands::{group_in, require};
 use super::group::{OwnGroup, again, put};
 use super::links::{CALL_TIME, GroupLinks, unless_unknown};
 use super::wire::GroupPeerClient;
-use crate::raft::features::{ATTRIBUTES, PROVISIONING, RIGHTS};
 use crate::users::{AccessKey, NODE_ADMIN_PREFIX};
 use crate::users::{Provision, ProvisionPlan, StoredUsers, key_of};
 
@@ -31,12 +29,11 @@ const LOG: &str = "kvnode::ranges::provisioner";
 pub struct Provisioner {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
-    buckets: Arc<BucketSharing>,
 }
 
 impl Provisioner {
-    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>, buckets: Arc<BucketSharing>) -> Self {
-        Self { group, links, buckets }
+    pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>) -> Self {
+        Self { group, links }
     }
 
     /// Returns the name of this node's administrator. It changes when `group add` makes the cluster a further group.
@@ -95,13 +92,10 @@ impl Provisioner {
         if plan.records.is_empty() {
             return Ok(plan.conflict);
         }
-        let facts = self.group.raft().facts();
-        facts.require(PROVISIONING).await?.map_err(texts::feature_off)?;
-        if plan.records.keys().any(|name| plan.record(name).is_some_and(|it| it.needs_rights_feature())) {
-            self.buckets.prepare_feature(RIGHTS).await?;
+        // From this mark on, a repair takes a missing history for a loss. In an entry of its own, it outlasts the loss of the next.
+        if self.group.read(|store| store.find(&SettingsHistory::FEATURE_KEY.into())).await?.is_none() {
+            self.write(vec![put(SettingsHistory::FEATURE_KEY.into(), Bytes::new())]).await?;
         }
-        // A nearly full disk refuses this. The buckets then have no date of creation.
-        let _ = facts.require(ATTRIBUTES).await?;
         for bucket in &plan.buckets {
             let owner = state.as_ref().map_or(FIRST_GROUP, |state| state.owner_of(&prefix_of(bucket)));
             self.create_bucket_in(owner, bucket).await?;
@@ -162,11 +156,7 @@ impl Provisioner {
         let mut ops =
             vec![Op::Check { key: marker.clone(), expect: Expect::Absent }, put(marker, Bytes::new())];
         let seconds = u32::try_from(self.group.store().unix_ms() / 1000).ok();
-        ops.extend(
-            seconds
-                .filter(|_| self.group.raft().has_feature(ATTRIBUTES))
-                .map(|seconds| Op::WriteTime { seconds }),
-        );
+        ops.extend(seconds.map(|seconds| Op::WriteTime { seconds }));
         self.write(ops).await
     }
 

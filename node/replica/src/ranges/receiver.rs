@@ -18,7 +18,6 @@ use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, Reception, 
 use super::space::GroupSpace;
 use super::state::{GroupState, kept_span};
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
-use crate::raft::features::{SHARED_PARTS, VERSIONS};
 
 /// Answers the source of a move.
 #[derive(Clone)]
@@ -61,10 +60,6 @@ impl RangeReceiver {
         Ok((reception_in(&record, ticket)?, record.map))
     }
 
-    pub(super) async fn prepare_shared_parts(&self) -> Result<bool, KvError> {
-        Ok(self.group.raft().facts().require(SHARED_PARTS).await?.is_ok())
-    }
-
     pub(super) async fn page(
         &self,
         ticket: &MoveTicket,
@@ -75,12 +70,6 @@ impl RangeReceiver {
         let (reception, now) = (reception_in(state.record(), ticket)?, group.raft().log_time().await?);
         if versions.is_empty() {
             return Ok(Some(now));
-        }
-        if versions.iter().any(|version| matches!(version.content, MovedContent::Stamp(_))) {
-            group.raft().facts().require(VERSIONS).await?.map_err(KvError::failed)?;
-        }
-        if versions.iter().any(|version| matches!(version.content, MovedContent::PartsOf(..))) {
-            group.raft().facts().require(SHARED_PARTS).await?.map_err(KvError::failed)?;
         }
         let (span, unchanged) = (ticket.planned.span.clone(), state.ownership().unchanged());
         let ops =

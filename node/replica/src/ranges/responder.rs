@@ -27,7 +27,6 @@ use super::wire::{
     BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupFacts, GroupPeer, GroupReport,
     MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
-use crate::raft::features::{BUCKET_EXTRAS, RIGHTS, VERSIONS};
 use crate::users::Provision;
 
 /// Implementation of [`GroupPeer`].
@@ -129,6 +128,7 @@ impl GroupPeer for GroupResponder {
             users_hash,
             place: self.group.place(),
             cold_url: self.terms.current().cold_url,
+            cluster_version: self.group.raft().cluster_version().current().await?,
             claim_number: claim.number,
             stamp: map.stamp(),
             map: map.is_newer_than(&known).then(|| map.clone()),
@@ -252,22 +252,6 @@ impl GroupPeer for GroupResponder {
         Ok(SharedUsers { revision, ..SharedUsers::of(&self.group).await? })
     }
 
-    async fn prepare_buckets(self, _: Context) -> Result<(), KvError> {
-        self.buckets.switch_on().await
-    }
-
-    async fn prepare_versions(self, _: Context) -> Result<(), KvError> {
-        self.buckets.switch_on_feature(VERSIONS).await
-    }
-
-    async fn prepare_rights(self, _: Context) -> Result<(), KvError> {
-        self.buckets.switch_on_feature(RIGHTS).await
-    }
-
-    async fn prepare_bucket_extras(self, _: Context) -> Result<(), KvError> {
-        self.buckets.switch_on_feature(BUCKET_EXTRAS).await
-    }
-
     async fn provision_objects_only(
         self,
         context: Context,
@@ -279,10 +263,6 @@ impl GroupPeer for GroupResponder {
             key.is_objects_only = true;
         }
         self.provision(context, group, node, provision).await
-    }
-
-    async fn prepare_shared_parts(self, _: Context) -> Result<bool, KvError> {
-        self.receiver.prepare_shared_parts().await
     }
 
     async fn empty_parts(self, _: Context, span: KeySpan) -> Result<SpanSet, KvError> {

@@ -57,8 +57,6 @@ pub(crate) trait GroupPeer {
     async fn newer_map(version: u64) -> Result<Option<StoreMap>, KvError>;
     /// Returns the users as the first group has last told them.
     async fn users() -> Result<SharedUsers, KvError>;
-    /// Switches the feature `buckets` on. Older groups do not know this call, nor the following ones.
-    async fn prepare_buckets() -> Result<(), KvError>;
     /// Tells the settings of all buckets.
     async fn share_buckets(store: u64, buckets: SharedBuckets) -> Result<(), KvError>;
     /// Returns these settings as the first group has last told them.
@@ -82,26 +80,18 @@ pub(crate) trait GroupPeer {
     async fn recall(group: GroupId, map: StoreMap) -> Result<(), KvError>;
     /// Returns what the status pages of other groups show of this one.
     async fn directory_entry() -> Result<DirectoryEntry, KvError>;
-    /// Switches the feature `versions` on.
-    async fn prepare_versions() -> Result<(), KvError>;
     /// Returns the parts of an interval that the group serves. Fails if they have a value, a version or a delete marker.
     async fn empty_parts(span: KeySpan) -> Result<SpanSet, KvError>;
     /// Makes the first group, or a cluster without ranges, apply the settings of a node. Returns why its key is left out.
     async fn provision(group: GroupId, node: u64, provision: Provision) -> Result<Option<String>, KvError>;
     /// Creates a bucket whose marker this group serves.
     async fn create_bucket(name: String) -> Result<(), KvError>;
-    /// Switches the feature `shared-parts` on. Returns false if it stays off.
-    async fn prepare_shared_parts() -> Result<bool, KvError>;
-    /// Switches the feature `rights` on.
-    async fn prepare_rights() -> Result<(), KvError>;
     /// Like `provision`, for a node with the setting `s3.objects_only`.
     async fn provision_objects_only(
         group: GroupId,
         node: u64,
         provision: Provision,
     ) -> Result<Option<String>, KvError>;
-    /// Switches the feature `bucket-extras` on.
-    async fn prepare_bucket_extras() -> Result<(), KvError>;
 }
 
 /// Facts about a group for people.
@@ -160,6 +150,8 @@ pub(crate) struct GroupReport {
     pub slices: Vec<KeySlice>,
     /// Lowest rate of changes per second during the last minutes; 0 soon after a move.
     pub lasting_writes: u64,
+    /// Cluster version that the data of the group needs.
+    pub cluster_version: u32,
     /// `None` for a group that does not know [`GroupPeer::survey`].
     #[serde(skip)]
     pub facts: Option<GroupFacts>,
@@ -250,7 +242,7 @@ pub(crate) enum MovedContent {
     /// No version, but the encoded [`KeepOrder::Restore`](kv_lsm::keeping::KeepOrder) for the one before it in the page.
     Stamp(Bytes),
     /// The parts of this upload, which an earlier page has given to a version of the same object. That has this id in its hidden
-    /// key, or is the current value. Needs [`GroupPeer::prepare_shared_parts`].
+    /// key, or is the current value.
     PartsOf([u8; 24], Option<u64>),
 }
 

@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 use super::call::ClientCall;
 use crate::metrics::Metrics;
 use crate::raft::RaftNode;
-use crate::raft::features::BACKUP_RECORDS;
 use crate::ranges::put;
 
 const LOG: &str = "kvnode::service::backup_records";
@@ -54,9 +53,6 @@ impl BackupRecords {
 
     /// Reads the records if they may have changed, or with `is_due`, which also repeats a failed read. Waits for the disk.
     pub(super) fn refresh(&self, is_due: bool) {
-        if !self.raft.has_feature(BACKUP_RECORDS) {
-            return;
-        }
         let mut read_at = self.read_at.lock();
         let changes = self.raft.system_changes();
         let has_changed = read_at.replace(changes) != Some(changes);
@@ -86,8 +82,6 @@ impl BackupRecords {
         let before = records.remove(&target);
         let change = match BackupRecord::after(before.clone(), event, self.now()) {
             Some(record) => {
-                // Older members would show the key to clients.
-                self.raft.facts().require(BACKUP_RECORDS).await?.map_err(KvError::failed)?;
                 deleted.extend(displaced(&records)?.map(key_of));
                 put(key_of(&target), record.encode().into())
             }

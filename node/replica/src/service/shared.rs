@@ -10,7 +10,7 @@ use kv_api::admin::ScrubReport;
 use kv_api::members::BootstrapId;
 use kv_api::overview::PartBytes;
 use kv_api::stats::Stats;
-use kv_api::transport::{CLUSTER_VERSION, Welcome};
+use kv_api::transport::Welcome;
 use kv_lsm::Store;
 use kv_vfs::{Clock, planted_bug};
 
@@ -230,7 +230,7 @@ impl Shared {
             limits,
             founding_number,
             sessions,
-            cluster_version: CLUSTER_VERSION,
+            cluster_version: self.raft.cluster_version().of_program(),
         }
     }
 

@@ -135,11 +135,6 @@ impl UserRecord {
         }
     }
 
-    /// Returns true if only nodes with the feature `rights` know this variant.
-    pub(crate) fn needs_rights_feature(&self) -> bool {
-        matches!(self, Self::V5 { .. })
-    }
-
     /// Returns the same rights with a new token, which also replaces a password.
     pub(crate) fn rotated(self, new: SecretKey) -> Self {
         Self::new(new.token().hash(), self.stored_token().and(Some(new)), None, self.rights())

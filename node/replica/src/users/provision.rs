@@ -318,7 +318,6 @@ mod tests {
     fn only_a_history_with_a_key_closes() {
         use kv_lsm::SettingsHistory;
         assert_eq!(crate::users::key_of(HISTORY_NAME), SettingsHistory::KEY);
-        assert_eq!(crate::raft::features::PROVISIONING.key(), SettingsHistory::FEATURE_KEY);
         let of_buckets = History { buckets: ["shop".into()].into(), ..History::default() };
         assert!(!SettingsHistory::closes(&of_buckets.encode().unwrap()));
         for before in [of_buckets.encode().unwrap(), SettingsHistory::STAND_IN.into()] {

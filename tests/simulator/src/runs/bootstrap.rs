@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kv_replica::raft::features::{FEATURES, ON_DEMAND};
 use kv_replica::service::Shared;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use crate::check::{LOOK_MS, recorded_directory};
+use crate::check::recorded_directory;
 use crate::cluster::{Cluster, MACHINES, NODES};
 use crate::net::{Host, Net};
 use crate::operator;
@@ -29,7 +28,6 @@ const SLOW_MS: u64 = 2_000;
 const SECOND_BOOTSTRAP: Duration = Duration::from_secs(12);
 /// Time in which a client asks a leader without a majority.
 const EARLY_READ: Duration = Duration::from_secs(1);
-const FEATURES_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Number of writes of `LONG_BYTES` after which the log no longer has its first entries.
 const WRITES_UNTIL_PURGE: u64 = 100;
 const LONG_BYTES: usize = 30_000;
@@ -234,15 +232,6 @@ impl Scene {
         operator::bring_back_nodes(&mut self.cluster, &self.rng).await;
         let found = self.client.get(key.to_owned()).await.expect("a read");
         assert!(found.is_some_and(|found| found.bytes == key.as_bytes()), "an acknowledged write is lost");
-        // Each feature is switched on by a key, which the nodes that stop first would lack.
-        let has_features = |node: &Arc<Shared>| {
-            FEATURES.iter().all(|feature| ON_DEMAND.contains(feature) || node.raft.has_feature(*feature))
-        };
-        let until = Instant::now() + FEATURES_WAIT_MAX;
-        while !self.cluster.running().lock().values().all(has_features) {
-            assert!(Instant::now() < until, "not all features are on");
-            sleep(Duration::from_millis(LOOK_MS)).await;
-        }
         crate::check::converge(self.cluster.running()).await;
         crate::check::assert_same_contents(self.cluster.stop().await);
     }

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_client::Client;
-use kv_replica::raft::features::{FEATURES, ON_DEMAND};
 use kv_replica::service::Shared;
 use tokio::time::{Instant, sleep};
 
@@ -154,9 +153,8 @@ fn is_whole(cluster: &Cluster) -> bool {
     let last_applied = running.values().map(|node| node.store.applied()).max();
     let is_well = |node: &Arc<Shared>| {
         let view = node.raft.observed();
-        // Features and the checksum begin with a write, which must not come while the nodes stop one by one.
+        // The checksum begins with a write, which must not come while the nodes stop one by one.
         node.raft.problems().is_empty()
-            && FEATURES.iter().all(|feature| ON_DEMAND.contains(feature) || node.raft.has_feature(*feature))
             && node.store.log_checksum().is_some()
             && Some(node.store.applied()) == last_applied
             && view.voters.iter().all(|voters| voters.iter().eq(NODES.iter()))

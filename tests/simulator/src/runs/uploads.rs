@@ -55,7 +55,6 @@ pub struct Uploader {
 pub async fn upload(seed: u64) {
     settings::OF_SCENARIO.get_or_init(|| SETTINGS);
     let (mut cluster, clients, watching) = start(seed).await;
-    // Switches the features on, which needs all nodes.
     clients
         .first()
         .expect("a client")

@@ -11,7 +11,7 @@ use kv_lsm::{ScanRange, Store};
 use kv_proof::shelf::DiskShelf;
 use kv_replica::FixedLimits;
 use kv_replica::metrics::Metrics;
-use kv_replica::raft::features::Feature;
+use kv_replica::service::Shared;
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
 use kv_tests::{metric, wait};
@@ -99,10 +99,10 @@ impl SimulatedCluster {
         self
     }
 
-    /// Makes a node act like a version without any features.
+    /// Gives all nodes a program of this cluster version.
     #[must_use]
-    pub fn outdated(mut self, id: Host) -> Self {
-        self.machines.outdated.insert(id);
+    pub fn cluster_version(mut self, version: u32) -> Self {
+        self.machines.versions = self.ids().into_iter().map(|id| (id, version)).collect();
         self
     }
 
@@ -176,12 +176,16 @@ impl SimulatedCluster {
         self.machines.running().lock().get(&id).expect("a running node").raft.own_status()
     }
 
-    /// Waits until a running node uses a feature.
-    pub async fn wait_for_feature(&self, id: Host, feature: Feature) {
-        let is_on = async || {
-            self.machines.running().lock().get(&id).is_some_and(|node| node.raft.has_feature(feature))
-        };
-        wait().until(is_on, |is_on| *is_on).await;
+    /// Returns the parts of a running node, for a request that no client can send.
+    #[must_use]
+    pub fn node(&self, id: Host) -> Arc<Shared> {
+        self.machines.running().lock().get(&id).cloned().expect("a running node")
+    }
+
+    /// Waits until a node has ended because it does not suit its cluster, and returns its last message.
+    pub async fn refusal_of(&self, id: Host) -> String {
+        let message = async || self.machines.dismissed().remove(&id).filter(|_| !self.machines.runs(id));
+        wait().until(message, Option::is_some).await.expect("a message")
     }
 
     /// Waits until a node has purged the entries before `index`.
@@ -326,10 +330,21 @@ impl SimulatedCluster {
         self.machines.start_all().await;
     }
 
-    /// Restarts an [`outdated`](Self::outdated) node with all features.
-    pub async fn upgrade(&mut self, id: Host) {
+    /// Gives a node a program of this cluster version, from its next start on.
+    pub fn set_version(&mut self, id: Host, version: u32) {
+        self.machines.versions.insert(id, version);
+    }
+
+    /// Returns true if a node runs.
+    #[must_use]
+    pub fn runs(&self, id: Host) -> bool {
+        self.machines.runs(id)
+    }
+
+    /// Stops a node if it runs, and starts it with a program of this cluster version.
+    pub async fn install(&mut self, id: Host, version: u32) {
         self.terminate(id).await;
-        self.machines.outdated.remove(&id);
+        self.set_version(id, version);
         self.launch(id).await;
     }
 
@@ -409,7 +424,7 @@ impl SimulatedCluster {
             nodes.flat_map(|node| [node.applied, node.last_log]).collect::<BTreeSet<_>>()
         };
         wait().until(ends, |ends| ends.len() == 1).await;
-        // Otherwise the last two nodes could commit an entry of their own, such as a new feature, after the first has stopped.
+        // Otherwise the last two nodes could commit an entry of their own, such as the cluster version, after the first has stopped.
         for id in self.ids() {
             self.isolate(id);
         }

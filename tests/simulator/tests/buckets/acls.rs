@@ -7,10 +7,9 @@ use kv_api::buckets::{
 };
 use kv_api::ranges::RangeCommand;
 use kv_client::{Attributes, Batch, BucketCalls, Client, Error, Ttl, UserRole};
-use kv_replica::raft::features::BUCKET_EXTRAS;
 use kv_simulator::{SimulatedCluster, simulate};
 use kv_tests::http::{HttpAnswer, HttpClient};
-use kv_tests::s3::{S3Client, complete};
+use kv_tests::s3::complete;
 use kv_tests::{IDS, noise, wait};
 
 use super::groups::divided_shop;
@@ -363,9 +362,8 @@ fn closed_node_can_turn_acls_off() {
 fn acls_and_the_block_hold_in_all_groups() {
     simulate(async |world| {
         let mut store = divided_shop(&world, 1, "86400000").await;
-        let [first, second] = [1, 2].map(|group| store.group(group).ids()[0]);
+        let first = store.group(1).ids()[0];
         change(&store.client(), ALLOW_ACLS).await;
-        store.group(2).wait_for_feature(second, BUCKET_EXTRAS).await;
         store.s3(1).send("PUT /shop/far/a", &PUBLIC, "far").await.ok();
         store.s3(2).send("PUT /shop/moved/a", &PUBLIC, "moved").await.ok();
         store.move_to(kv_api::ranges::KeySpan::prefix(b"shop/moved/"), 2).await;
@@ -385,25 +383,6 @@ fn acls_and_the_block_hold_in_all_groups() {
         }
         change(&store.client(), BucketChange::PublicBlock(None)).await;
         visit(&store.http(1), "far/a").await.ok();
-    });
-}
-
-/// Catches: a restored group that takes a block without the feature, and so would admit a member that ignores it.
-#[test]
-fn restored_group_gets_the_feature_with_the_block() {
-    simulate(async |world| {
-        let mut store = divided_shop(&world, 1, "86400000").await;
-        change(&store.client(), BucketChange::Policy(Some(read_policy("")))).await;
-        let first = store.group(1).ids()[0];
-        store.cluster(1).terminate(first).await;
-        let copy = store.cluster(1).disk(first).backup();
-        store.cluster(1).launch(first).await;
-        change(&store.client(), BucketChange::PublicBlock(Some(PublicAccessBlock::ALL))).await;
-        store.cluster(1).restore(&[copy]).await;
-        store
-            .change(RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false })
-            .await;
-        store.group(1).wait_for_feature(store.group(1).ids()[0], BUCKET_EXTRAS).await;
     });
 }
 
@@ -430,7 +409,7 @@ fn interrupted_download_of_the_public_never_mixes_versions() {
     });
 }
 
-/// Catches: a full disk that keeps a bucket public, because the first block must switch a feature on.
+/// Catches: a full disk that keeps a bucket public.
 #[test]
 fn first_block_can_be_set_on_a_full_disk() {
     simulate(async |world| {
@@ -443,27 +422,5 @@ fn first_block_can_be_set_on_a_full_disk() {
         assert!(is_public(&node, "a").await);
         change(&client, BucketChange::PublicBlock(Some(PublicAccessBlock::ALL))).await;
         assert!(!is_public(&node, "a").await);
-    });
-}
-
-/// Catches: a block that an older member would ignore; a request for the default that has worked, and fails during an upgrade.
-#[test]
-fn acls_and_the_block_wait_for_the_last_upgrade() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3).start().await;
-        let s3: S3Client = cluster.s3(1);
-        cluster.client().put("shop/", "").await.unwrap();
-        s3.send("PUT /shop?publicAccessBlock", &[], block("IgnorePublicAcls"))
-            .await
-            .fails(503, "ServiceUnavailable");
-        s3.send("PUT /shop?publicAccessBlock", &[], block("IgnorePublicAcls").replace("true", "false"))
-            .await
-            .ok();
-        s3.ask("DELETE /shop?ownershipControls").await.ok();
-        let allow =
-            async || s3.send("PUT /shop?ownershipControls", &[], ownership("ObjectWriter")).await.status;
-        assert_eq!(allow().await, 503);
-        cluster.upgrade(3).await;
-        wait().until(allow, |status| *status == 200).await;
     });
 }

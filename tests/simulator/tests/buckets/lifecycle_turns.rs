@@ -5,7 +5,6 @@ use std::time::Duration;
 use kv_api::blocking::WorkStage;
 use kv_api::buckets::{BucketChange, Expiration, LifecycleRule};
 use kv_client::{Batch, BucketCalls, Client, Scan};
-use kv_replica::raft::features::LIFECYCLE_PROGRESS;
 use kv_simulator::{SimulatedCluster, SlowPool, World, simulate};
 use kv_tests::wait;
 use tokio::time::sleep;
@@ -91,6 +90,12 @@ fn pass_goes_on_after_a_restart() {
     simulate(async |world| lose_leader_during_a_pass(world, 1).await);
 }
 
+/// Waits until a node has stored the progress of a pass.
+async fn wait_for_progress(cluster: &SimulatedCluster, id: u64) {
+    let record = async || cluster.store(id).find(&"\0kv/lifecycle/large".into()).unwrap().is_some();
+    wait().until(record, |is_stored| *is_stored).await;
+}
+
 async fn lose_leader_during_a_pass(world: World, nodes: usize) {
     let mut cluster = with_large_bucket(&world, nodes).await;
     let client = cluster.client();
@@ -99,7 +104,7 @@ async fn lose_leader_during_a_pass(world: World, nodes: usize) {
     expire_above(&client, "large", 1).await;
     held.reached().await;
     let first = cluster.leader().await;
-    cluster.wait_for_feature(first, LIFECYCLE_PROGRESS).await;
+    wait_for_progress(&cluster, first).await;
     cluster.kill(first);
     drop(held);
     let second = if nodes == 1 { first } else { cluster.leader_after(first).await };
@@ -137,8 +142,7 @@ fn stored_progress_is_no_change_of_the_settings() {
         let node = with_large_bucket(&world, 1).await;
         expire_above(&node.client(), "large", 1).await;
         wait_for_passes(&node, 1, 1.0).await;
-        node.wait_for_feature(1, LIFECYCLE_PROGRESS).await;
-        // The switch of the feature is such a change.
+        wait_for_progress(&node, 1).await;
         BucketCalls::new(&node.client()).list(None).await.unwrap();
         let reload = SlowPool::hold("Buckets::current", WorkStage::Finished);
         tokio::select! {

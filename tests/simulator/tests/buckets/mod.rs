@@ -1,4 +1,4 @@
-//! Settings of buckets, one feature at a time, and together with groups, restores and upgrades.
+//! Settings of buckets, one feature at a time, and together with groups and restores.
 
 mod acls;
 mod forms;
@@ -147,26 +147,5 @@ fn setting_needs_the_right_to_the_whole_bucket() {
         assert!(node.client().get("\0kv/bucket/").await.is_err());
         assert!(node.client().delete("\0kv/bucket/shop").await.is_err());
         assert!(world.log().contains("set a quota of 1 bytes"));
-    });
-}
-
-/// Catches: a setting or a tag that an older member would ignore.
-#[test]
-fn settings_and_tags_wait_for_the_last_upgrade() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3).start().await;
-        cluster.client().put("shop/", "").await.unwrap();
-        let s3 = cluster.s3(1);
-        s3.ask("GET /shop?policy").await.fails(404, "NoSuchBucketPolicy");
-        let refused =
-            s3.send("PUT /shop?policy", &[], read_policy("")).await.fails(503, "ServiceUnavailable");
-        assert!(refused.text().contains("node 3"), "{}", refused.text());
-        s3.send("PUT /shop/a", &[("x-amz-tagging", "k=v")], "").await.fails(503, "ServiceUnavailable");
-        s3.send("PUT /site", &[("x-amz-acl", "public-read")], "").await.fails(503, "ServiceUnavailable");
-        assert_eq!(s3.ask("HEAD /site").await.status, 404);
-        cluster.upgrade(3).await;
-        let put = async || s3.send("PUT /shop?policy", &[], read_policy("")).await.status;
-        kv_tests::wait().until(put, |status| *status == 204).await;
-        cluster.stop().await;
     });
 }

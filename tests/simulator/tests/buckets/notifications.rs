@@ -139,16 +139,6 @@ fn rule_that_would_not_work_is_refused() {
     });
 }
 
-/// Catches: requests of today that fail during a rolling upgrade.
-#[test]
-fn bucket_has_no_rules_beside_an_older_node() {
-    simulate(async |world| {
-        let (_cluster, s3) = node_with_bucket(with_webhooks(&world, 3).outdated(3)).await;
-        s3.send(PUT, &[], configuration(&queue(ARN, CREATED))).await.fails(503, "ServiceUnavailable");
-        assert_eq!(queues(&s3).await, 0);
-    });
-}
-
 /// Catches: an event for new tags; a mirror that deletes an object along with one of its versions.
 #[test]
 fn listener_gets_the_events_of_its_objects() {

@@ -20,6 +20,7 @@ use super::MemberAddresses;
 use super::wire::{Answer, Declined, PeerClient, PeerRequest, PeerResponse};
 use crate::identity::{Envelope, MessageRefusal};
 use crate::raft::admission::Admission;
+use crate::raft::cluster_version::check_distance;
 use crate::raft::peer::tls;
 use crate::raft::transfer::progress::TransferFigures;
 
@@ -40,6 +41,8 @@ pub(crate) struct PeerTarget {
     pub addresses: MemberAddresses,
     pub dialer: Arc<dyn Dialer>,
     pub admission: Admission,
+    /// Cluster version of this program.
+    pub cluster_version: u32,
 }
 
 /// Reason why a call brought no valid answer.
@@ -129,23 +132,12 @@ impl PeerConnection {
         connected.call_while_moving(silence_max, call).await
     }
 
-    /// Makes one call to the node at `address`, on a connection for this call only. Does not check the data directory
-    /// of the node, which may be no member yet.
-    pub(crate) async fn call_at<T, F: Future<Output = RpcResult<T>>>(
-        &self,
-        address: &str,
-        deadline: Duration,
-        call: impl FnOnce(PeerClient, tarpc::context::Context, Envelope) -> F,
-    ) -> Result<T, CallError> {
-        let PeerTarget { node_id, admission, .. } = &self.target;
-        let dialled = self.dial_address(address).await.map_err(CallError::Unreachable)?;
-        match call(dialled.client.clone(), context(deadline), admission.envelope(*node_id)).await {
-            Ok(Ok((_, answer))) => Ok(answer),
-            Ok(Err(Declined::Refused(_, why))) => Err(CallError::Declined(why.to_string())),
-            Ok(Err(Declined::Failed(why))) => Err(CallError::Declined(why)),
-            Err(tarpc::client::RpcError::Server(error)) => Err(declined(error)),
-            Err(error) => Err(CallError::Unreachable(error.to_string())),
-        }
+    /// Returns the cluster version of the peer, which may be no member yet; `None` unless it answers at `address`.
+    pub(crate) async fn cluster_version_at(&self, address: &str) -> Option<u32> {
+        let hello = Hello::new(self.service, None);
+        let connecting = connect_to_node(&*self.target.dialer, address, self.target.node_id, &hello);
+        let (_, welcome) = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.ok()?.ok()?;
+        (welcome.node_id == self.target.node_id).then_some(welcome.cluster_version)
     }
 
     /// Drops the connection that failed, but not a newer one. If several calls fail with one connection, the
@@ -208,6 +200,7 @@ impl PeerConnection {
         if welcome.node_id != self.target.node_id {
             return Err(format!("is node {}, not node {}", welcome.node_id, self.target.node_id));
         }
+        check_distance(self.target.cluster_version, welcome.cluster_version)?;
         let progress = TransferProgress::default();
         let io = progress.watch(io);
         let transport = ClientTransport::<PeerRequest, PeerResponse>::new(io, super::FRAME_BYTES_MAX);
@@ -481,6 +474,7 @@ mod tests {
             addresses: MemberAddresses::new(BTreeMap::from([(2, "peer".into())]), admission.clone()),
             dialer: dialer.clone() as Arc<dyn Dialer>,
             admission,
+            cluster_version: 1,
         };
         let connection = PeerConnection::new(target, ENTRIES);
         let ask = async || {

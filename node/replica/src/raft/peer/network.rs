@@ -58,6 +58,8 @@ pub(crate) struct Peers {
     pub admission: Admission,
     pub addresses: MemberAddresses,
     pub dialer: Arc<dyn Dialer>,
+    /// Cluster version of this program.
+    pub cluster_version: u32,
     pub disk: DiskGuard,
     pub store: Arc<Store>,
     /// First entry that is kept. A stream that needs earlier entries ends, and the follower gets a snapshot.
@@ -77,7 +79,13 @@ pub(crate) struct Peers {
 impl Peers {
     fn target(&self, node_id: u64) -> PeerTarget {
         let (admission, addresses) = (self.admission.clone(), self.addresses.clone());
-        PeerTarget { node_id, addresses, dialer: self.dialer.clone(), admission }
+        PeerTarget {
+            node_id,
+            addresses,
+            dialer: self.dialer.clone(),
+            admission,
+            cluster_version: self.cluster_version,
+        }
     }
 
     /// Returns a connection of its own to a node that need not be a member.

@@ -400,14 +400,7 @@ impl Peer for PeerService {
     }
 
     async fn facts(self, _: Context, envelope: Envelope) -> Answer<Bytes> {
-        let facts = async { self.parts.facts.own().encode() };
-        if envelope.recorded.is_some() {
-            return self.answer(envelope, facts).await;
-        }
-        // A leader asks a node before it adds it, so neither knows the other yet. All other requests must be checked:
-        // a node that gets an answer takes its data directory for accepted, and does not stop.
-        self.check_certificate(&envelope)?;
-        Ok((self.parts.core.admission().credentials(), facts.await?))
+        self.answer(envelope, async { self.parts.facts.own().encode() }).await
     }
 
     async fn value(
@@ -674,29 +667,6 @@ mod tests {
         drop(service.status(tarpc::context::current(), envelope).await);
         let write = || node.write(vec![kv_vlog::Op::Delete { key: "k".into() }]);
         assert!(matches!(write().await, Err(kv_api::KvError::Unavailable(_))));
-        node.shutdown().await;
-        store.stop();
-    }
-
-    /// Catches: a node with an emptied disk that never stops, because one kind of request is still answered.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn facts_are_refused_like_all_other_answers() {
-        let store = new_store();
-        let node =
-            RaftNode::start(&single_node(Arc::new(SystemClock::default())), store.clone()).await.unwrap();
-        let service = PeerService::new(node.clone(), AllowedNodes::Any);
-        let from = Credentials {
-            range_id: RANGE_ID,
-            node: 2,
-            directory: 1,
-            cluster: ClusterState::Listed([0; 16]),
-            membership: None,
-        };
-        // `None`: the sender is a leader that is about to add this node.
-        for (recorded, is_refused) in [(Some(Directory::Awaited), true), (None, false)] {
-            let answer = service.clone().facts(tarpc::context::current(), Envelope { from, recorded }).await;
-            assert_eq!(matches!(answer, Err(Declined::Refused(..))), is_refused, "{recorded:?}: {answer:?}");
-        }
         node.shutdown().await;
         store.stop();
     }

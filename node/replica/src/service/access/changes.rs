@@ -1,7 +1,6 @@
 //! Adds and removes users, and replaces their tokens and rights.
 
 use kv_api::KvError;
-use kv_api::cause::texts;
 use kv_api::kv::{Revision, WriteOp, WriteRequest};
 use kv_api::limits::USERS_MAX;
 use kv_api::ranges::KeySpan;
@@ -11,7 +10,6 @@ use kv_manifest::names::ADMIN_TOKEN;
 use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
 
 use super::{current_users, list_users};
-use crate::raft::features::{ATTRIBUTES, RIGHTS, VERSIONS};
 use crate::ranges::put;
 use crate::service::call::ClientCall;
 use crate::service::writing::write;
@@ -20,8 +18,8 @@ use crate::users::{StoredUsers, UserFlags, UserRecord, UserRights, key_of, too_m
 
 const LOG: &str = "kvnode::service::access::changes";
 
-/// Checks the rights of a new or changed user, and switches on the feature without which a member would ignore its record.
-async fn admit_record(call: &ClientCall, name: &str, record: &UserRecord) -> Result<(), KvError> {
+/// Checks the rights of a new or changed user.
+fn check_record(name: &str, record: &UserRecord) -> Result<(), KvError> {
     let user = record.user(name);
     user.validate()?;
     if let Some(why) = record.rights().contradiction() {
@@ -29,14 +27,6 @@ async fn admit_record(call: &ClientCall, name: &str, record: &UserRecord) -> Res
     }
     if record.stored_token().is_some() {
         check_s3_user(&user)?;
-    }
-    if record.flags() != UserFlags::default() {
-        call.raft.log_time().await?;
-        call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
-        let feature = if record.needs_rights_feature() { RIGHTS } else { VERSIONS };
-        call.ranges.buckets().prepare_feature(feature).await?;
-    } else if matches!(record, UserRecord::V2 { .. }) {
-        call.raft.facts().require(ATTRIBUTES).await?.map_err(texts::feature_off)?;
     }
     Ok(())
 }
@@ -68,7 +58,7 @@ pub(in crate::service) async fn add_user(
 ) -> Result<(), KvError> {
     let rights = UserRights { role: user.role, prefixes: user.prefixes.clone(), flags };
     let record = UserRecord::new(token, secret, None, rights);
-    admit_record(&call, &user.name, &record).await?;
+    check_record(&user.name, &record)?;
     if current_users(&call).await?.users.len() >= USERS_MAX {
         return Err(too_many_users());
     }
@@ -117,7 +107,7 @@ pub(in crate::service) async fn change_user(
         ));
     }
     let record = record.with_rights(record.rights().changed(change));
-    admit_record(&call, name, &record).await?;
+    check_record(name, &record)?;
     replace_record(&call, name, &record, revision, "the set of rights").await.map(Some)
 }
 

@@ -9,7 +9,6 @@ use kv_api::buckets::{
     BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicGrant, PublicPolicy, RetentionLimit,
     check_name,
 };
-use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::ranges::KeySpan;
@@ -18,7 +17,6 @@ use kv_vlog::BUCKET_PREFIX;
 
 use super::table::PUBLIC_IS_OFF;
 use super::{BucketTable, closing};
-use crate::raft::features::{BUCKET_EXTRAS, RIGHTS, VERSIONS};
 use crate::service::access::{check_retention_settings, refuse_objects_only};
 use crate::service::call::ClientCall;
 
@@ -77,11 +75,8 @@ pub(in crate::service) async fn extras(
 }
 
 pub(in crate::service) async fn prepare(call: &ClientCall) -> Result<(), KvError> {
-    let turn = call.buckets.changing.lock().await;
-    prepared(call, leading(call).await?).await?;
-    drop(turn);
-    // Until a group has the head, it refuses tags.
-    call.ranges.buckets().share().await.map_err(texts::feature_off)
+    let _turn = call.buckets.changing.lock().await;
+    prepared(call, leading(call).await?).await.map(drop)
 }
 
 /// The caller has the turn to change settings.
@@ -145,15 +140,6 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
         after.extras.seal.get_or_insert_with(rand::random);
     }
     check_total(&table, name, &after)?;
-    if after.versioning.is_some() {
-        call.ranges.buckets().prepare_feature(VERSIONS).await?;
-    }
-    if after.retention_max.is_some() {
-        call.ranges.buckets().prepare_feature(RIGHTS).await?;
-    }
-    if after.extras.encode().is_some() {
-        call.ranges.buckets().prepare_feature(BUCKET_EXTRAS).await?;
-    }
     let table = prepared(call, table).await?;
     call.ranges.buckets().change(table.stored(), name, &after).await?;
     // So that the next put on this leader meets a new quota. Otherwise a job reads the settings within a second.

@@ -43,7 +43,6 @@ use super::access::is_settled;
 use super::call::ClientCall;
 use super::shared::Shared;
 use crate::metrics::Metrics;
-use crate::raft::features::BUCKETS;
 use crate::ranges::StoredBuckets;
 
 const LOG: &str = "kvnode::service::buckets";
@@ -87,7 +86,7 @@ pub(crate) struct Buckets {
     lifecycle: Lifecycle,
 }
 
-/// Returns true if any bucket has versioning. Unlike the list of features, this is current as soon as its entry is applied.
+/// Returns true if any bucket has versioning. Unlike the table of settings, this is current as soon as its entry is applied.
 pub(super) fn has_keep_rules(shared: &Shared) -> bool {
     !KeepRules::of(&shared.store).by_prefix().is_empty()
 }
@@ -104,9 +103,6 @@ impl Buckets {
 
     /// Returns the settings for a write. It must see a rule that was just set, but must not fail for unreadable settings.
     pub(super) async fn for_write(&self, shared: &Arc<Shared>) -> Arc<BucketTable> {
-        if !shared.raft.has_feature(BUCKETS) {
-            return self.recent();
-        }
         self.current(shared).await.unwrap_or_else(|_| self.recent())
     }
 

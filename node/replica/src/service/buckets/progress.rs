@@ -12,7 +12,7 @@ use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{Entry, Op};
 
 use super::schedule::{PassRecord, PassSchedule};
-use crate::raft::features::{LIFECYCLE_PROGRESS, PROGRESS_PREFIX};
+use crate::raft::PROGRESS_PREFIX;
 use crate::ranges::put;
 use crate::service::call::ClientCall;
 
@@ -62,7 +62,7 @@ impl StoredProgress {
         }
     }
 
-    /// The lifecycle also works without records: on a full disk, or beside an older member.
+    /// The lifecycle also works without records, as on a full disk.
     async fn save(&mut self, call: &ClientCall, schedule: &PassSchedule) {
         self.unsaved_turns = 0;
         let records = schedule.records();
@@ -77,7 +77,6 @@ impl StoredProgress {
         call: &ClientCall,
         new: &BTreeMap<String, PassRecord>,
     ) -> Result<(), KvError> {
-        call.raft.facts().require(LIFECYCLE_PROGRESS).await?.map_err(KvError::unavailable)?;
         let removed = self.records.keys().filter(|bucket| !new.contains_key(*bucket));
         let mut ops = Vec::from_iter(removed.map(|bucket| Op::Delete { key: key_of(bucket) }));
         for (bucket, record) in

@@ -17,7 +17,6 @@ pub(super) mod webhooks;
 use std::sync::Arc;
 
 use kv_api::KvError;
-use kv_api::cause::texts;
 use kv_api::feeds::{ALL_BYTES_MAX, FEEDS_MAX, FeedRecord, POSITION_BYTES_MAX, SHORT_POSITION_BYTES_MAX};
 use kv_api::ranges::KeySpan;
 use kv_lsm::WriteOutcome;
@@ -29,7 +28,6 @@ pub(super) use self::reports::{metrics, notices};
 use self::table::{FeedTable, StoredFeed, key_of};
 use self::webhooks::ServedWebhooks;
 use super::call::ClientCall;
-use crate::raft::features::FEEDS;
 use crate::ranges::put;
 
 /// The feeds as this node knows them while it leads.
@@ -159,8 +157,6 @@ impl Feeds {
         if !writes.iter().all(FeedWrite::is_short_report) {
             self.check_totals(&added, &removed)?;
         }
-        // Older members would show the keys to clients.
-        call.raft.facts().require(FEEDS).await?.map_err(texts::feature_off)?;
         call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
         Ok(ops)
     }

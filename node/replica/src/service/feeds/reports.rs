@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use super::table::{self, StoredFeed};
 use super::{now, webhooks};
 use crate::metrics::Metrics;
-use crate::raft::features::FEEDS;
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
 
@@ -40,9 +39,6 @@ pub(in crate::service) async fn notices(call: &ClientCall) -> Vec<Problem> {
 
 async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
     let mut notices = Vec::new();
-    if !call.raft.has_feature(FEEDS) {
-        return Ok(notices);
-    }
     let is_leading = call.feeds.is_current(call);
     let table = if is_leading { call.feeds.all() } else { call.read_store(table::read_all).await? };
     for (name, feed) in table.iter().filter(|(_, feed)| call.covers(&feed.record.prefix)) {

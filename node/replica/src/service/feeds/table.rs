@@ -65,6 +65,10 @@ pub(super) fn key_of(name: &str) -> Bytes {
     [FEED_PREFIX, name.as_bytes()].concat().into()
 }
 
+pub(super) fn has_records(store: &Arc<Store>) -> Result<bool, StoreError> {
+    Ok(store.scan(ScanRange::prefix(FEED_PREFIX))?.next().transpose()?.is_some())
+}
+
 pub(super) fn read_all(store: &Arc<Store>) -> Result<FeedTable, StoreError> {
     let mut forked_at = 0;
     for fork in store.scan(ScanRange::prefix(Fork::KEY_PREFIX))? {

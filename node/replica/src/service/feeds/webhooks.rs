@@ -15,9 +15,8 @@ use kv_api::transport::run_to_end;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use super::table::FeedTable;
+use super::table::{FeedTable, has_records};
 use super::{FeedWrite, check_position, now};
-use crate::raft::features::FEEDS;
 use crate::service::access::{known_s3_user, refuse_objects_only, requires_tokens};
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
@@ -49,23 +48,33 @@ pub(in crate::service) async fn publish(shared: Arc<Shared>) {
     let call = ClientCall::without_request(shared);
     let webhooks = &call.feeds.webhooks;
     let mut published_at = None;
+    let mut has_feeds = false;
     loop {
         let is_changed = timeout(ROUND_INTERVAL, webhooks.changed.notified()).await.is_ok();
-        let term = call.raft.core().leading_term().filter(|_| call.raft.has_feature(FEEDS));
+        let term = call.raft.core().leading_term();
         let stamp = Some((term, call.raft.system_changes()));
-        if !is_changed && published_at == stamp && (term.is_none() || call.feeds.is_current(&call)) {
+        if !is_changed && published_at == stamp && (!has_feeds || call.feeds.is_current(&call)) {
             continue;
         }
-        let found = if term.is_some() { served(&call).await } else { Ok(Vec::new()) };
+        let found = if term.is_some() { served(&call).await } else { Ok(None) };
         published_at = stamp.filter(|_| found.is_ok());
         let found = found.inspect_err(|error| tracing::debug!(target: LOG, %error, "cannot read the feeds"));
-        let found = found.unwrap_or_default();
+        has_feeds = matches!(found, Ok(Some(_)));
+        let found = found.ok().flatten().unwrap_or_default();
         webhooks.feeds.send_if_modified(|feeds| std::mem::replace(feeds, found) != *feeds);
     }
 }
 
 /// Leaves out the feeds with a gap. So a restored copy calls no receiver, even with the settings of its original.
-async fn served(call: &ClientCall) -> Result<Vec<WebhookFeed>, KvError> {
+/// `None`: this group has no records, as each but the first one.
+async fn served(call: &ClientCall) -> Result<Option<Vec<WebhookFeed>>, KvError> {
+    if !call.feeds.is_current(call) {
+        // A write with an unknown outcome may still be in the log.
+        call.raft.apply_log().await?;
+        if !call.read_store(has_records).await? {
+            return Ok(None);
+        }
+    }
     call.feeds.lead(call).await?;
     let mut served = Vec::new();
     for (name, feed) in call.feeds.all() {
@@ -77,7 +86,7 @@ async fn served(call: &ClientCall) -> Result<Vec<WebhookFeed>, KvError> {
             served.push(WebhookFeed { name, bucket, rules, token, edition: feed.edition });
         }
     }
-    Ok(served)
+    Ok(Some(served))
 }
 
 /// Returns the token with which the sender reads a bucket for this user, or the reason why it cannot.

@@ -16,7 +16,6 @@ use kv_vlog::UploadId;
 use tokio::time::{Instant, sleep};
 
 use super::end;
-use crate::raft::features::PARTS;
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
 
@@ -37,7 +36,7 @@ pub(crate) async fn maintain_uploads(shared: Arc<Shared>) {
         let before = std::mem::take(&mut seen);
         if !call.raft.is_leader() {
             call.uploads.forget().await;
-        } else if call.raft.has_feature(PARTS) {
+        } else {
             if let Err(error) = call.uploads.update(&call).await {
                 tracing::debug!(target: LOG, %error, "cannot count the unfinished uploads");
             }

@@ -31,7 +31,6 @@ pub(super) use quota::{CountedWrite, Uploads};
 use super::call::{Attempt, ClientCall, Threads};
 use super::hidden_keys::check_keys;
 use super::shared::Shared;
-use crate::raft::features::PARTS;
 use crate::upload_record::{RECORD, UploadRecord};
 
 /// Length of the parts after which a list of parts ends. Each part is read for it.
@@ -118,12 +117,9 @@ fn each_upload(
     Ok(())
 }
 
-/// Returns the next uploads of a range of keys. Only the leader answers, because it decides whether there can be any.
+/// Returns the next uploads of a range of keys. Only the leader answers.
 pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<UploadsReply, KvError> {
     let now = call.raft.log_time().await?;
-    if let Err(why) = call.raft.facts().can_switch_on(PARTS).await? {
-        return Ok(UploadsReply::Off(why.into()));
-    }
     let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;
     Ok(UploadsReply::Listed(listed.into_iter().map(|found| found.upload).collect()))
 }

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 
 use kv_api::KvError;
 use kv_api::Limit;
-use kv_api::cause::texts;
 use kv_api::limits::BATCH_OPS_MAX;
 use kv_lsm::keeping::{KeepOrder, KeepRules, RetainUntil, VersionLock};
 use kv_vlog::Op;
 
-use crate::raft::features::MENDING;
 use crate::service::call::ClientCall;
 
 /// Lag in seconds up to which the engine decides. It follows the write time for a lag of up to an hour.
@@ -28,9 +26,6 @@ pub(super) async fn add_if_lagging(
     // Waits for the entries of earlier leaders, which may have changed the rules.
     call.raft.log_time().await?;
     let locks = locks_for(ops, &KeepRules::of(&call.store), written_at);
-    if locks.keys().any(|op| matches!(ops.get(usize::from(*op)), Some(Op::Add { .. }))) {
-        call.raft.facts().require(MENDING).await?.map_err(texts::feature_off)?;
-    }
     ops.retain(|order| !matches!(order, Op::Keeping { op, .. } if locks.contains_key(op)));
     let session = ops.pop_if(|op| matches!(op, Op::Session { .. }));
     ops.extend(locks.into_iter().map(|(op, lock)| KeepOrder::Lock(lock).for_op(op)).chain(session));

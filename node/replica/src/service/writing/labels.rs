@@ -8,8 +8,6 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::attributes::Attributes;
 use kv_api::buckets::{LabelEdit, ObjectLabels};
-use kv_api::cause::texts;
-use kv_api::host::BucketLookup as _;
 use kv_api::kv::WriteReply;
 use kv_api::limits::BATCH_OPS_MAX;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
@@ -47,9 +45,6 @@ pub(in crate::service) async fn retag(call: ClientCall, key: Bytes, encoded: &[u
     let after = acl_marks::edited(&call, &key, before.clone(), edit).await?;
     if after == before {
         return Ok(true);
-    }
-    if !call.buckets.current(&call).await?.is_prepared() {
-        return Err(texts::feature_off("this group has not learnt of bucket settings yet"));
     }
     let revision = item.client_revision();
     let unchanged = Condition::unchanged(key.clone(), Some(revision));

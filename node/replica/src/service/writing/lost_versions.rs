@@ -12,7 +12,6 @@ use kv_lsm::keeping::{VersionStamp, find_version};
 
 use super::versions::require_admin;
 use crate::healing::losses::confirm_loss;
-use crate::raft::features::MENDING;
 use crate::service::call::ClientCall;
 
 /// Action for a version whose value is lost.
@@ -34,7 +33,6 @@ pub(super) async fn admit_lost(
 ) -> Result<u64, KvError> {
     let action = if matches!(remedy, LossRemedy::Discard) { "discard" } else { "mend" };
     require_admin(call, &format!("{action} a version"))?;
-    call.raft.facts().require(MENDING).await?.map_err(texts::feature_off)?;
     call.raft.read_barrier().await?;
     let object = key.clone();
     let reading = call.read_store(move |store| find_version(&store.snapshot(), &object, id));

@@ -31,7 +31,6 @@ use kv_api::buckets::AclMark;
 use kv_api::cause::texts;
 use kv_api::kv::{Check, Expect, WriteReply};
 use kv_api::limits::BATCH_OPS_MAX;
-use kv_api::multipart::is_multipart;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest, PutTtl, WriteId};
 use kv_api::ranges::{KeySpan, NOT_OWNED};
 use kv_api::transport::run_to_end;
@@ -56,9 +55,7 @@ use super::hidden_keys::check_keys;
 use super::lost_keys;
 use super::shared::Shared;
 use super::uploads::{self, CountedWrite};
-use crate::raft::features::{
-    ATTRIBUTES, BUCKETS, NUMBERED_PARTS, PARTS, SESSIONS, SHARED_PARTS, TRANSFER, VERSIONS,
-};
+use crate::raft::cluster_version::SESSIONS_KEY;
 use crate::ranges::WriteScope;
 
 /// Maximum size of a write that is compressed and checksummed on a thread of the async runtime. Larger writes
@@ -159,19 +156,9 @@ pub(super) async fn write_once(
         let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
         return Err(KvError::TooLarge { limit: Limit::BatchOps, max, actual });
     }
-    if let Err(why) = call.raft.facts().require(SESSIONS).await? {
-        return Ok(OnceReply::Off(why.into()));
-    }
     // Before the checks of disk space: a write that has happened must not be refused.
     if let Some(effect) = call.raft.find_write(&id).filter(|_| call.raft.is_leader()) {
         return once_reply(&call, effect);
-    }
-    if !call.raft.has_feature(ATTRIBUTES) && write.changes.iter().any(KeyChange::stores_value) {
-        // Other writes do without a write time.
-        let is_described = write.changes.iter().any(|change| matches!(change, KeyChange::Describe { .. }));
-        if let (Err(why), true) = (call.raft.facts().require(ATTRIBUTES).await?, is_described) {
-            return Err(texts::feature_off(why));
-        }
     }
     if takes_space_of_later_sessions(&call, &id, &write).await? {
         return once_reply(&call, EntryEffect::Dead);
@@ -292,8 +279,7 @@ async fn propose(
         relabeling = Box::pin(acl_marks::turn_for(&call, &write)).await;
         orders = Box::pin(versions::orders_of(&call, &mut write)).await?;
     }
-    let has_versions = has_keep_rules(&call) || call.raft.has_feature(VERSIONS);
-    if has_versions {
+    if has_keep_rules(&call) {
         let keys = versions::keys_under_rules(&call.store, &write);
         if !keys.is_empty() && call.raft.is_leader() {
             read_versions_ahead(&call, keys).await?;
@@ -301,7 +287,8 @@ async fn propose(
     }
     let described = take_attributes(&mut write);
     if matches!(write_time, WriteTime::Touched | WriteTime::Kept(_)) {
-        orders.extend(amendment_mark(&call));
+        // By this mark, feeds tell a put of the same value from a new one.
+        orders.push(AMENDMENT);
     }
     let buckets = call.buckets.for_write(&call).await;
     let has_sums = write.changes.iter().any(|change| matches!(change, KeyChange::Add { .. }));
@@ -342,9 +329,7 @@ async fn propose(
         let compression = call.store.options().compression;
         if let WriteTime::Kept(written_at) = write_time {
             context.written_at = written_at;
-        } else if has_versions
-            || write.changes.iter().any(KeyChange::stores_value) && call.raft.has_feature(ATTRIBUTES)
-        {
+        } else {
             // Any delete may make a marker: a rule can come before its entry.
             context.written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
             note_log_time(&call, &buckets, &write, &mut context);
@@ -354,7 +339,7 @@ async fn propose(
             context.has_ranges = call.ranges.gate().state().is_some();
         }
         let changes = write.changes.len();
-        let versions_written_at = context.written_at.filter(|_| has_versions);
+        let written_at = context.written_at;
         let is_long = write.payload_bytes() > RUNTIME_THREAD_BYTES_MAX;
         let edits = AuditedEdits::begin(&call, &write);
         let convert = move || to_ops(write, session, &context, &compression);
@@ -367,7 +352,7 @@ async fn propose(
                 }
             };
             let mut ops = ops?;
-            if let Some(written_at) = versions_written_at {
+            if let Some(written_at) = written_at {
                 default_retention::add_if_lagging(&call, &mut ops, written_at).await?;
             }
             call.raft.write(ops).await
@@ -379,29 +364,14 @@ async fn propose(
     .await
 }
 
-/// Returns the operation by which feeds tell a put of the same value from a new one. All members can decode it once
-/// one of these features is on.
-fn amendment_mark(call: &ClientCall) -> Option<Op> {
-    (call.raft.has_feature(TRANSFER) || call.raft.has_feature(BUCKETS)).then_some(AMENDMENT)
-}
-
 /// Admits a write that concerns uploads or joined values, and reads the names of the parts that it joins.
 async fn prepare_parts(
     call: &ClientCall,
     write: &AtomicWrite,
 ) -> Result<(WriteContext, Option<CountedWrite>), KvError> {
-    call.raft.facts().require(PARTS).await?.map_err(KvError::failed)?;
-    let needs_numbers = |change: &KeyChange| match change {
-        KeyChange::BeginUpload { name } => is_multipart(name.number),
-        _ => matches!(change, KeyChange::JoinPieces { .. }),
-    };
-    if write.changes.iter().any(needs_numbers) {
-        call.raft.facts().require(NUMBERED_PARTS).await?.map_err(texts::feature_off)?;
-    }
     if write.changes.iter().any(|change| matches!(change, KeyChange::PutPartsOf { .. })) {
         // It would let a user fill a bucket with versions that no quota has admitted.
         versions::require_admin(call, "put the parts of a version")?;
-        call.raft.facts().require(SHARED_PARTS).await?.map_err(texts::feature_off)?;
     }
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
@@ -495,7 +465,7 @@ async fn read_ahead(call: &ClientCall, write: &mut AtomicWrite) -> Result<BTreeM
     };
     let (kept, rewrites) = call.read_store(read).await?;
     for mut ops in rewrites {
-        ops.extend(amendment_mark(call));
+        ops.push(AMENDMENT);
         call.disk.check_put()?;
         call.raft.write(ops).await.map_err(not_started)?;
     }
@@ -540,7 +510,7 @@ fn counters_in_segments(store: &Arc<Store>, keys: &BTreeSet<Bytes>) -> Result<Ve
         return Ok(writes);
     }
     let snapshot = store.snapshot();
-    let since = snapshot.find(&SESSIONS.key())?.map_or(u64::MAX, |feature| feature.revision);
+    let since = snapshot.find(&SESSIONS_KEY.into())?.map_or(u64::MAX, |mark| mark.revision);
     for key in keys {
         let Some(item) = snapshot.find(key)? else { continue };
         if item.slot.value_bytes() >= COUNTER_BYTES_END

@@ -40,7 +40,7 @@ pub(super) struct WriteContext {
     pub attributes: BTreeMap<usize, Bytes>,
     /// Operations that say what happens to single versions.
     pub orders: Vec<Op>,
-    /// Wall clock in seconds since 1970; `None`: the cluster records no write times yet.
+    /// Wall clock in seconds since 1970; `None`: the new versions get no write time.
     pub written_at: Option<u32>,
     /// True if the store has ranges.
     pub has_ranges: bool,

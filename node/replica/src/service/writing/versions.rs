@@ -17,7 +17,6 @@ use kv_vlog::Op;
 
 use super::acl_marks;
 use super::lost_versions::{LossRemedy, admit_lost};
-use crate::raft::features::MENDING;
 use crate::service::access::{may_bypass_governance, refuse_objects_only};
 use crate::service::call::ClientCall;
 use crate::service::lost_keys::is_among_lost;
@@ -52,7 +51,6 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
         if !change.concerns_versions() {
             continue;
         }
-        // With such settings, all members know the operations.
         let versioning =
             table.of_key(change.key()).and_then(|(_, settings)| settings.versioning).ok_or_else(no_rule)?;
         let op = count.saturating_sub(1) as u16;
@@ -61,11 +59,7 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
             KeyChange::EditVersion { key, .. } if is_among_lost(call, key) => return Err(texts::keys_lost()),
             KeyChange::EditVersion { key, id, edit } => match *edit {
                 VersionEdit::Remove { bypasses_governance } => {
-                    let bypasses_governance = bypasses_governance && may_bypass;
-                    match call.raft.facts().require(MENDING).await? {
-                        Ok(()) => KeepOrder::Withdraw { bypasses_governance },
-                        Err(_) => KeepOrder::Remove { bypasses_governance },
-                    }
+                    KeepOrder::Withdraw { bypasses_governance: bypasses_governance && may_bypass }
                 }
                 VersionEdit::Expire => KeepOrder::Expire,
                 VersionEdit::Retain { retention, bypasses_governance } => {
@@ -96,14 +90,12 @@ pub(super) async fn orders_of(call: &ClientCall, write: &mut AtomicWrite) -> Res
                     VersionTerms::Restored { facts, written_at } => {
                         // It could forge the past, and avoid the default retention.
                         require_admin(call, "restore a version with its id")?;
-                        orders.extend(insertion(call, op, engine_stamp(facts), written_at).await?);
-                        continue;
+                        KeepOrder::Insert { stamp: engine_stamp(facts), written_at }
                     }
                     VersionTerms::Added if versioning.is_suspended => {
-                        let newest = VersionStamp { id: u64::MAX, ..VersionStamp::default() };
-                        let now = u32::try_from(call.store.unix_ms() / 1000).ok();
-                        orders.extend(insertion(call, op, newest, now).await?);
-                        continue;
+                        let stamp = VersionStamp { id: u64::MAX, ..VersionStamp::default() };
+                        let written_at = u32::try_from(call.store.unix_ms() / 1000).ok();
+                        KeepOrder::Insert { stamp, written_at }
                     }
                     VersionTerms::Added => continue,
                     VersionTerms::Mended { id } => {
@@ -123,22 +115,6 @@ pub(super) fn require_admin(call: &ClientCall, purpose: &str) -> Result<(), KvEr
         return Ok(());
     }
     Err(KvError::denied(format!("user {} needs the role admin to {purpose}", call.user_name())))
-}
-
-/// Returns the operations by which the put `op` inserts a version with this stamp.
-async fn insertion(
-    call: &ClientCall,
-    op: u16,
-    stamp: VersionStamp,
-    written_at: Option<u32>,
-) -> Result<Vec<Op>, KvError> {
-    let newest = call.store.newest_revision();
-    match call.raft.facts().require(MENDING).await? {
-        Ok(()) => Ok(vec![KeepOrder::Insert { stamp, written_at }.for_op(op)]),
-        // The older order leaves out the shift of the revisions, so the version could get that of another value.
-        Err(why) if call.ranges.gate().revision_of(newest) != newest => Err(texts::feature_off(why)),
-        Err(_) => Ok(vec![Op::Kept { op, revision: 0, written_at }, KeepOrder::Restore(stamp).for_op(op)]),
-    }
 }
 
 fn check_lock(has_locks: bool, retention: Option<ObjectRetention>) -> Result<(), KvError> {

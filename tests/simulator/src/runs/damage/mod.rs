@@ -45,8 +45,6 @@ const SETTINGS: &[(&str, &str)] =
 const DEADLINE: Duration = Duration::from_secs(120);
 /// Warning of a node that applies an entry which reads a damaged key.
 const ENTRY_MEETS_DAMAGE: &str = "another node must say whether a condition holds";
-/// Message of a leader that writes the key of the sessions.
-const SESSIONS_BEGIN: &str = "the safe repetition of writes: it is switched on";
 
 /// Runs the scenario. Returns the numbers of its events.
 #[expect(clippy::expect_used, reason = "all nodes run at the end")]
@@ -63,7 +61,6 @@ pub async fn flip_bits_under_entries(seed: u64) -> Tally {
     let mut callers = Vec::new();
     for (id, host) in NODES.into_iter().zip(CLIENT_HOSTS) {
         let client = client_near(id, seed, &net, host);
-        // Switches sessions and parts on, which needs all nodes.
         client.add("first", 1).await.expect("an addition");
         let rng = Rng::new(seed, &format!("caller{id}"));
         callers.push((id, client.admin(), Caller::new(client, model.clone(), tally.clone(), rng)));
@@ -71,7 +68,6 @@ pub async fn flip_bits_under_entries(seed: u64) -> Tally {
     let creators = KeyName::all().zip(callers.iter().cycle());
     futures::future::join_all(creators.map(|(name, (.., caller))| caller.create(name))).await;
 
-    let beginnings = trace::count_in_log(SESSIONS_BEGIN);
     let end = CancellationToken::new();
     let working: JoinSet<()> = callers.iter().map(|(.., caller)| caller.clone().work(end.clone())).collect();
     let mut witness = Witness::new(model.clone(), tally.clone(), Rng::new(seed, "witness"));
@@ -83,7 +79,6 @@ pub async fn flip_bits_under_entries(seed: u64) -> Tally {
     }
     end.cancel();
     working.join_all().await;
-    assert_eq!(trace::count_in_log(SESSIONS_BEGIN), beginnings, "a leader has switched a feature on again");
 
     // Otherwise a value could expire between the stops of two nodes.
     for (name, (.., caller)) in KeyName::all().zip(callers.iter().cycle()) {

@@ -151,7 +151,6 @@ fn no_version_is_lost_or_revived() {
         let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
         let is_killed: bool = writer.rng.random();
         let trouble = async {
-            cluster.wait_for_feature(leader, kv_replica::raft::features::TRANSFER).await;
             admin.rebuild_node(follower).await.unwrap();
             if is_killed {
                 cluster.kill(leader);

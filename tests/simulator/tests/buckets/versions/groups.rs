@@ -80,22 +80,6 @@ fn bucket_opens_again_after_a_crash_during_its_deletion() {
     });
 }
 
-/// Catches: a rule that an older member would ignore; a bucket without the lock for which its creation has asked.
-#[test]
-fn versioning_waits_for_the_last_upgrade() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3).start().await;
-        let s3 = cluster.s3(1);
-        let create = async || s3.send("PUT /shop", &[("x-amz-bucket-object-lock-enabled", "true")], "").await;
-        assert!(create().await.fails(503, "ServiceUnavailable").text().contains("node 3"));
-        assert_eq!(s3.ask("HEAD /shop").await.status, 404);
-        cluster.upgrade(3).await;
-        wait().until(async || create().await.status, |status| *status == 200).await;
-        set_versioning(&s3, "Suspended").await.fails(409, "InvalidBucketState");
-        cluster.stop().await;
-    });
-}
-
 /// Catches: a new group that answers before it has the settings of the buckets.
 #[test]
 fn new_group_has_the_settings_when_it_is_added() {

@@ -1,6 +1,5 @@
 //! Nodes on directories from which a repair has lost keys.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::buckets::{BucketSettings, DefaultRetention, LifecycleRule, RetentionPeriod};
@@ -8,56 +7,18 @@ use kv_api::ranges::{GroupId, RangeCommand};
 use kv_api::versions::LockMode;
 use kv_client::BucketCalls;
 use kv_lsm::keeping::KeepRules;
-use kv_lsm::{Environment, Expect, Ownership};
-use kv_simulator::{Backup, simulate};
+use kv_simulator::simulate;
 use kv_tests::wait;
-use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
-use kv_vlog::{Entry, OWNERSHIP_KEY, Op, Payload, Position};
 
 use super::*;
 use crate::buckets::groups::divided_shop;
+use crate::edited_directory::{deletes, restart_after};
 use crate::ranges::Groups;
 
 const HEAD: &str = "\0kv/bucket/";
 const RECORD: &str = "\0kv/bucket/shop";
-const FEATURES: [&str; 2] = ["\0kv/feature/buckets", "\0kv/feature/versions"];
+const IN_USE: &str = "\0kv/feature/buckets";
 const HOLD: [(&str, &str); 1] = [("x-amz-object-lock-legal-hold", "ON")];
-
-fn deletes(keys: &[&'static str]) -> Vec<Op> {
-    keys.iter().map(|key| Op::Delete { key: (*key).into() }).collect()
-}
-
-/// Starts a single node anew on a copy of its directory, after operations that no rule has seen.
-async fn restart_after(node: &mut SimulatedCluster, mut ops: Vec<Op>) {
-    let id = node.ids()[0];
-    node.terminate(id).await;
-    let files = node.disk(id).backup();
-    let dir = files.iter().find(|(path, _)| path.ends_with("CURRENT")).unwrap().0.parent().unwrap();
-    let disk = MemVfs::new();
-    for (path, bytes) in &files {
-        disk.write_file(path, bytes).unwrap();
-    }
-    let clock = Arc::new(ManualClock::default());
-    let executor = Arc::new(SteppedExecutor::new(clock.clone()));
-    let environment = Environment { vfs: Arc::new(disk.clone()), clock, executor };
-    let store = kv_lsm::restore::open_copy(&environment, dir).unwrap();
-    // With this condition, the entry counts as one of a move, which may change any key.
-    let no_ranges = Op::Check { key: OWNERSHIP_KEY.into(), expect: Expect::Absent };
-    ops.insert(0, Ownership::of(&store).map_or(no_ranges, |ownership| ownership.unchanged()));
-    let last = store.applied().unwrap();
-    let at = Position { index: last.index + 1, ..last };
-    let log = store.log();
-    log.append(vec![Entry { at, time: store.log_time(), payload: Payload::Ops(ops) }], Box::new(|_| {}))
-        .unwrap();
-    log.wait_durable().unwrap();
-    log.set_committed(at.index + 1);
-    store.apply(&log.entries(at.index..at.index + 1, 0, false).unwrap()[0]).unwrap();
-    store.close().unwrap();
-    store.stop();
-    let copy: Backup =
-        disk.files().into_iter().map(|path| (path.clone(), disk.read_file(&path).unwrap())).collect();
-    node.restore_as_new(&copy).await;
-}
 
 async fn attach(store: &Groups, group: GroupId) {
     let addresses =
@@ -84,7 +45,7 @@ fn keep_rule_outlasts_the_settings_of_its_bucket() {
         change(&node.client(), BucketChange::ObjectLock(retention)).await;
         let id = put(&s3, "a", "locked").await;
         let mut values = vec!["locked"];
-        for lost in [&[RECORD][..], &[HEAD, RECORD, FEATURES[0], FEATURES[1]]] {
+        for lost in [&[RECORD][..], &[HEAD, RECORD, IN_USE]] {
             restart_after(&mut node, deletes(lost)).await;
             let client = node.client();
             let s3 = node.s3(node.ids()[0]);

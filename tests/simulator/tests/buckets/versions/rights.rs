@@ -4,12 +4,10 @@ use kv_api::buckets::{BucketSettings, DAY_SECONDS, DefaultRetention, RetentionLi
 use kv_api::ranges::RangeCommand;
 use kv_api::users::UserChange;
 use kv_api::versions::{LockMode, ObjectLock, ObjectRetention, VersionEdit, VersionTerms};
-use kv_client::{Batch, BucketCalls, Cause, Error, UserRole};
+use kv_client::{Batch, BucketCalls, Error, UserRole};
 use kv_lsm::keeping::KEPT_KEY_BYTES_MAX;
-use kv_replica::raft::features::RIGHTS;
 use kv_simulator::{World, simulate};
 use kv_tests::s3::{begin, complete};
-use kv_tests::wait;
 
 use super::*;
 use crate::buckets::groups::divided_shop;
@@ -266,7 +264,7 @@ fn limits_hold_in_each_group_and_outlast_the_restore_of_the_first() {
         let mut store = divided_shop(&world, 1, "86400000").await;
         set_versioning(&store.s3(1), "Enabled").await.ok();
         change(&store.client(), BucketChange::ObjectLock(None)).await;
-        let [first, second] = [1, 2].map(|group| store.group(group).ids()[0]);
+        let first = store.group(1).ids()[0];
         let token = store
             .client()
             .admin()
@@ -280,7 +278,6 @@ fn limits_hold_in_each_group_and_outlast_the_restore_of_the_first() {
         let limit = UserChange { is_objects_only: Some(true), ..UserChange::default() };
         store.client().admin().change_user("app", &limit).await.unwrap();
         change(&store.client(), MONTH).await;
-        store.group(2).wait_for_feature(second, RIGHTS).await;
         let check = async |app: &S3Client| {
             for name in ["near", "far/a"] {
                 let id = put(app, name, "1").await;
@@ -294,27 +291,5 @@ fn limits_hold_in_each_group_and_outlast_the_restore_of_the_first() {
         let attach = RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false };
         admin.change_ranges(attach).await.unwrap();
         check(&store.s3(1).as_user("app", &token)).await;
-        store.group(1).wait_for_feature(store.group(1).ids()[0], RIGHTS).await;
-
-        let third = world.nodes(1).start().await;
-        admin.change_ranges(RangeCommand::AddGroup(3, third.addresses().remove(0))).await.unwrap();
-        third.wait_for_feature(third.ids()[0], RIGHTS).await;
-    });
-}
-
-/// Catches: a user or a limit that an older member would ignore.
-#[test]
-fn limits_wait_for_the_last_upgrade() {
-    simulate(async |world| {
-        let mut cluster = world.nodes(3).outdated(3).start().await;
-        let client = cluster.client();
-        let app = user("app", UserRole::Write, "shop/");
-        let add = async || client.admin().add_objects_only_user(&app, false).await;
-        assert_eq!(add().await.unwrap_err().cause(), Some(Cause::FeatureOff));
-        let limited = BucketCalls::new(&client).change("shop", &MONTH.into()).await;
-        assert_eq!(limited.unwrap_err().cause(), Some(Cause::FeatureOff));
-        cluster.upgrade(3).await;
-        wait().until(add, Result::is_ok).await.unwrap();
-        cluster.stop().await;
     });
 }

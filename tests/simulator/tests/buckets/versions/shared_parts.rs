@@ -1,7 +1,5 @@
 //! Versions that share the parts of a long value.
 
-use std::time::Duration;
-
 use kv_api::ranges::GroupId;
 use kv_api::versions::{NULL_ID, VersionEdit, VersionFacts, VersionTerms, parse_id};
 use kv_client::{Attributes, Batch, Cause, Error, UserRole};
@@ -64,24 +62,6 @@ fn move_stores_and_weighs_each_part_once() {
     });
 }
 
-/// Catches: a move that fails, or writes an entry that a member does not know, while the target cannot switch the feature on.
-#[test]
-fn move_copies_the_parts_while_the_target_lacks_the_feature() {
-    simulate(async |world| {
-        let mut store = locked_groups(&world, [1, 3]).await;
-        let versions = put_with_changes(&store.s3(1), "far/a", 1, 1).await;
-        let target = store.cluster(2);
-        let leader = target.leader().await;
-        let follower = target.ids().into_iter().rfind(|id| *id != leader).unwrap();
-        target.kill(follower);
-        // The leader goes by the last answer of each member, which may be 10 s old.
-        tokio::time::sleep(Duration::from_secs(15)).await;
-        move_far_to(&store, 2).await;
-        assert!(world.log().contains("each version gets a copy"));
-        assert!(history(&store.client(), "shop/far/a").await == versions);
-    });
-}
-
 /// Catches: a round that fails at its end, because a part has arrived for only one of its versions.
 #[test]
 fn rebuild_needs_one_round() {
@@ -91,7 +71,6 @@ fn rebuild_needs_one_round() {
         put(&s3, "a", "new").await;
         versions.insert(0, "new".into());
         let leader = cluster.leader().await;
-        cluster.wait_for_feature(leader, kv_replica::raft::features::TRANSFER).await;
         cluster.client().admin().rebuild_node(next_node(leader)).await.unwrap();
         assert_eq!(world.log().matches("a round of a transfer begins").count(), 1);
         assert!(history(&cluster.client_of(next_node(leader)), "shop/a").await == versions);
