@@ -1,6 +1,6 @@
 # docker build -t kvnode -f deploy/Dockerfile --build-arg KV_COMMIT=$(git rev-parse --short=12 HEAD) .
 # docker run -v kvnode:/var/lib/kvnode -p 127.0.0.1:7400:7400 kvnode --listen 0.0.0.0:7400 --insecure-plaintext
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /src
 COPY . .

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 360
     # The same container as in ci.yaml.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --shm-size=2g
     steps:
       - uses: actions/checkout@v5

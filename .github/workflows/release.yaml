@@ -11,7 +11,7 @@ jobs:
     timeout-minutes: 90
     # The programs must link with the glibc of the image's base. debootstrap and buildah mount file systems.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --shm-size=2g
     steps:
       - uses: actions/checkout@v5

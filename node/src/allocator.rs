@@ -2,9 +2,6 @@
 //!
 //! mimalloc keeps blocks of different sizes apart. The system's allocator mixes them: small entries that stay in
 //! memory would leave unusable holes of some KiB between them, and the node would use gigabytes.
-//!
-//! `.cargo/config.toml` builds mimalloc without its pages of 4 MiB for blocks of up to 512 KiB. Such a page returns no
-//! memory while it has one block in use, such as a cached value.
 
 #![expect(unsafe_code, reason = "an allocator, and functions of mimalloc that its crate does not offer")]
 
@@ -126,7 +123,8 @@ mod tests {
         }
     }
 
-    /// Catches: a build, or a version of mimalloc, that ignores the flag in `.cargo/config.toml`.
+    /// Catches: a version of mimalloc that puts blocks of up to 512 KiB into pages of 4 MiB. Such a page returns no memory
+    /// while it has one block in use, such as a cached value.
     #[test]
     fn long_blocks_share_no_page() {
         // SAFETY: this is the signature of mimalloc.h.

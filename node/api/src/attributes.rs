@@ -141,7 +141,7 @@ impl Attributes {
             return Bytes::new();
         }
         // Maps of texts can always be serialised.
-        postcard::to_stdvec(&StoredAttributes::V1(self)).unwrap_or_default().into()
+        postcard::to_vec(&StoredAttributes::V1(self)).unwrap_or_default().into()
     }
 
     /// Decodes the result of [`Attributes::encode`].

@@ -148,7 +148,7 @@ impl BackupRecord {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         // Texts and numbers can always be serialised.
-        postcard::to_stdvec(&(FORMAT, self)).unwrap_or_default()
+        postcard::to_vec(&(FORMAT, self)).unwrap_or_default()
     }
 
     /// Decodes the stored bytes; `None`: they have another format.

@@ -512,7 +512,7 @@ mod tests {
             let bytes = [1, number, 1, b'x'];
             let reason: Reason = postcard::from_bytes(&bytes).unwrap();
             assert_eq!(format!("{:?}", reason.cause().unwrap()), name);
-            assert_eq!(postcard::to_stdvec(&reason).unwrap(), bytes);
+            assert_eq!(postcard::to_vec(&reason).unwrap(), bytes);
             assert_eq!(serde_json::to_value(&reason).unwrap(), json!({ "cause": number, "text": "x" }));
         }
     }
@@ -521,7 +521,7 @@ mod tests {
     #[test]
     fn unknown_cause_is_none_and_keeps_its_text() {
         for number in [200, 256 + 3, u32::MAX] {
-            let bytes = postcard::to_stdvec(&(Some(number), "why")).unwrap();
+            let bytes = postcard::to_vec(&(Some(number), "why")).unwrap();
             let positional: Reason = postcard::from_bytes(&bytes).unwrap();
             let named: Reason = serde_json::from_value(json!({ "cause": number, "text": "why" })).unwrap();
             assert_eq!([positional, named], [Reason::from("why"), Reason::from("why")]);

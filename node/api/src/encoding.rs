@@ -13,12 +13,17 @@
 //! The length of a list is checked while it is decoded. An operation of 2 bytes in a frame takes about 100 bytes in
 //! memory, so without a limit, a frame of 64 MiB could fill several GiB of memory.
 
-use std::{cell::RefCell, fmt};
+use std::{cell::RefCell, convert::Infallible, fmt};
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use crate::limits::BATCH_OPS_MAX;
+
+/// Error of postcard when it writes to memory.
+pub type PostcardWriteError = postcard::SerializerError<Infallible, Infallible>;
+/// Error of postcard when it reads from memory.
+pub type PostcardReadError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
 
 /// Minimum size of an attachment, in bytes. Shorter values are part of the message.
 pub const ATTACHMENT_BYTES_MIN: usize = 4096;

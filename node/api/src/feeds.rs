@@ -219,7 +219,7 @@ impl FeedRecord {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         // Texts and numbers can always be serialised.
-        postcard::to_stdvec(&(FORMAT, self)).unwrap_or_default().into()
+        postcard::to_vec(&(FORMAT, self)).unwrap_or_default().into()
     }
 
     /// Decodes the stored bytes; `None`: they have another format.

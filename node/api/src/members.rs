@@ -8,6 +8,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::{PostcardReadError, PostcardWriteError};
+
 /// Role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -181,14 +183,14 @@ impl Membership {
     ///
     /// # Errors
     /// None in practice: every membership can be encoded.
-    pub fn encode(self) -> Result<Vec<u8>, postcard::Error> {
+    pub fn encode(self) -> Result<Vec<u8>, PostcardWriteError> {
         let Self { voters, addresses, founding, progress, directories, learners } = self;
-        let mut bytes = postcard::to_stdvec(&Listed { voters, addresses })?;
+        let mut bytes = postcard::to_vec(&Listed { voters, addresses })?;
         let is_recorded = directories.values().any(|known| *known != Directory::Unrecorded);
         if founding.is_some() || is_recorded || !learners.is_empty() {
-            bytes = postcard::to_extend(&Recorded { founding, progress, directories }, bytes)?;
+            postcard::to_extend(&Recorded { founding, progress, directories }, &mut bytes)?;
             if !learners.is_empty() {
-                bytes = postcard::to_extend(&learners, bytes)?;
+                postcard::to_extend(&learners, &mut bytes)?;
             }
         }
         Ok(bytes)
@@ -198,7 +200,7 @@ impl Membership {
     ///
     /// # Errors
     /// The bytes are not those of a membership.
-    pub fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, PostcardReadError> {
         let (Listed { voters, addresses }, rest) = postcard::take_from_bytes(bytes)?;
         let (recorded, rest): (Recorded, &[u8]) =
             if rest.is_empty() { Default::default() } else { postcard::take_from_bytes(rest)? };

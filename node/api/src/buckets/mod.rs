@@ -178,7 +178,7 @@ pub fn check_name(bucket: &str) -> Result<(), KvError> {
 
 fn encode(value: &impl Serialize) -> Bytes {
     // Texts, numbers and lists can always be serialised.
-    postcard::to_stdvec(value).unwrap_or_default().into()
+    postcard::to_vec(value).unwrap_or_default().into()
 }
 
 /// Checks the length first, because the decoded form can be many times as long.

@@ -98,7 +98,7 @@ fn keys_and_small_values_do_not_keep_the_frame_in_memory() {
 #[test]
 fn a_large_value_is_ordinary_bytes_outside_of_a_frame() {
     let reply = GetReply { value: vec![1; 5000].into(), revision: 1, value_bytes: 5000, expires_at: None };
-    let bytes = postcard::to_stdvec(&reply).unwrap();
+    let bytes = postcard::to_vec(&reply).unwrap();
     // The length 5000 as varint, then the first byte of the value.
     assert_eq!(bytes[..3], [0x88, 0x27, 1]);
     assert_eq!(postcard::from_bytes::<GetReply>(&bytes).unwrap(), reply);

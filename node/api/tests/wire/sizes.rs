@@ -101,10 +101,10 @@ fn overhead_constants_cover_the_largest_numbers() {
     // The length of the longest value is encoded in five bytes.
     let value_length_bytes = 5;
     let put = WriteOp::Put { key: key.clone(), value: Bytes::new(), ttl_ms: Some(TTL_MS_MAX) };
-    let bytes = postcard::to_stdvec(&put).unwrap().len() - key.len() + value_length_bytes;
+    let bytes = postcard::to_vec(&put).unwrap().len() - key.len() + value_length_bytes;
     assert!(bytes as u64 <= OP_BYTES, "{bytes}");
     let item = Item { key: key.clone(), ..item(Some(Bytes::new())) };
-    let bytes = postcard::to_stdvec(&item).unwrap().len() - key.len() + value_length_bytes;
+    let bytes = postcard::to_vec(&item).unwrap().len() - key.len() + value_length_bytes;
     assert!(bytes as u64 <= ITEM_BYTES, "{bytes}");
 }
 

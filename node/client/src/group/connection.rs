@@ -364,7 +364,7 @@ impl CallCounter {
         } else {
             let one_less = |calls: usize| calls.checked_sub(1);
             // Fails at 0.
-            let _ = self.shared_calls.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
+            let _ = self.shared_calls.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
         }
     }
 

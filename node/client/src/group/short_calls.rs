@@ -62,7 +62,7 @@ impl ShortReads {
         until: Instant,
     ) -> Result<Option<Option<GetReply>>, AttemptFailure> {
         let one_less = |reads: u32| reads.checked_sub(1);
-        if self.single_reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok() {
+        if self.single_reads.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok() {
             return Ok(None);
         }
         let prepare = || {

@@ -56,7 +56,7 @@ impl LifecycleSpelling {
     /// Returns `None` if there is nothing to store.
     pub(super) fn encode(&self) -> Option<Bytes> {
         let is_needed = self.has_varying_size || !self.rules.is_empty();
-        postcard::to_stdvec(self).ok().filter(|_| is_needed).map(Into::into)
+        postcard::to_vec(self).ok().filter(|_| is_needed).map(Into::into)
     }
 
     /// Returns the plain spelling for no bytes, and for those of another format.

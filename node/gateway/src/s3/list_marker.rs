@@ -39,7 +39,7 @@ impl ListMarker {
         }
         let ListPosition { from, below } = self.position.clone().unwrap_or_default();
         // Bytes and numbers can always be serialised.
-        let position = BASE64_URL_SAFE_NO_PAD.encode(postcard::to_stdvec(&(from, below)).unwrap_or_default());
+        let position = BASE64_URL_SAFE_NO_PAD.encode(postcard::to_vec(&(from, below)).unwrap_or_default());
         format!("{}\t{POSITION_START}{position}]", self.name)
     }
 }

@@ -135,7 +135,7 @@ impl StoredDigests {
     }
 
     fn encode_with(&self, attributes: &Attributes) -> Bytes {
-        let digests = postcard::to_stdvec(self).unwrap_or_default().into();
+        let digests = postcard::to_vec(self).unwrap_or_default().into();
         ObjectLabels { digests, ..ObjectLabels::of(attributes) }.store_in(attributes.clone()).encode()
     }
 }

@@ -100,14 +100,14 @@ fn check_attributes(tag: &BytesStart<'_>, element: &str) -> Result<(), S3Error> 
         let is_of_schema = name.prefix().is_some()
             && matches!(
                 name.local_name().into_inner(),
-                b"type" | b"schemaLocation" | b"noNamespaceSchemaLocation"
+                "type" | "schemaLocation" | "noNamespaceSchemaLocation"
             );
         if name.as_namespace_binding().is_none() && !is_of_schema {
-            let name = String::from_utf8_lossy(name.into_inner());
+            let name = name.into_inner();
             return Err(malformed(format!(
                 "{:?} cannot have the attribute {:?}: write it as an element",
                 shortened(element),
-                shortened(&name)
+                shortened(name)
             )));
         }
     }
@@ -138,7 +138,7 @@ pub(super) fn read_records(
     loop {
         let text = match reader.read_event().map_err(malformed)? {
             Event::Start(tag) => {
-                let name = String::from_utf8_lossy(tag.local_name().into_inner()).into_owned();
+                let name = tag.local_name().into_inner().to_owned();
                 if open.is_empty() && (name != root || std::mem::replace(&mut has_root, true)) {
                     return Err(malformed(format!("expected one element {root}")));
                 }
@@ -171,17 +171,17 @@ pub(super) fn read_records(
             // In another encoding, the same bytes are other keys.
             Event::Decl(declaration) if !body.is_ascii() => match declaration.encoding() {
                 Some(Ok(name))
-                    if !name.eq_ignore_ascii_case(b"utf-8") && !name.eq_ignore_ascii_case(b"utf8") =>
+                    if !name.eq_ignore_ascii_case("utf-8") && !name.eq_ignore_ascii_case("utf8") =>
                 {
                     return Err(malformed("its encoding must be UTF-8"));
                 }
                 _ => continue,
             },
-            Event::Text(text) => text.xml10_content().map_err(malformed)?,
-            Event::CData(text) => text.xml10_content().map_err(malformed)?,
+            Event::Text(text) => text.xml10_content(),
+            Event::CData(text) => text.xml10_content(),
             Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(malformed)? {
                 Some(letter) => letter.to_string().into(),
-                None => resolve_xml_entity(&reference.decode().map_err(malformed)?)
+                None => resolve_xml_entity(&reference)
                     .ok_or_else(|| malformed("it has an unknown entity"))?
                     .into(),
             },

@@ -414,7 +414,6 @@ mod tests {
     use std::task::Poll;
     use std::time::Duration;
 
-    use futures::FutureExt as _;
     use kv_api::kv::KvRequest;
     use kv_api::transport::context;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -194,7 +194,7 @@ impl StoredBuckets {
 impl SettingsHead {
     fn encode(&self) -> Bytes {
         // Numbers can always be serialised.
-        postcard::to_stdvec(self).unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 }
 

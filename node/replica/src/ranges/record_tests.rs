@@ -218,6 +218,6 @@ fn empty_fields_of_the_map_keep_their_stored_bytes() {
     map.settings.rules.0.push(UnitRule { prefix: "".into(), depth: 0, is_enforced: false });
     map.claims.insert(0, GroupClaim { number: 0, keys: KeySpan::default().into() });
     let bytes = [&[0, 0, 1][..], &[0; 20], &[1], &[0; 6], &[1, 0, 0, 1, 0, 0]].concat();
-    assert_eq!(postcard::to_stdvec(&map).unwrap(), bytes);
+    assert_eq!(postcard::to_vec(&map).unwrap(), bytes);
     assert_eq!(postcard::from_bytes::<StoreMap>(&bytes).unwrap(), map);
 }

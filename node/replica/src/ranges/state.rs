@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::cause::texts;
+use kv_api::encoding::{PostcardReadError, PostcardWriteError};
 use kv_api::kv::Revision;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, SpanSet, UnitRules};
 use kv_lsm::key::RESERVED_PREFIX;
@@ -59,14 +60,14 @@ pub(super) fn cut_at<'a>(span: &KeySpan, cuts: impl Iterator<Item = &'a Bytes>) 
     starts.zip(ends).map(|(from, to)| KeySpan { from, to }).collect()
 }
 
-pub(super) fn encode(record: &GroupRecord) -> postcard::Result<Vec<u8>> {
-    postcard::to_stdvec(&match record.lost.is_empty() {
+pub(super) fn encode(record: &GroupRecord) -> Result<Vec<u8>, PostcardWriteError> {
+    postcard::to_vec(&match record.lost.is_empty() {
         true => StoredRecord::V1(record),
         false => StoredRecord::V2(record, record.lost.clone()),
     })
 }
 
-fn decode(ownership: &Ownership) -> postcard::Result<GroupRecord> {
+fn decode(ownership: &Ownership) -> Result<GroupRecord, PostcardReadError> {
     Ok(match postcard::from_bytes(ownership.detail())? {
         StoredRecord::V1(record) => record,
         StoredRecord::V2(record, lost) => GroupRecord { lost, ..record },

@@ -86,7 +86,7 @@ impl UserRecord {
 
     pub(crate) fn encode(&self) -> Bytes {
         // Numbers and texts can always be serialised.
-        postcard::to_stdvec(self).unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 
     pub(crate) fn user(&self, name: &str) -> User {

@@ -214,7 +214,7 @@ impl History {
                 "settings can create {HISTORY_NAMES_MAX} buckets and administrators: use kvadmin or S3 for further ones"
             )));
         }
-        postcard::to_stdvec(&(HISTORY_FORMAT, self))
+        postcard::to_vec(&(HISTORY_FORMAT, self))
             .map(Bytes::from)
             .map_err(|error| KvError::failed(error.to_string()))
     }

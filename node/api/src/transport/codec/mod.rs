@@ -135,9 +135,8 @@ pub fn encode_hot(
     more: &impl Serialize,
 ) -> Result<Vec<u8>, EncodeError> {
     head.push(number);
-    let message =
-        postcard::to_extend(fields, head).map_err(|error| EncodeError::Serialize(error.to_string()))?;
-    named::encode(message, more)
+    postcard::to_extend(fields, &mut head).map_err(|error| EncodeError::Serialize(error.to_string()))?;
+    named::encode(head, more)
 }
 
 /// Returns `head`, followed by the message of a cold method.

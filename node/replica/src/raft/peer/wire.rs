@@ -593,7 +593,7 @@ mod tests {
             let vote = WireVote { term: 1, node: 1, committed: true };
             let (previous, committed, quorum_age_ms) = (None, None, None);
             let request = AppendEntries { vote, previous, committed, first_log: 0, quorum_age_ms, entries };
-            let bytes = postcard::to_stdvec(&request).unwrap();
+            let bytes = postcard::to_vec(&request).unwrap();
             postcard::from_bytes(&bytes).is_ok_and(|decoded: AppendEntries| decoded == request)
         };
         assert!(is_decoded(vec![entry(65_535)]));

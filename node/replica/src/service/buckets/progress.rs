@@ -83,7 +83,7 @@ impl StoredProgress {
             new.iter().filter(|(bucket, record)| self.records.get(*bucket) != Some(record))
         {
             // Bytes and numbers can always be serialised.
-            ops.push(put(key_of(bucket), postcard::to_stdvec(record).unwrap_or_default().into()));
+            ops.push(put(key_of(bucket), postcard::to_vec(record).unwrap_or_default().into()));
         }
         for ops in ops.chunks(ENTRY_RECORDS_MAX) {
             call.disk.admit_write(&call.store, Entry::log_bytes_of(ops)).await?;
@@ -118,7 +118,7 @@ mod tests {
     /// Catches: another layout, after which a pass continues at a wrong key.
     #[test]
     fn records_keep_their_stored_bytes() {
-        let encode = |record: PassRecord| postcard::to_stdvec(&record).unwrap();
+        let encode = |record: PassRecord| postcard::to_vec(&record).unwrap();
         for (number, stage) in (0..).zip([PassStage::Objects, PassStage::Versions, PassStage::Uploads]) {
             let record = PassRecord::UnderWay { rules: Some(7), stage, from: b"k".into() };
             assert_eq!(encode(record), [0, 1, 7, number, 1, b'k']);

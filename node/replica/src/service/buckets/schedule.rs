@@ -185,7 +185,7 @@ impl PassSchedule {
 fn hash_of(settings: &BucketSettings) -> Option<u64> {
     let rules = Vec::from_iter(settings.active_rules());
     // Rules can always be serialised.
-    (!rules.is_empty()).then(|| xxh3_64(&postcard::to_stdvec(&rules).unwrap_or_default()))
+    (!rules.is_empty()).then(|| xxh3_64(&postcard::to_vec(&rules).unwrap_or_default()))
 }
 
 /// Spaces the reads of all buckets.

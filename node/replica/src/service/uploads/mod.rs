@@ -55,7 +55,7 @@ fn number_of(id: UploadId) -> u64 {
 
 /// Returns the value of an upload's record.
 pub(super) fn record_value(name: &UploadName, user: &str, ttl: Duration) -> Result<Bytes, KvError> {
-    let record = postcard::to_stdvec(&UploadRecord::V1 {
+    let record = postcard::to_vec(&UploadRecord::V1 {
         user: user.into(),
         key: name.key.clone(),
         ttl_seconds: ttl.as_secs(),

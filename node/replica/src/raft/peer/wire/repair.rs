@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn a_request_for_too_many_values_is_not_decoded() {
         for (count, is_decoded) in [(WantedValues::COUNT_MAX, true), (WantedValues::COUNT_MAX + 1, false)] {
-            let bytes = postcard::to_stdvec(&WantedValues(vec![("k".into(), 1); count])).unwrap();
+            let bytes = postcard::to_vec(&WantedValues(vec![("k".into(), 1); count])).unwrap();
             assert_eq!(postcard::from_bytes::<WantedValues>(&bytes).is_ok(), is_decoded);
         }
     }
