@@ -27,7 +27,11 @@ impl Deref for StoreOperator {
 impl StoreOperator {
     /// Runs a command that must succeed.
     pub async fn change(&self, command: RangeCommand) {
-        assert_eq!(self.0.admin().change_ranges(command.clone()).await, Ok(()), "{command:?}");
+        assert_eq!(
+            self.0.admin().change_ranges(command.clone()).await,
+            Ok(Default::default()),
+            "{command:?}"
+        );
     }
 
     /// Adds an enforced rule. With depth 0, each key is a unit.

@@ -10,7 +10,7 @@ use futures::future::{Either, LocalBoxFuture, join_all, select};
 use kv_api::admin::{BackupFile, BackupPart, PinnedBackup};
 use kv_api::disks::{NodeDisks, states};
 use kv_api::ranges::{GroupId, SpanSet, StoreStatus};
-use kv_client::{Admin, Cause, Client, Error};
+use kv_client::{Admin, Client, Error};
 
 use super::{Catalogue, GroupBackup, StoredFile, lease};
 use crate::args::Global;
@@ -119,10 +119,7 @@ impl BackupSource {
         Box::pin(async move {
             let timeout = context.global.timeout.unwrap_or(BEGIN_TIMEOUT);
             let admin = client.with_deadline(timeout).admin().on(&node);
-            let pinned = match admin.begin_backup().await {
-                Err(error) if error.cause() == Some(Cause::Moved) => admin.begin_group_backup().await?,
-                pinned => pinned?,
-            };
+            let pinned = admin.begin_group_backup().await?;
             Ok(Self { client, node, pinned, share, has_named_disk: AtomicBool::new(false) })
         })
     }

@@ -222,7 +222,7 @@ fn ask(node: &Admin) -> LocalBoxFuture<'_, BTreeMap<&'static str, Value>> {
             node.stats(),
             node.gc_status(as_if_disk_space_were_low),
             node.segments(),
-            node.overview(false)
+            node.read_overview(false)
         );
         BTreeMap::from([
             ("status", to_json(status)),
@@ -230,7 +230,7 @@ fn ask(node: &Admin) -> LocalBoxFuture<'_, BTreeMap<&'static str, Value>> {
             ("stats", to_json(stats)),
             ("gc", to_json(gc)),
             ("segments", to_json(segments)),
-            ("overview", to_json(overview.map(|json| serde_json::from_str::<Value>(&json).ok()))),
+            ("overview", to_json(overview)),
         ])
     })
 }

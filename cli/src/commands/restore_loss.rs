@@ -66,7 +66,7 @@ impl LossRepair {
                 message("some keys of the store are lost: only an administrator can end that");
                 return Ok(false);
             }
-            ended => ended.map_err(groups::failure_of_change)?,
+            ended => ended.map(drop).map_err(groups::failure_of_change)?,
         }
         message(match map_if_keys_are_lost(client).await? {
             None => "the store has no lost keys any more",

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use kv_api::users::UserChange;
-use kv_client::manage::{SpecialUsers, UserExtras, demotes, last_administrator, user_warnings};
+use kv_client::manage::{UserExtras, demotes, last_administrator, user_warnings};
 use kv_client::{Client, Token, User, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
@@ -125,7 +125,7 @@ async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Res
         question::confirm("demote this user").await?;
     }
     // Before the change, by which the caller may demote itself.
-    let before = SpecialUsers::read(client).await?.extras_of(name);
+    let before = UserExtras::read(client, name).await?;
     let changed = client
         .admin()
         .change_user(name, &change)
@@ -242,18 +242,18 @@ fn no_such_user(name: &str) -> Failure {
 }
 
 async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
-    let users = client.admin().users().await?;
-    let special = SpecialUsers::read(client).await?;
+    let users = client.admin().listed_users().await?;
     if context.out.is_json() {
         let documents: Vec<_> =
-            users.iter().map(|user| UserJson::with_extras(user, special.extras_of(&user.name))).collect();
+            users.iter().map(|listed| UserJson::with_extras(&listed.user, listed.into())).collect();
         context.out.json(&documents)?;
         return Ok(Exit::Ok);
     }
     let mut table =
         TextTable::new(&[("NAME", Align::Left), ("ROLE", Align::Left), ("PREFIXES", Align::Left)]);
-    for user in &users {
-        let role = role_text(user, special.extras_of(&user.name));
+    for listed in &users {
+        let user = &listed.user;
+        let role = role_text(user, listed.into());
         table.row(&mut context.out, vec![user.name.clone(), role, prefixes_text(user)])?;
     }
     table.end(&mut context.out)?;

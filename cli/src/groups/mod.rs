@@ -34,7 +34,7 @@ pub fn status(client: &Client) -> LocalBoxFuture<'_, Result<StoreStatus, Failure
 /// The group refuses, or does not answer.
 #[inline(never)]
 pub fn change(client: &Client, command: RangeCommand) -> LocalBoxFuture<'_, Result<(), Failure>> {
-    Box::pin(async move { client.admin().change_ranges(command).await.map_err(failure_of_change) })
+    Box::pin(async move { client.admin().change_ranges(command).await.map(drop).map_err(failure_of_change) })
 }
 
 /// Adds advice to the error of a command for the first group.

@@ -127,8 +127,9 @@ impl StoppedKeys {
     /// Answers a call of `du`.
     pub(super) fn answer_admin(&self, request: AdminRequest) -> Option<AdminResponse> {
         Some(match request {
-            AdminRequest::PrefixUsage { prefix, limit } => {
-                AdminResponse::PrefixUsage(self.usage(&prefix, limit).map_err(|error| self.to_wire(error)))
+            AdminRequest::PrefixUsage { prefix, keys: None, limit } => {
+                let usage = self.usage(&prefix, limit).map_err(|error| self.to_wire(error));
+                AdminResponse::PrefixUsage(usage.map(|usage| (usage, KeySpan::prefix(&prefix).into())))
             }
             // The sign of life during a long request.
             AdminRequest::ClusterStatus {} => {

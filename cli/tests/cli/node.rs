@@ -16,7 +16,7 @@ use kv_api::kv::{KvRequest, KvResponse};
 use kv_api::members::MemberChange;
 use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::transport::Welcome;
-use kv_api::users::User;
+use kv_api::users::ListedUser;
 use kv_fake::{FakeKeys, FakeServer, FakeService};
 use kv_lsm::FilesExport;
 use tokio::runtime::Runtime;
@@ -47,7 +47,7 @@ pub struct State {
     /// Numbers of backups that have begun, and that have ended.
     pub backups: (u32, u32),
     /// Users that were added.
-    pub users: Vec<User>,
+    pub users: Vec<ListedUser>,
     pub buckets: BTreeMap<String, BucketSettings>,
     /// Number of `trust-clock` requests.
     pub trusted: usize,

@@ -39,6 +39,19 @@ fn a_token_is_written_to_a_new_private_file() {
     assert!(!unused.exists());
 }
 
+/// Catches: a right or a limit that is lost on the way to the node, or back.
+#[test]
+fn list_shows_the_flags_with_which_users_were_added() {
+    let node = Node::start(small_limits());
+    kvadmin(&node, ["user", "add", "app", "--role", "write", "--objects-only"]).stdout(0);
+    kvadmin(&node, ["user", "add", "boss", "--role", "write", "--bypass-governance"]).stdout(0);
+    let expected = json!([
+        { "name": "app", "role": "write", "prefixes": [], "objects_only": true },
+        { "name": "boss", "role": "write", "prefixes": [], "bypass_governance": true },
+    ]);
+    assert_eq!(kvadmin(&node, ["user", "list", "-o", "json"]).json(0), expected);
+}
+
 #[test]
 fn the_last_administrator_is_removed_only_with_yes() {
     let node = Node::start(small_limits());

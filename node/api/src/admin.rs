@@ -12,7 +12,7 @@ use crate::{
     overview::{KeyHistory, Overview, PartBytes, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
-    users::{OwnUser, SecretKey, TokenHash, User, UserChange},
+    users::{ListedUser, OwnUser, SecretKey, TokenHash, User, UserChange},
 };
 
 pub use crate::stats::GcTotals;
@@ -293,8 +293,7 @@ pub struct CheckpointReport {
     pub dir: String,
     /// Number of files in the checkpoint.
     pub files: u64,
-    /// Bytes of these files. Most are hard links to files of the node, unless `copy_checkpoint` made the
-    /// checkpoint.
+    /// Bytes of these files. Most are hard links to files of the node, unless the checkpoint is a copy.
     pub bytes: u64,
 }
 
@@ -305,8 +304,8 @@ pub trait Admin {
     async fn cluster_status() -> Result<ClusterStatus, KvError>;
     /// Returns the segments of this node.
     async fn segments() -> Result<Vec<SegmentStatus>, KvError>;
-    /// Reads and checks every record of every segment of this node.
-    async fn verify() -> Result<VerifyReport, KvError>;
+    /// Reads and checks every record of every segment of this node. Skips files in object storage, unless `with_cold` is set.
+    async fn verify(with_cold: bool) -> Result<VerifyReport, KvError>;
     /// Makes another node the leader.
     async fn transfer_leader(to: u64) -> Result<(), KvError>;
     /// Writes the memtable out as a table now.
@@ -324,34 +323,36 @@ pub trait Admin {
     /// compaction continues if the caller disconnects.
     async fn compact(from: Bytes, to: Option<Bytes>) -> Result<CompactReport, KvError>;
     /// Makes a checkpoint of this node's store in the new directory `dir` on the node's machine. `dir` is an
-    /// absolute path that does not exist yet. It must be outside of the data directory, on the same
-    /// file system, and in the same mount. The work continues if the caller disconnects.
-    async fn checkpoint(dir: String) -> Result<CheckpointReport, KvError>;
+    /// absolute path that does not exist yet. It must be outside of the data directory. With `copy`, it can be on any
+    /// file system; otherwise it must be in the same mount. The work continues if the caller disconnects.
+    async fn checkpoint(dir: String, copy: bool) -> Result<CheckpointReport, KvError>;
     /// Reads and checks every block of every table of this node.
     async fn verify_tables() -> Result<TablesReport, KvError>;
     /// Returns what is wrong with the cluster, as far as this node and the members that it reaches know.
     async fn cluster_health() -> Result<ClusterHealth, KvError>;
-    /// Replaces node `old` by node `new`, which has an empty data directory and listens on `address`. `new`
-    /// may equal `old`. The cluster then refuses the old data directory.
-    async fn replace_node(old: u64, new: u64, address: String) -> Result<(), KvError>;
-    /// Makes a checkpoint like `checkpoint`, but copies every file, so that `dir` can be on any file system
-    /// of the machine.
-    async fn copy_checkpoint(dir: String) -> Result<CheckpointReport, KvError>;
     /// Sets log time to the clock of this node, which must be the leader, however far ahead the clock is.
     async fn trust_clock() -> Result<(), KvError>;
     /// Returns the members that this node knows.
     async fn members() -> Result<Vec<Member>, KvError>;
     /// Changes the members; with `dry_run`, only returns what would change.
     async fn change_members(change: MemberChange, dry_run: bool) -> Result<MembersChange, KvError>;
-    /// Adds a user, whose token has this hash. Repeating the call changes nothing.
-    async fn add_user(user: User, token: TokenHash) -> Result<(), KvError>;
+    /// Adds a user, whose token has this hash. With a secret key, the user may also sign S3 requests. For the flags, see
+    /// [`ListedUser`]. Repeating the call changes nothing.
+    async fn add_user(
+        user: User,
+        token: TokenHash,
+        secret: Option<SecretKey>,
+        bypass_governance: bool,
+        objects_only: bool,
+    ) -> Result<(), KvError>;
     /// Returns all users, in the order of their names.
-    async fn users() -> Result<Vec<User>, KvError>;
+    async fn users() -> Result<Vec<ListedUser>, KvError>;
     /// Removes a user; false: there was none with this name.
     async fn remove_user(name: String) -> Result<bool, KvError>;
     /// Pins the current files of this node, so that the caller can copy them. The copy contains all writes
-    /// that were acknowledged before the call.
-    async fn begin_backup() -> Result<PinnedBackup, KvError>;
+    /// that were acknowledged before the call. A store with several groups refuses unless `accepts_group` is set, because
+    /// the caller would take the files of one group for the whole store.
+    async fn begin_backup(accepts_group: bool) -> Result<PinnedBackup, KvError>;
     /// Returns the files of a backup whose names follow `after`, in order; none after the last one. Each call
     /// keeps the backup from expiring.
     async fn backup_files(backup: u64, after: String) -> Result<Vec<BackupFile>, KvError>;
@@ -373,8 +374,13 @@ pub trait Admin {
     /// Returns the state of the cluster and of this node. With `recount`, the node counts its live data first,
     /// if that is quick.
     async fn overview(recount: bool) -> Result<Box<Overview>, KvError>;
-    /// Returns the sizes of the keys with a prefix, in at most `limit` groups.
-    async fn prefix_usage(prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError>;
+    /// Returns the sizes of the keys with a prefix, in at most `limit` groups, and the keys that it has covered. With `keys`,
+    /// it counts those of them that the group owns, until its ranges change.
+    async fn prefix_usage(
+        prefix: Bytes,
+        keys: Option<SpanSet>,
+        limit: u32,
+    ) -> Result<(PrefixUsage, SpanSet), KvError>;
     /// Returns the newest `limit` revisions of a key.
     async fn key_history(key: Bytes, limit: u32) -> Result<KeyHistory, KvError>;
     /// Returns the state of the cold files; with `with_files`, it lists all segment files.
@@ -382,31 +388,13 @@ pub trait Admin {
     /// Moves the cold files with these numbers back to the disk; `None`: all. The work continues if the caller
     /// disconnects.
     async fn recall(files: Option<Vec<u64>>) -> Result<RecallReport, KvError>;
-    /// Like `verify`, which skips cold files, but also reads all objects.
-    async fn verify_cold() -> Result<VerifyReport, KvError>;
-    /// Like `add_user`, for a user who may also sign S3 requests.
-    async fn add_s3_user(user: User, secret: SecretKey) -> Result<(), KvError>;
-    /// Changes groups, rules or moves. Only the leader of the first group accepts this call.
-    async fn change_ranges(command: crate::ranges::RangeCommand) -> Result<(), KvError>;
+    /// Changes groups, rules or moves, and returns the keys that an `Attach` has found lost. Only the leader of the first
+    /// group accepts this call.
+    async fn change_ranges(command: crate::ranges::RangeCommand) -> Result<SpanSet, KvError>;
     /// Asks the leaders of all groups for their state; `None`: the store has no ranges.
     async fn store_status() -> Result<Option<crate::ranges::StoreStatus>, KvError>;
-    /// Like `begin_backup`, which a store with several groups refuses: its caller would take the files for the whole store.
-    async fn begin_group_backup() -> Result<PinnedBackup, KvError>;
-    /// Like `prefix_usage`, for those of `keys` that the group owns, until its ranges change. Also returns the keys that it
-    /// has covered.
-    async fn range_usage(prefix: Bytes, keys: SpanSet) -> Result<(PrefixUsage, SpanSet), KvError>;
     /// Lets the node free the files of a backup whose names precede `before`. No read of them may be running.
     async fn release_backup(backup: u64, before: String) -> Result<(), KvError>;
-    /// Like `change_ranges`, but returns the keys that an `Attach` has found lost, where that call fails for them.
-    async fn attach_groups(command: crate::ranges::RangeCommand) -> Result<SpanSet, KvError>;
-    /// Adds a user who may bypass a retention of the mode governance; with a secret key, an S3 user.
-    async fn add_bypassing_user(
-        user: User,
-        token: TokenHash,
-        secret: Option<SecretKey>,
-    ) -> Result<(), KvError>;
-    /// Returns the names of these users.
-    async fn bypassing_users() -> Result<Vec<String>, KvError>;
     /// Replaces the token of a user, and returns the user; `None`: there is none with this name.
     async fn rotate_user(name: String, token: SecretKey) -> Result<Option<OwnUser>, KvError>;
     /// Returns the keys that the known damage of this node concerns.
@@ -415,14 +403,6 @@ pub trait Admin {
     async fn collect_segment(segment: u64) -> Result<GcRun, KvError>;
     /// Changes this group's record of the backups to a target, and returns the record before. Only the leader accepts this call.
     async fn record_backup(target: String, event: BackupEvent) -> Result<Option<BackupRecord>, KvError>;
-    /// Adds a user who can neither remove versions nor change the settings of buckets; with a secret key, an S3 user.
-    async fn add_objects_only_user(
-        user: User,
-        token: TokenHash,
-        secret: Option<SecretKey>,
-    ) -> Result<(), KvError>;
-    /// Returns the names of these users.
-    async fn objects_only_users() -> Result<Vec<String>, KvError>;
     /// Changes the rights of a user, and returns the user; `None`: there is none with this name.
     async fn change_user(name: String, change: UserChange) -> Result<Option<OwnUser>, KvError>;
     /// Returns the disks of this node, and its refill.

@@ -54,6 +54,18 @@ pub struct User {
     pub prefixes: Vec<Bytes>,
 }
 
+/// A user, with the differences from the rights of its role. At most one flag is set.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedUser {
+    /// Name, role and prefixes.
+    pub user: User,
+    /// True if a retention of the mode governance yields to the user.
+    pub bypass_governance: bool,
+    /// True if the user can neither remove versions nor change the settings of buckets.
+    pub objects_only: bool,
+}
+
 /// The user of a token.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

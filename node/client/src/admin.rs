@@ -17,10 +17,10 @@ use kv_api::{
     cold::ColdStatus,
     disks::{DiskChange, ListedHold, NodeDisks},
     members::{Member, MemberChange, MembersChange},
-    overview::{KeyHistory, Overview, PrefixUsage},
+    overview::{KeyHistory, Overview, PrefixUsage, ROWS_MAX},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
     stats::Stats,
-    users::{OwnUser, SecretKey, Token, User, UserChange},
+    users::{ListedUser, OwnUser, SecretKey, Token, User, UserChange},
 };
 use tokio::time::Instant;
 
@@ -157,20 +157,19 @@ impl Admin {
             // With `Repeat::Read`, the other nodes would begin, too.
             let repeat = Repeat::WriteAgain;
             if self.client.is_of_group || router.fresh_table(until).await?.is_none() {
-                let request = || AdminRequest::PrefixUsage { prefix: prefix.clone(), limit };
-                return ask_in(
-                    &self.client.inner,
-                    &self.route(),
-                    repeat,
-                    until,
-                    &request,
-                    reply!(PrefixUsage),
-                )
-                .await;
+                let request = || AdminRequest::PrefixUsage { prefix: prefix.clone(), keys: None, limit };
+                let route = self.route();
+                let counted =
+                    ask_in(&self.client.inner, &route, repeat, until, &request, reply!(PrefixUsage)).await;
+                return counted.map(|(usage, _)| usage);
             }
             let count = |owner: Arc<PlacedRange>, keys: SpanSet| async move {
-                let request = || AdminRequest::RangeUsage { prefix: prefix.clone(), keys: keys.clone() };
-                ask_in(&owner, &self.route_in(owner.group()), repeat, until, &request, reply!(RangeUsage))
+                let request = || AdminRequest::PrefixUsage {
+                    prefix: prefix.clone(),
+                    keys: Some(keys.clone()),
+                    limit: ROWS_MAX,
+                };
+                ask_in(&owner, &self.route_in(owner.group()), repeat, until, &request, reply!(PrefixUsage))
                     .await
             };
             Ok(sum_of(collect_shares(router, keys, until, count).await?, limit))
@@ -191,12 +190,12 @@ impl Admin {
         self.client.router.follow(Sought::Key(key), until, call).await
     }
 
-    /// Changes groups, rules or moves.
+    /// Changes groups, rules or moves. Returns the keys that [`RangeCommand::Attach`] has found lost.
     ///
     /// # Errors
     /// See [`Error`]; [`Error::Invalid`] with the reason if the store refuses.
     #[doc(hidden)]
-    pub async fn change_ranges(&self, command: RangeCommand) -> Result<(), Error> {
+    pub async fn change_ranges(&self, command: RangeCommand) -> Result<SpanSet, Error> {
         let request = || AdminRequest::ChangeRanges { command: command.clone() };
         self.ask_first_group(Repeat::WriteAgain, &request, reply!(ChangeRanges)).await
     }
@@ -209,20 +208,6 @@ impl Admin {
     pub async fn voters_at(&self, address: &str) -> Result<u64, Error> {
         let request = || AdminRequest::VotersAt { address: address.to_owned() };
         self.ask_first_group(Repeat::Read, &request, reply!(VotersAt)).await
-    }
-
-    /// Runs [`RangeCommand::Attach`], and returns the keys that are lost.
-    ///
-    /// # Errors
-    /// See [`Admin::change_ranges`].
-    #[doc(hidden)]
-    pub async fn attach_groups(&self, command: RangeCommand) -> Result<SpanSet, Error> {
-        let request = || AdminRequest::AttachGroups { command: command.clone() };
-        match self.ask_first_group(Repeat::WriteAgain, &request, reply!(AttachGroups)).await {
-            // The node does not know the call.
-            Err(Error::Protocol { .. }) => self.change_ranges(command).await.map(|()| SpanSet::default()),
-            lost => lost,
-        }
     }
 
     /// Returns the state of all groups; `None`: the store has no ranges.
@@ -297,7 +282,13 @@ impl Admin {
     /// # Errors
     /// See [`Error`]; [`Error::Failed`] if the object storage fails.
     pub async fn verify_cold(&self) -> Result<VerifyReport, Error> {
-        self.ask(&self.route(), Repeat::WriteOnce, &|| AdminRequest::VerifyCold {}, reply!(VerifyCold)).await
+        self.ask(
+            &self.route(),
+            Repeat::WriteOnce,
+            &|| AdminRequest::Verify { with_cold: true },
+            reply!(Verify),
+        )
+        .await
     }
 
     /// Returns what the verification of stored files has found since the start of the node. With `run`, the node
@@ -362,9 +353,10 @@ impl Admin {
     /// See [`Error`]; [`Error::Invalid`] if node `old` still runs with the data directory that the cluster
     /// has recorded.
     pub async fn replace_node(&self, old: u64, new: u64, address: &str) -> Result<(), Error> {
-        let request = || AdminRequest::ReplaceNode { old, new, address: address.to_owned() };
-        // Only the leader changes the members.
-        self.ask_for_change(&request, reply!(ReplaceNode)).await
+        let dry_run = false;
+        self.change_members(&MemberChange::Replace { old, new, addr: address.to_owned() }, dry_run)
+            .await
+            .map(drop)
     }
 
     /// Returns the members that the node knows; without [`Admin::on`], those that the leader knows.
@@ -409,43 +401,12 @@ impl Admin {
         self.add_with_new_token(user, UserExtras { s3: true, ..UserExtras::default() }).await
     }
 
-    /// Adds a user who may bypass a retention of the mode governance.
+    /// Adds a user with further rights or limits, and returns the new token.
     ///
     /// # Errors
     /// See [`Admin::add_s3_user`].
     #[doc(hidden)]
-    pub async fn add_bypassing_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
-        self.add_with_new_token(
-            user,
-            UserExtras { s3: is_for_s3, bypass_governance: true, objects_only: false },
-        )
-        .await
-    }
-
-    /// Returns the names of the users of [`Admin::add_bypassing_user`].
-    ///
-    /// # Errors
-    /// See [`Error`].
-    #[doc(hidden)]
-    pub async fn bypassing_users(&self) -> Result<Vec<String>, Error> {
-        self.call(&|| AdminRequest::BypassingUsers {}, reply!(BypassingUsers)).await
-    }
-
-    /// Adds a user who can put and delete objects, but can neither remove their versions nor change the settings of a bucket.
-    /// `is_for_s3`: as with [`Admin::add_s3_user`].
-    ///
-    /// # Errors
-    /// See [`Admin::add_s3_user`].
-    #[doc(hidden)]
-    pub async fn add_objects_only_user(&self, user: &User, is_for_s3: bool) -> Result<Token, Error> {
-        self.add_with_new_token(
-            user,
-            UserExtras { s3: is_for_s3, bypass_governance: false, objects_only: true },
-        )
-        .await
-    }
-
-    async fn add_with_new_token(&self, user: &User, extras: UserExtras) -> Result<Token, Error> {
+    pub async fn add_with_new_token(&self, user: &User, extras: UserExtras) -> Result<Token, Error> {
         let token = Token::new(rand::random());
         self.add_user_with(user, extras, &token).await.map(|()| token)
     }
@@ -453,42 +414,18 @@ impl Admin {
     /// Adds a user with a token that the caller has made. The call may safely run twice with the same token.
     ///
     /// # Errors
-    /// See [`Admin::add_objects_only_user`].
+    /// See [`Admin::add_s3_user`].
     #[doc(hidden)]
     pub async fn add_user_with(&self, user: &User, extras: UserExtras, token: &Token) -> Result<(), Error> {
-        if extras.objects_only && extras.bypass_governance {
-            return Err(Error::Invalid(
-                "an objects-only user cannot bypass governance: choose one of the two".into(),
-            ));
-        }
-        let request = || {
-            let user = user.clone();
-            let secret = extras.s3.then(|| SecretKey::new(token));
-            let token = token.hash();
-            match secret {
-                _ if extras.objects_only => AdminRequest::AddObjectsOnlyUser { user, token, secret },
-                _ if extras.bypass_governance => AdminRequest::AddBypassingUser { user, token, secret },
-                Some(secret) => AdminRequest::AddS3User { user, secret },
-                None => AdminRequest::AddUser { user, token },
-            }
+        let UserExtras { s3, bypass_governance, objects_only } = extras;
+        let request = || AdminRequest::AddUser {
+            user: user.clone(),
+            token: token.hash(),
+            secret: s3.then(|| SecretKey::new(token)),
+            bypass_governance,
+            objects_only,
         };
-        let take = |response| match response {
-            AdminResponse::AddObjectsOnlyUser(added)
-            | AdminResponse::AddBypassingUser(added)
-            | AdminResponse::AddS3User(added)
-            | AdminResponse::AddUser(added) => Some(added),
-            _ => None,
-        };
-        self.ask_first_group(Repeat::WriteAgain, &request, &take).await
-    }
-
-    /// Returns the names of the objects-only users.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    #[doc(hidden)]
-    pub async fn objects_only_users(&self) -> Result<Vec<String>, Error> {
-        self.call(&|| AdminRequest::ObjectsOnlyUsers {}, reply!(ObjectsOnlyUsers)).await
+        self.ask_first_group(Repeat::WriteAgain, &request, reply!(AddUser)).await
     }
 
     /// Changes the rights of a user, also on its open connections. Returns the user; `None`: there is none with this name.
@@ -517,6 +454,15 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn users(&self) -> Result<Vec<User>, Error> {
+        Ok(self.listed_users().await?.into_iter().map(|listed| listed.user).collect())
+    }
+
+    /// Returns [all users](Admin::users), each with the differences from the rights of its role.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    #[doc(hidden)]
+    pub async fn listed_users(&self) -> Result<Vec<ListedUser>, Error> {
         self.call(&|| AdminRequest::Users {}, reply!(Users)).await
     }
 
@@ -543,7 +489,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn verify(&self) -> Result<VerifyReport, Error> {
-        self.call(&|| AdminRequest::Verify {}, reply!(Verify)).await
+        self.call(&|| AdminRequest::Verify { with_cold: false }, reply!(Verify)).await
     }
 
     /// Makes another node the leader. Returns when that node leads.
@@ -638,7 +584,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn checkpoint(&self, dir: &str) -> Result<CheckpointReport, Error> {
-        let request = || AdminRequest::Checkpoint { dir: dir.to_owned() };
+        let request = || AdminRequest::Checkpoint { dir: dir.to_owned(), copy: false };
         let route = self.route();
         self.ask(&route, Repeat::WriteOnce, &request, reply!(Checkpoint)).await
     }
@@ -649,9 +595,9 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn copy_checkpoint(&self, dir: &str) -> Result<CheckpointReport, Error> {
-        let request = || AdminRequest::CopyCheckpoint { dir: dir.to_owned() };
+        let request = || AdminRequest::Checkpoint { dir: dir.to_owned(), copy: true };
         let route = self.route();
-        self.ask(&route, Repeat::WriteOnce, &request, reply!(CopyCheckpoint)).await
+        self.ask(&route, Repeat::WriteOnce, &request, reply!(Checkpoint)).await
     }
 
     /// Reads and checks every block of every table of the node. This takes long: see
@@ -669,16 +615,16 @@ impl Admin {
     /// # Errors
     /// See [`Error`]. A store with several groups refuses this call: use `kvadmin backup create`.
     pub async fn begin_backup(&self) -> Result<PinnedBackup, Error> {
-        self.call(&|| AdminRequest::BeginBackup {}, reply!(BeginBackup)).await
+        self.call(&|| AdminRequest::BeginBackup { accepts_group: false }, reply!(BeginBackup)).await
     }
 
-    /// [`Admin::begin_backup`] in a store with several groups. The files are those of one group.
+    /// Like [`Admin::begin_backup`], but also in a store with several groups. The files are then those of one group.
     ///
     /// # Errors
     /// See [`Error`].
     #[doc(hidden)]
     pub async fn begin_group_backup(&self) -> Result<PinnedBackup, Error> {
-        self.call(&|| AdminRequest::BeginGroupBackup {}, reply!(BeginGroupBackup)).await
+        self.call(&|| AdminRequest::BeginBackup { accepts_group: true }, reply!(BeginBackup)).await
     }
 
     /// Returns the next files of a backup, in the order of their names; none after the last one. `after` is

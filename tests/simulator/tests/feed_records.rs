@@ -14,7 +14,7 @@ use kv_tests::wait;
 use tokio::time::sleep;
 
 use crate::ranges::Groups;
-use crate::users::user;
+use crate::users::{OBJECTS_ONLY, user};
 use crate::watch::wait_for_waiting;
 
 async fn position(client: &Client) -> StorePosition {
@@ -241,7 +241,7 @@ fn leader_serves_the_webhooks_of_existing_users() {
         wait().until(async || cluster.webhook_feeds(leader)[0].edition, |now| *now != served.edition).await;
 
         let limited =
-            admin.add_objects_only_user(&user("app", UserRole::Write, "shop/"), true).await.unwrap();
+            admin.add_with_new_token(&user("app", UserRole::Write, "shop/"), OBJECTS_ONLY).await.unwrap();
         let limited = FeedCalls::new(&client_with(&world, &cluster, &limited));
         assert!(matches!(limited.set_notifications("shop", vec![]).await, Err(Error::Denied(_))));
         let native = admin.add_user(&user("native", UserRole::Write, "shop/")).await.unwrap();

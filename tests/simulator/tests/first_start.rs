@@ -127,7 +127,7 @@ fn single_node_with_a_key_refuses_other_nodes_until_a_setting_allows_them() {
         let add = MemberChange::Add { id: 2, addr: "127.0.0.1:2".into(), learner: true };
         for refused in [
             admin.change_members(&add, false).await.map(drop),
-            admin.change_ranges(RangeCommand::AllowAll).await,
+            admin.change_ranges(RangeCommand::AllowAll).await.map(drop),
         ] {
             assert!(refused.unwrap_err().to_string().contains("insecure_peers"));
         }
@@ -251,7 +251,7 @@ fn configured_user_keeps_its_limits() {
         let follower = kv_tests::next_node(cluster.leader().await);
         cluster.set(&[follower], "s3.objects_only", true);
         let admin = restart(&world, &mut cluster, follower).await.admin();
-        assert_eq!(admin.objects_only_users().await.unwrap(), ["app"]);
+        assert_eq!(objects_only_users(&admin).await, ["app"]);
         let narrower =
             UserChange { replaces_prefixes: true, prefixes: vec!["shop/".into()], ..UserChange::default() };
         admin.change_user("app", &narrower).await.unwrap();
@@ -260,9 +260,14 @@ fn configured_user_keeps_its_limits() {
         for name in ["app", "renamed"] {
             cluster.set(&[follower], "s3.access_key", name);
             let admin = restart(&world, &mut cluster, follower).await.admin();
-            assert_eq!(admin.objects_only_users().await.unwrap(), [name]);
+            assert_eq!(objects_only_users(&admin).await, [name]);
             assert!(admin.users().await.unwrap().contains(&user(name, UserRole::Write, "shop/")));
             cluster.s3(follower).as_user(name, "another password").ask("PUT /shop").await.ok();
         }
     });
+}
+
+async fn objects_only_users(admin: &kv_client::Admin) -> Vec<String> {
+    let users = admin.listed_users().await.unwrap();
+    users.into_iter().filter(|listed| listed.objects_only).map(|listed| listed.user.name).collect()
 }

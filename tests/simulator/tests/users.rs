@@ -7,6 +7,7 @@ use futures::future::join_all;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{Consistency, GetRequest, KvRequest, KvResponse};
 use kv_api::transport::Service;
+use kv_client::manage::UserExtras;
 use kv_client::{Batch, Error, Scan, Token, User, UserRole};
 use kv_tests::calls::{ask, open};
 use kv_tests::{PassedBytes, next_node};
@@ -15,6 +16,9 @@ use tokio::time::sleep;
 use crate::s3::node_with_bucket;
 use crate::watch::wait_for_waiting;
 use kv_simulator::simulate;
+
+/// An S3 user who can neither remove versions nor change the settings of buckets.
+pub const OBJECTS_ONLY: UserExtras = UserExtras { s3: true, bypass_governance: false, objects_only: true };
 
 pub fn user(name: &str, role: UserRole, prefix: &'static str) -> User {
     User { name: name.into(), role, prefixes: vec![prefix.into()] }
@@ -113,7 +117,13 @@ fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost() {
             assert!(client.admin().remove_user(name).await.unwrap());
         }
         let admin = open(&*world.dialer(), &cluster.address(leader), Service::ADMIN, None).await;
-        let again = AdminRequest::AddUser { user: user("narrowed", "shop/other/"), token: narrowed.hash() };
+        let again = AdminRequest::AddUser {
+            user: user("narrowed", "shop/other/"),
+            token: narrowed.hash(),
+            secret: None,
+            bypass_governance: false,
+            objects_only: false,
+        };
         assert!(matches!(ask(&admin, again).await, AdminResponse::AddUser(Ok(()))));
         // So long that it follows its reply.
         client.put("shop/secret", vec![7; 2 << 20]).await.unwrap();

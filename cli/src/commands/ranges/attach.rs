@@ -26,7 +26,7 @@ pub(super) async fn run(
         }
     }
     let command = RangeCommand::Attach { addresses, lost: lost.into_iter().collect(), accepts_loss };
-    let lost = context.client()?.admin().attach_groups(command).await.map_err(groups::failure_of_change)?;
+    let lost = context.client()?.admin().change_ranges(command).await.map_err(groups::failure_of_change)?;
     let mut text = "all groups are attached".to_owned();
     if !lost.is_empty() {
         let restore = restore_command(&lost);

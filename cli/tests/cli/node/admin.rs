@@ -11,7 +11,7 @@ use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
 use kv_api::report;
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
-use kv_api::users::User;
+use kv_api::users::{ListedUser, User};
 use kv_lsm::{Db, Environment, FilesExport, Options};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
 
@@ -21,14 +21,7 @@ impl State {
     pub(super) fn answer_admin(&mut self, request: AdminRequest) -> Option<AdminResponse> {
         use {AdminRequest as Request, AdminResponse as Response};
         Some(match request {
-            Request::AttachGroups { .. }
-            | Request::AddBypassingUser { .. }
-            | Request::BypassingUsers {}
-            | Request::AddObjectsOnlyUser { .. }
-            | Request::DiskHolds {}
-            | Request::ObjectsOnlyUsers {} => {
-                return None;
-            }
+            Request::DiskHolds {} => Response::DiskHolds(Ok(Vec::new())),
             Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),
             Request::ClusterHealth {} => Response::ClusterHealth(Ok(self.cluster_health())),
             Request::Notices {} => {
@@ -53,12 +46,12 @@ impl State {
                     report!(KeptData { kept_for: "past revisions".into(), count: 100, bytes: None }),
                 ]))
             }
-            Request::PrefixUsage { .. } => Response::PrefixUsage(Ok(prefix_usage())),
-            Request::RangeUsage { keys, .. } => Response::RangeUsage(Ok((prefix_usage(), keys))),
+            Request::PrefixUsage { keys, .. } => {
+                Response::PrefixUsage(Ok((prefix_usage(), keys.unwrap_or_default())))
+            }
             Request::KeyHistory { key, .. } => Response::KeyHistory(Ok(key_history(&key))),
             Request::Segments {} => Response::Segments(Ok(vec![segment()])),
-            Request::Verify {} => Response::Verify(Ok(self.verify())),
-            Request::VerifyCold {} => Response::VerifyCold(Ok(self.verify())),
+            Request::Verify { .. } => Response::Verify(Ok(self.verify())),
             Request::VerifyTables {} => Response::VerifyTables(Ok(report!(TablesReport {
                 tables: 4,
                 bytes: 500,
@@ -124,9 +117,11 @@ impl State {
                 bytes: 3 << 20,
                 kept_objects: 4
             }))),
-            Request::Checkpoint { dir } => Response::Checkpoint(checkpoint(dir)),
+            Request::Checkpoint { dir, copy: false } => Response::Checkpoint(checkpoint(dir)),
             // The directory in the answer shows that the command has sent this request.
-            Request::CopyCheckpoint { dir } => Response::CopyCheckpoint(checkpoint(format!("{dir} by copy"))),
+            Request::Checkpoint { dir, copy: true } => {
+                Response::Checkpoint(checkpoint(format!("{dir} by copy")))
+            }
             Request::TransferLeader { .. } => Response::TransferLeader(Ok(())),
             Request::TrustClock {} => {
                 self.trusted += 1;
@@ -142,34 +137,27 @@ impl State {
             Request::ChangeMembers { change, dry_run } => {
                 Response::ChangeMembers(Ok(self.change_members(change, dry_run)))
             }
-            Request::ReplaceNode { old, new, address } => {
-                let dry_run = false;
-                self.change_members(MemberChange::Replace { old, new, addr: address }, dry_run);
-                Response::ReplaceNode(Ok(()))
+            Request::AddUser { user, bypass_governance, objects_only, .. } => {
+                Response::AddUser(self.add_user(ListedUser { user, bypass_governance, objects_only }))
             }
-            Request::AddUser { user, .. } => Response::AddUser(self.add_user(user)),
-            Request::AddS3User { user, .. } => Response::AddS3User(self.add_user(user)),
             Request::Users {} => Response::Users(Ok(self.users.clone())),
             // The user stays, so that tests can run the same command in both output formats.
             Request::RotateUser { name, .. } => {
-                let user = self.users.iter().find(|user| user.name == name).cloned();
+                let user = self.user(&name);
                 Response::RotateUser(Ok(
                     user.map(|user| kv_api::users::OwnUser { user, has_secret_key: true })
                 ))
             }
             Request::ChangeUser { name, change } => {
-                let user = self.users.iter().find(|user| user.name == name).cloned().map(|mut user| {
+                let user = self.user(&name).map(|mut user| {
                     user.role = change.role.unwrap_or(user.role);
                     user.prefixes = change.prefixes;
                     kv_api::users::OwnUser { user, has_secret_key: false }
                 });
                 Response::ChangeUser(Ok(user))
             }
-            Request::RemoveUser { name } => {
-                Response::RemoveUser(Ok(self.users.iter().any(|user| user.name == name)))
-            }
-            Request::BeginBackup {} => Response::BeginBackup(Ok(self.begin_backup())),
-            Request::BeginGroupBackup {} => Response::BeginGroupBackup(Ok(self.begin_backup())),
+            Request::RemoveUser { name } => Response::RemoveUser(Ok(self.user(&name).is_some())),
+            Request::BeginBackup { .. } => Response::BeginBackup(Ok(self.begin_backup())),
             Request::BackupFiles { after, .. } => {
                 // One file per page, so that the list has several pages.
                 let files = self.backup.as_ref().unwrap().files_after(&after, 1).into_iter();
@@ -196,7 +184,7 @@ impl State {
             }
             Request::ChangeRanges { command } => {
                 self.range_commands.push(command);
-                Response::ChangeRanges(Ok(()))
+                Response::ChangeRanges(Ok(Default::default()))
             }
             Request::StoreStatus {} if self.stores.len() > 1 => {
                 Response::StoreStatus(Ok(self.stores.pop_front()))
@@ -305,10 +293,14 @@ impl State {
         done
     }
 
-    fn add_user(&mut self, user: User) -> Result<(), KvError> {
-        user.validate()?;
-        self.users.retain(|other| other.name != user.name);
-        self.users.push(user);
+    fn user(&self, name: &str) -> Option<User> {
+        self.users.iter().map(|listed| &listed.user).find(|user| user.name == name).cloned()
+    }
+
+    fn add_user(&mut self, listed: ListedUser) -> Result<(), KvError> {
+        listed.user.validate()?;
+        self.users.retain(|other| other.user.name != listed.user.name);
+        self.users.push(listed);
         Ok(())
     }
 

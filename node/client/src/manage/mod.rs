@@ -13,7 +13,7 @@ use kv_api::buckets::{BucketSettings, prefix_of};
 
 pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes, checked_prefix};
 pub use self::plan::{BucketPlan, DueKind};
-pub use self::users::{SpecialUsers, UserExtras, demotes, last_administrator};
+pub use self::users::{UserExtras, demotes, last_administrator};
 pub use self::warnings::{bucket_warnings, prefix_warning, user_warnings};
 use crate::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 

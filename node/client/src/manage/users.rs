@@ -1,6 +1,6 @@
 //! Rights of users beside role and prefixes, and the guard for the last administrator.
 
-use kv_api::users::{OwnUser, UserChange};
+use kv_api::users::{ListedUser, OwnUser, UserChange};
 
 use crate::{Client, Error, User, UserRole};
 
@@ -16,6 +16,15 @@ pub struct UserExtras {
 }
 
 impl UserExtras {
+    /// Asks the cluster for the rights of a user, but for [`UserExtras::s3`]. An unknown user has none.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn read(client: &Client, name: &str) -> Result<Self, Error> {
+        let users = client.admin().listed_users().await?;
+        Ok(users.iter().find(|listed| listed.user.name == name).map(Self::from).unwrap_or_default())
+    }
+
     /// Returns the rights after a change, whose result is `changed`.
     #[must_use]
     pub fn after(self, change: &UserChange, changed: &OwnUser) -> Self {
@@ -27,38 +36,10 @@ impl UserExtras {
     }
 }
 
-/// Names of the users whose rights differ from those of their role.
-#[derive(Debug)]
-pub struct SpecialUsers {
-    bypassing: Vec<String>,
-    objects_only: Vec<String>,
-}
-
-impl SpecialUsers {
-    /// Asks the cluster.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn read(client: &Client) -> Result<Self, Error> {
-        let known = |names: Result<Vec<String>, Error>| match names {
-            // An older node has no such users.
-            Err(Error::Protocol { .. }) => Ok(Vec::new()),
-            names => names,
-        };
-        Ok(Self {
-            bypassing: known(client.admin().bypassing_users().await)?,
-            objects_only: known(client.admin().objects_only_users().await)?,
-        })
-    }
-
-    /// Returns the rights of a user, but for [`UserExtras::s3`], which no list has.
-    #[must_use]
-    pub fn extras_of(&self, name: &str) -> UserExtras {
-        UserExtras {
-            s3: false,
-            bypass_governance: self.bypassing.iter().any(|listed| listed == name),
-            objects_only: self.objects_only.iter().any(|listed| listed == name),
-        }
+/// No list tells [`UserExtras::s3`].
+impl From<&ListedUser> for UserExtras {
+    fn from(listed: &ListedUser) -> Self {
+        Self { s3: false, bypass_governance: listed.bypass_governance, objects_only: listed.objects_only }
     }
 }
 

@@ -2,6 +2,7 @@
 //! follow a change that has succeeded, so a failed check is no error.
 
 use kv_api::buckets::{BucketSettings, LifecycleRule, prefix_of, split_key};
+use kv_api::users::ListedUser;
 
 use super::{KeepVersions, UserExtras, WantedSettings};
 use crate::{BucketCalls, BucketStatus, Client, Error, User, UserRole};
@@ -82,21 +83,16 @@ pub async fn user_warnings(
 
 /// Names the users who can remove the versions of a bucket, other than administrators.
 async fn removers(client: &Client, bucket: &str) -> Option<String> {
-    let find = async {
-        let limited = client.admin().objects_only_users().await?;
-        let mut users = client.admin().users().await?;
-        users.retain(|user| writes_in(user, bucket) && !limited.contains(&user.name));
-        Ok::<_, Error>(users)
-    };
-    let who = match find.await {
+    let can_remove = |listed: &ListedUser| writes_in(&listed.user, bucket) && !listed.objects_only;
+    let users = client.admin().listed_users().await;
+    let who = match users.map(|users| Vec::from_iter(users.into_iter().filter(can_remove))) {
         Ok(users) if users.is_empty() => return None,
         Ok(users) => {
-            let mut names = Vec::from_iter(users.iter().take(NAMED_MAX).map(|user| user.name.as_str()));
+            let mut names =
+                Vec::from_iter(users.iter().take(NAMED_MAX).map(|listed| listed.user.name.as_str()));
             names.extend((users.len() > NAMED_MAX).then_some("..."));
             format!("these users can still remove versions of {bucket}: {}", names.join(", "))
         }
-        // An older node has no remedy.
-        Err(Error::Protocol { .. }) => return None,
         Err(_) => {
             format!("each user who may write in {bucket} can remove its versions, unless it is objects-only")
         }

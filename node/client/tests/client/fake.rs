@@ -229,7 +229,7 @@ impl FakeService for Fake {
                 Response::ClusterStatus(self.constant("status", status).await)
             }
             Request::Segments {} => Response::Segments(self.constant("segments", vec![]).await),
-            Request::Verify {} => Response::Verify(
+            Request::Verify { .. } => Response::Verify(
                 self.constant("verify", VerifyReport { records: 5, ..Default::default() }).await,
             ),
             Request::VerifyTables {} => {
@@ -250,9 +250,9 @@ impl FakeService for Fake {
                 let report = CompactReport { node_id: 3, ..Default::default() };
                 Response::Compact(self.begin("compact", &from).await.map(|()| report))
             }
-            Request::Checkpoint { dir } => Response::Checkpoint(checkpoint(dir).await),
-            Request::CopyCheckpoint { dir } => {
-                Response::CopyCheckpoint(checkpoint(format!("{dir} by copy")).await)
+            Request::Checkpoint { dir, copy: false } => Response::Checkpoint(checkpoint(dir).await),
+            Request::Checkpoint { dir, copy: true } => {
+                Response::Checkpoint(checkpoint(format!("{dir} by copy")).await)
             }
             Request::Members {} => Response::Members(self.constant("members", vec![]).await),
             Request::ChangeMembers { .. } => {

@@ -109,11 +109,11 @@ replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse
     Feeds AddFeed RemoveFeed AdvanceFeed SetNotifications BucketExtras);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
-    VerifyTables ClusterHealth ReplaceNode CopyCheckpoint TrustClock Members ChangeMembers
+    VerifyTables ClusterHealth TrustClock Members ChangeMembers
     AddUser Users RemoveUser BeginBackup BackupFiles ReadBackup EndBackup Notices KeptData Scrub
-    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall VerifyCold AddS3User
-    ChangeRanges StoreStatus BeginGroupBackup RangeUsage ReleaseBackup AttachGroups AddBypassingUser BypassingUsers
-    RotateUser DamagedKeys CollectSegment RecordBackup AddObjectsOnlyUser ObjectsOnlyUsers ChangeUser
+    CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall
+    ChangeRanges StoreStatus ReleaseBackup
+    RotateUser DamagedKeys CollectSegment RecordBackup ChangeUser
     Disks ChangeDisks DiskHolds Reclaim VotersAt;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel

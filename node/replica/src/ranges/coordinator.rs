@@ -14,11 +14,9 @@ use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
-use super::attach::{GroupAttacher, named, unmark};
+use super::attach::{GroupAttacher, unmark};
 use super::buckets::BucketSharing;
-use super::commands::{
-    change_settings, check_move, check_new_group, check_removal, first_record, group_in, require,
-};
+use super::commands::{change_settings, check_move, check_new_group, check_removal, first_record, group_in};
 use super::departures::Departures;
 use super::emptied::recall;
 use super::fit::FitCheck;
@@ -121,10 +119,10 @@ impl Coordinator {
         Ok((held_until, check_first(self.group.newest().await?)?))
     }
 
-    /// Runs [`RangeCommand::Attach`]. Returns the keys that no group had.
-    pub(crate) async fn attach(&self, command: RangeCommand) -> Result<SpanSet, KvError> {
+    /// Runs a command of the operator, and returns the keys that an `Attach` has found lost.
+    pub(crate) async fn command(&self, command: RangeCommand) -> Result<SpanSet, KvError> {
         let RangeCommand::Attach { addresses, lost, accepts_loss } = command else {
-            return Err(KvError::Invalid("this call only attaches groups".into()));
+            return Box::pin(self.rearrange(command)).await.map(|()| SpanSet::default());
         };
         let _turn = self.take_turn().await?;
         let attacher = GroupAttacher::new(&self.group, &self.links, &self.buckets, &lost, accepts_loss);
@@ -135,18 +133,8 @@ impl Coordinator {
         Ok(lost_keys)
     }
 
-    /// Runs a command of the operator.
-    pub(crate) async fn command(&self, command: RangeCommand) -> Result<(), KvError> {
-        if let RangeCommand::Attach { accepts_loss, .. } = command {
-            let lost = Box::pin(self.attach(command)).await?;
-            require!(
-                lost.is_empty() || accepts_loss,
-                "the groups are attached, but the reads of these keys fail until you restore them, or add \
-                 --accept-loss: {}",
-                named(&lost)
-            );
-            return Ok(());
-        }
+    /// Runs any command but `Attach`.
+    async fn rearrange(&self, command: RangeCommand) -> Result<(), KvError> {
         let (mut held_until, state) = self.take_turn().await?;
         match (&command, &state) {
             (RangeCommand::AddGroup(id, address), _) => self.add_group(*id, address).await?,

@@ -13,11 +13,11 @@ use kv_api::backups::{BackupEvent, BackupRecord};
 use kv_api::cold::ColdStatus;
 use kv_api::disks::{DiskChange, ListedHold, NodeDisks};
 use kv_api::members::{Member, MemberChange, MembersChange};
-use kv_api::overview::{KeyHistory, Overview, PrefixUsage, ROWS_MAX};
+use kv_api::overview::{KeyHistory, Overview, PrefixUsage};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::report;
 use kv_api::stats::Stats;
-use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange};
+use kv_api::users::{ListedUser, OwnUser, SecretKey, TokenHash, User, UserChange};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::waiting;
 use kv_vfs::Patience;
@@ -65,13 +65,13 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Ok(segments.into_iter().map(status).collect())
     }
 
-    async fn verify(self, _: Context) -> Result<VerifyReport, KvError> {
-        self.0.into().blocking(|shared| cold::verify_segments(&shared.store)).await
-    }
-
-    async fn verify_cold(self, _: Context) -> Result<VerifyReport, KvError> {
+    async fn verify(self, _: Context, with_cold: bool) -> Result<VerifyReport, KvError> {
+        let call = self.0.into();
+        if !with_cold {
+            return call.blocking(|shared| cold::verify_segments(&shared.store)).await;
+        }
         let verify = |shared: &Shared| waiting(Patience::Background, || cold::verify_segments(&shared.store));
-        run_job(&self.0.into(), "verification of cold files".into(), verify).await
+        run_job(&call, "verification of cold files".into(), verify).await
     }
 
     async fn cold_status(self, _: Context, with_files: bool) -> Result<ColdStatus, KvError> {
@@ -155,12 +155,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         maintenance::compact(&self.0.into(), ScanRange { from, to }).await
     }
 
-    async fn checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        maintenance::checkpoint(&self.0.into(), dir, WithoutLinks::Refuse).await
-    }
-
-    async fn copy_checkpoint(self, _: Context, dir: String) -> Result<CheckpointReport, KvError> {
-        maintenance::checkpoint(&self.0.into(), dir, WithoutLinks::Copy).await
+    async fn checkpoint(self, _: Context, dir: String, copy: bool) -> Result<CheckpointReport, KvError> {
+        let without_links = if copy { WithoutLinks::Copy } else { WithoutLinks::Refuse };
+        maintenance::checkpoint(&self.0.into(), dir, without_links).await
     }
 
     async fn verify_tables(self, _: Context) -> Result<TablesReport, KvError> {
@@ -197,17 +194,14 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Ok(Box::new(call.overviews.for_viewer(&call, recount, viewer).await))
     }
 
-    async fn prefix_usage(self, _: Context, prefix: Bytes, limit: u32) -> Result<PrefixUsage, KvError> {
-        Ok(inventory::usage(&self.0.into(), prefix, None, limit).await?.0)
-    }
-
-    async fn range_usage(
+    async fn prefix_usage(
         self,
         _: Context,
         prefix: Bytes,
-        keys: SpanSet,
+        keys: Option<SpanSet>,
+        limit: u32,
     ) -> Result<(PrefixUsage, SpanSet), KvError> {
-        inventory::usage(&self.0.into(), prefix, Some(keys), ROWS_MAX).await
+        inventory::usage(&self.0.into(), prefix, keys, limit).await
     }
 
     async fn key_history(self, _: Context, key: Bytes, limit: u32) -> Result<KeyHistory, KvError> {
@@ -242,17 +236,6 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         call.raft.trust_clock().await
     }
 
-    async fn replace_node(
-        self,
-        context: Context,
-        old: u64,
-        new: u64,
-        address: String,
-    ) -> Result<(), KvError> {
-        let (change, dry_run) = (MemberChange::Replace { old, new, addr: address }, false);
-        self.change_members(context, change, dry_run).await.map(drop)
-    }
-
     async fn members(self, _: Context) -> Result<Vec<Member>, KvError> {
         Ok(self.0.into().raft.members())
     }
@@ -270,32 +253,17 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         call.raft.change_members(change, dry_run).await
     }
 
-    async fn add_user(self, _: Context, user: User, token: TokenHash) -> Result<(), KvError> {
-        Box::pin(access::add_user(self.0.into(), user, token, None, UserFlags::default())).await
-    }
-
-    async fn add_bypassing_user(
+    async fn add_user(
         self,
         _: Context,
         user: User,
         token: TokenHash,
         secret: Option<SecretKey>,
+        bypass_governance: bool,
+        objects_only: bool,
     ) -> Result<(), KvError> {
-        Box::pin(access::add_user(self.0.into(), user, token, secret, UserFlags::BYPASSING)).await
-    }
-
-    async fn add_objects_only_user(
-        self,
-        _: Context,
-        user: User,
-        token: TokenHash,
-        secret: Option<SecretKey>,
-    ) -> Result<(), KvError> {
-        Box::pin(access::add_user(self.0.into(), user, token, secret, UserFlags::OBJECTS_ONLY)).await
-    }
-
-    async fn objects_only_users(self, _: Context) -> Result<Vec<String>, KvError> {
-        access::users_with(&self.0.into(), UserFlags::OBJECTS_ONLY).await
+        let flags = UserFlags { bypasses_governance: bypass_governance, is_objects_only: objects_only };
+        Box::pin(access::add_user(self.0.into(), user, token, secret, flags)).await
     }
 
     async fn change_user(
@@ -316,18 +284,12 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Box::pin(access::rotate_user(self.0.into(), &name, token)).await
     }
 
-    async fn bypassing_users(self, _: Context) -> Result<Vec<String>, KvError> {
-        access::users_with(&self.0.into(), UserFlags::BYPASSING).await
-    }
-
-    async fn add_s3_user(self, _: Context, user: User, secret: SecretKey) -> Result<(), KvError> {
-        let token = secret.token().hash();
-        Box::pin(access::add_user(self.0.into(), user, token, Some(secret), UserFlags::default())).await
-    }
-
-    async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<(), KvError> {
+    async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<SpanSet, KvError> {
         let call = self.0.into();
-        call.access.rules().check_accepts_peers()?;
+        // A restored store must come back also on a single node that refuses peers.
+        if !matches!(command, RangeCommand::Attach { .. }) {
+            call.access.rules().check_accepts_peers()?;
+        }
         Box::pin(call.ranges.coordinator().command(command)).await
     }
 
@@ -335,10 +297,6 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         let call = self.0.into();
         call.access.rules().check_accepts_peers()?;
         Box::pin(call.ranges.coordinator().voters_at(address)).await
-    }
-
-    async fn attach_groups(self, _: Context, command: RangeCommand) -> Result<SpanSet, KvError> {
-        Box::pin(self.0.into().ranges.coordinator().attach(command)).await
     }
 
     async fn store_status(self, _: Context) -> Result<Option<StoreStatus>, KvError> {
@@ -350,7 +308,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Ok(status)
     }
 
-    async fn users(self, _: Context) -> Result<Vec<User>, KvError> {
+    async fn users(self, _: Context) -> Result<Vec<ListedUser>, KvError> {
         access::list_users(&self.0.into()).await
     }
 
@@ -358,19 +316,16 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         access::remove_user(self.0.into(), &name).await
     }
 
-    async fn begin_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
+    async fn begin_backup(self, _: Context, accepts_group: bool) -> Result<PinnedBackup, KvError> {
         let call = self.0.into();
         backups::catch_up(&call).await?;
         if call.ranges.gate().has_other_groups() {
-            return Err(kv_api::cause::texts::moved());
+            if !accepts_group {
+                return Err(kv_api::cause::texts::moved());
+            }
+            // A restore would take the lost keys for deleted ones.
+            call.ranges.gate().check_not_lost(&KeySpan::default())?;
         }
-        backups::begin(call).await
-    }
-
-    async fn begin_group_backup(self, _: Context) -> Result<PinnedBackup, KvError> {
-        let call = self.0.into();
-        // A restore would take the lost keys for deleted ones.
-        call.ranges.gate().check_not_lost(&KeySpan::default())?;
         backups::begin(call).await
     }
 

@@ -15,7 +15,7 @@ use kv_tests::{IDS, noise, wait};
 use super::groups::divided_shop;
 use super::{change, read_policy, tagging, writer};
 use crate::s3::node_with_bucket;
-use crate::users::user;
+use crate::users::{OBJECTS_ONLY, user};
 
 const PUBLIC: [(&str, &str); 1] = [("x-amz-acl", "public-read")];
 const PRIVATE: [(&str, &str); 1] = [("x-amz-acl", "private")];
@@ -56,7 +56,7 @@ fn each_kind_of_write_publishes_only_its_object() {
         let secret = cluster
             .client()
             .admin()
-            .add_objects_only_user(&user("app", UserRole::Write, "shop/"), true)
+            .add_with_new_token(&user("app", UserRole::Write, "shop/"), OBJECTS_ONLY)
             .await;
         let app = cluster.s3(2).as_user("app", &secret.unwrap().reveal());
         let refused =

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{change, read_policy};
 use crate::s3::node_with_bucket;
-use crate::users::user;
+use crate::users::{OBJECTS_ONLY, user};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
@@ -351,7 +351,7 @@ fn routes_give_no_further_right() {
         let all_keys = |name: &str, role| User { name: name.into(), role, prefixes: Vec::new() };
         let limited = [
             ("reader", admin.add_s3_user(&all_keys("reader", UserRole::Read)).await),
-            ("objects", admin.add_objects_only_user(&all_keys("objects", UserRole::Write), true).await),
+            ("objects", admin.add_with_new_token(&all_keys("objects", UserRole::Write), OBJECTS_ONLY).await),
             ("part", admin.add_s3_user(&user("part", UserRole::Write, "shop/img/")).await),
             ("other", admin.add_s3_user(&user("other", UserRole::Write, "other/")).await),
         ];
@@ -451,7 +451,7 @@ fn administrator_manages_users_through_a_follower() {
         root.post("/?remove-user", json!({ "name": "ann" })).await.ok();
         root.post("/?remove-user", json!({ "name": "root", "yes": true })).await.ok();
         let log = world.log();
-        for call in ["AddS3User", "ChangeUser", "RotateUser", "RemoveUser"] {
+        for call in ["AddUser", "ChangeUser", "RotateUser", "RemoveUser"] {
             assert!(
                 log.lines().any(|line| line.contains(r#"admin request user="root""#) && line.contains(call)),
                 "{call}"

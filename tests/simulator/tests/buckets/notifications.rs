@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{change, tagging, writer};
 use crate::s3::node_with_bucket;
-use crate::users::user;
+use crate::users::{OBJECTS_ONLY, user};
 
 const LISTEN: &str = "GET /shop?events=s3%3AObjectCreated%3A%2A&events=s3%3AObjectRemoved%3A%2A&events=s3%3AObjectAccessed%3A%2A";
 const PUT: &str = "PUT /shop?notification";
@@ -127,7 +127,7 @@ fn rule_that_would_not_work_is_refused() {
         }
         let images = writer(&node, 1, "images", "shop/img/").await;
         let app = user("app", UserRole::Write, "shop/");
-        let secret = node.client().admin().add_objects_only_user(&app, true).await.unwrap();
+        let secret = node.client().admin().add_with_new_token(&app, OBJECTS_ONLY).await.unwrap();
         for limited in [&images, &s3.as_user("app", &secret.reveal())] {
             limited.send(PUT, &[], configuration("")).await.fails(403, "AccessDenied");
         }

@@ -52,7 +52,7 @@ async fn restore_under_feeds(world: &World, group: GroupId) {
     store.reconnect();
     let addresses = [(2, store.group(2).addresses().remove(0))].into();
     let attach = RangeCommand::Attach { addresses, lost: BTreeSet::new(), accepts_loss: false };
-    store.admin().attach_groups(attach).await.unwrap();
+    store.admin().change_ranges(attach).await.unwrap();
     store.put(format!("shop/{group}/new"), "").await.unwrap();
 
     let client = store.client();

@@ -115,7 +115,7 @@ impl ModelledStore {
         let addresses =
             (2..=self.groups).map(|group| (group, self.store.group(group).addresses().remove(0))).collect();
         let command = RangeCommand::Attach { addresses, lost: BTreeSet::new(), accepts_loss };
-        self.store.admin().attach_groups(command).await.unwrap()
+        self.store.admin().change_ranges(command).await.unwrap()
     }
 
     /// No answer may tell that a lost key is missing.

@@ -419,7 +419,7 @@ impl AnyCall for AdminRequest {
         match p.below(67) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
-            2 => Self::Verify {},
+            2 | 34 => Self::Verify { with_cold: p.one_in(2) },
             3 => Self::TransferLeader { to: p.pick(&[1, 1, 0, LEARNER, 3, u64::MAX]) },
             4 => Self::Flush {},
             5 => Self::GcStatus { any_garbage: p.one_in(2) },
@@ -430,17 +430,25 @@ impl AnyCall for AdminRequest {
                 let (from, to) = p.range();
                 Self::Compact { from, to }
             }
-            10 => Self::Checkpoint { dir: p.directory() },
+            10 | 14 => Self::Checkpoint { dir: p.directory(), copy: p.one_in(2) },
             11 => Self::VerifyTables {},
             12 => Self::ClusterHealth {},
-            13 | 35 => Self::ReplaceNode { old: member(p), new: member(p), address: p.address() },
-            14 => Self::CopyCheckpoint { dir: p.directory() },
+            13 | 35 => {
+                let change = MemberChange::Replace { old: member(p), new: member(p), addr: p.address() };
+                Self::ChangeMembers { change, dry_run: false }
+            }
             15 => Self::TrustClock {},
             16 => Self::Members {},
             17 => {
                 let role = p.pick(&[UserRole::Read, UserRole::Write, UserRole::Admin]);
                 let prefixes = p.rarely(2, |p| p.list(ArgumentPools::key)).unwrap_or_default();
-                Self::AddUser { user: User { name: name(p), role, prefixes }, token: token().hash() }
+                Self::AddUser {
+                    user: User { name: name(p), role, prefixes },
+                    token: token().hash(),
+                    secret: None,
+                    bypass_governance: false,
+                    objects_only: false,
+                }
             }
             37 | 38 => {
                 let (role, prefixes) = (p.pick(&[UserRole::Write, UserRole::Admin]), vec![p.key()]);
@@ -450,12 +458,18 @@ impl AnyCall for AdminRequest {
                     role,
                     prefixes,
                 };
-                Self::AddS3User { user, secret: SecretKey::new(&Token::new([8; 32])) }
+                let token = Token::new([8; 32]);
+                Self::AddUser {
+                    user,
+                    token: token.hash(),
+                    secret: Some(SecretKey::new(&token)),
+                    bypass_governance: false,
+                    objects_only: false,
+                }
             }
-            18 => Self::Users {},
+            18 | 57 | 62 => Self::Users {},
             19 => Self::RemoveUser { name: name(p) },
-            20 if p.one_in(2) => Self::BeginGroupBackup {},
-            20 => Self::BeginBackup {},
+            20 => Self::BeginBackup { accepts_group: p.one_in(2) },
             21 => Self::BackupFiles { backup, after: file(p) },
             22 | 36 => {
                 Self::ReadBackup { backup, file: file(p), offset: p.small(8).into(), length: p.small(20) }
@@ -477,13 +491,16 @@ impl AnyCall for AdminRequest {
             29 => Self::Overview { recount: p.one_in(2) },
             46 => {
                 let (from, to) = p.range();
-                Self::RangeUsage { prefix: p.range().0, keys: KeySpan { from, to }.into() }
+                Self::PrefixUsage {
+                    prefix: p.range().0,
+                    keys: Some(KeySpan { from, to }.into()),
+                    limit: p.small(5),
+                }
             }
-            30 => Self::PrefixUsage { prefix: p.range().0, limit: p.small(5) },
+            30 => Self::PrefixUsage { prefix: p.range().0, keys: None, limit: p.small(5) },
             31 => Self::KeyHistory { key: p.key(), limit: p.small(5) },
             32 => Self::ColdStatus { with_files: p.one_in(2) },
             33 => Self::Recall { files: (!p.one_in(4)).then(|| p.list(|p| p.small(40).into())) },
-            34 => Self::VerifyCold {},
             55 | 56 => {
                 let user = User {
                     name: p.pick(&["bypass", "bypass", "anonymous"]).into(),
@@ -491,13 +508,14 @@ impl AnyCall for AdminRequest {
                     prefixes: Vec::new(),
                 };
                 let token = Token::new([9; 32]);
-                Self::AddBypassingUser {
+                Self::AddUser {
                     user,
                     token: token.hash(),
                     secret: p.rarely(2, |_| SecretKey::new(&token)),
+                    bypass_governance: true,
+                    objects_only: p.one_in(8),
                 }
             }
-            57 => Self::BypassingUsers {},
             58 => Self::RotateUser {
                 name: p.pick(&["bypass", "", "none"]).into(),
                 token: SecretKey::new(&Token::new([9; 32])),
@@ -509,13 +527,14 @@ impl AnyCall for AdminRequest {
                 let user =
                     User { name: p.pick(&["limited", "limited2", ""]).into(), role, prefixes: Vec::new() };
                 let token = Token::new([10; 32]);
-                Self::AddObjectsOnlyUser {
+                Self::AddUser {
                     user,
                     token: token.hash(),
                     secret: p.rarely(2, |_| SecretKey::new(&token)),
+                    bypass_governance: false,
+                    objects_only: true,
                 }
             }
-            62 => Self::ObjectsOnlyUsers {},
             63 => {
                 let change = UserChange {
                     role: p.rarely(2, |p| p.pick(&[UserRole::Read, UserRole::Write, UserRole::Admin])),
@@ -534,10 +553,9 @@ impl AnyCall for AdminRequest {
             40 if p.has_ranges && p.one_in(2) => {
                 let command =
                     RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false };
-                Self::AttachGroups { command }
+                Self::ChangeRanges { command }
             }
-            40 if p.has_ranges => Self::AttachGroups { command: range_command(p) },
-            41..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },
+            40..46 if p.has_ranges => Self::ChangeRanges { command: range_command(p) },
             _ => Self::ChangeMembers { change: member_change(p), dry_run: p.one_in(3) },
         }
     }
@@ -549,13 +567,11 @@ impl AnyCall for AdminRequest {
 
     fn learn(p: &mut ArgumentPools, _: &[KeyChange], response: &AdminResponse) -> bool {
         match response {
-            AdminResponse::BeginBackup(Ok(pinned)) | AdminResponse::BeginGroupBackup(Ok(pinned)) => {
-                p.backup = pinned.backup
-            }
+            AdminResponse::BeginBackup(Ok(pinned)) => p.backup = pinned.backup,
             AdminResponse::BackupFiles(Ok(files)) if !files.is_empty() => {
                 p.backup_files = files.iter().map(|file| file.name.clone()).collect();
             }
-            AdminResponse::Verify(Ok(report)) | AdminResponse::VerifyCold(Ok(report)) => {
+            AdminResponse::Verify(Ok(report)) => {
                 return report.damages.is_empty();
             }
             AdminResponse::VerifyTables(Ok(report)) => return report.damages.is_empty(),

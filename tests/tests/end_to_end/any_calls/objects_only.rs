@@ -9,6 +9,7 @@ use kv_api::buckets::{BucketChange, DAY_SECONDS, RetentionLimit};
 use kv_api::kv::KvRequest;
 use kv_api::transport::{Service, TcpDialer};
 use kv_api::versions::{ObjectVersion, VersionEdit};
+use kv_client::manage::UserExtras;
 use kv_client::{BrowseVersions, BucketCalls, Client, User, UserRole, VersionCalls};
 use kv_tests::calls::open;
 use kv_tests::{Node, seed};
@@ -60,7 +61,8 @@ async fn no_request_of_an_objects_only_user_destroys_a_version() {
         pools.revisions.insert(key.into(), id);
     }
     let user = User { name: "app".into(), role: UserRole::Write, prefixes: Vec::new() };
-    let token = client.admin().add_objects_only_user(&user, false).await.unwrap();
+    let extras = UserExtras { objects_only: true, ..UserExtras::default() };
+    let token = client.admin().add_with_new_token(&user, extras).await.unwrap();
     let kv = open(&TcpDialer, &node.listen, Service::KV, Some(token.clone())).await;
     let admin = open(&TcpDialer, &node.listen, Service::ADMIN, Some(token)).await;
     let settings = async || {

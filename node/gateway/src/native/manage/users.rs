@@ -4,8 +4,8 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use kv_api::users::{OwnUser, UserChange};
-use kv_client::manage::{SpecialUsers, UserExtras, demotes, last_administrator, user_warnings};
+use kv_api::users::{ListedUser, OwnUser, UserChange};
+use kv_client::manage::{UserExtras, demotes, last_administrator, user_warnings};
 use kv_client::{Client, Token, User, UserRole};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -66,18 +66,17 @@ enum JsonPrefix {
 }
 
 pub(super) async fn list(client: &Client) -> Result<Managed, HttpError> {
-    let users = client.admin().users().await?;
-    let special = SpecialUsers::read(client).await?;
-    let listed = |User { name, role, prefixes }: &User| {
-        let extras = special.extras_of(name);
-        json!({
-            "name": name,
-            "role": role,
-            "prefixes": Value::from_iter(prefixes.iter().map(|prefix| named(prefix))),
-            "bypass_governance": extras.bypass_governance,
-            "objects_only": extras.objects_only,
-        })
-    };
+    let users = client.admin().listed_users().await?;
+    let listed =
+        |ListedUser { user: User { name, role, prefixes }, bypass_governance, objects_only }: &ListedUser| {
+            json!({
+                "name": name,
+                "role": role,
+                "prefixes": Value::from_iter(prefixes.iter().map(|prefix| named(prefix))),
+                "bypass_governance": bypass_governance,
+                "objects_only": objects_only,
+            })
+        };
     Ok(Managed::Done(json!({ "users": Value::from_iter(users.iter().map(listed)) })))
 }
 
@@ -106,7 +105,7 @@ pub(super) async fn set(client: &Client, wanted: JsonUserChange) -> Result<Manag
         return Ok(Managed::Question(json!({ "last_administrator": why })));
     }
     // Before the change, by which the sender may demote itself.
-    let before = SpecialUsers::read(client).await?.extras_of(name);
+    let before = UserExtras::read(client, name).await?;
     let own = client.admin().change_user(name, &change).await?.ok_or_else(|| no_such_user(name))?;
     Ok(changed(client, &own.user, before.after(&change, &own)).await)
 }

@@ -158,7 +158,7 @@ async fn put_record(
 /// Removes a user. Returns false if there is none with this name.
 pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
     call.admit(|| vec![KeySpan::of_key(&key_of(name))]).await?;
-    if !list_users(&call).await?.iter().any(|user| user.name == name) {
+    if !list_users(&call).await?.iter().any(|listed| listed.user.name == name) {
         return Ok(false);
     }
     let ops = vec![WriteOp::Delete { key: key_of(name) }];

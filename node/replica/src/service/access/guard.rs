@@ -307,7 +307,7 @@ mod tests {
     fn refusal_names_a_call_as_tarpc_does() {
         let request = kv_api::admin::AdminRequest::ClusterStatus {};
         assert_eq!(logged_name(request.method()), tarpc::RequestName::name(&request));
-        assert_eq!(logged_name("Admin.AddS3User"), "Admin.add_s3_user");
+        assert_eq!(logged_name("Admin.AddUser"), "Admin.add_user");
         assert_eq!(logged_name("a read in progress"), "a read in progress");
     }
 

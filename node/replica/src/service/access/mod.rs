@@ -19,7 +19,7 @@ use kv_api::KvError;
 use kv_api::audit::{AuditLog, Auditor};
 use kv_api::cause::texts::WAY_IN;
 use kv_api::host::S3User;
-use kv_api::users::{Token, TokenHash, User};
+use kv_api::users::{ListedUser, Token, TokenHash, User};
 use kv_lsm::{SettingsHistory, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -245,17 +245,19 @@ pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::
     Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
 }
 
-/// Returns the names of the users with these flags.
-pub(super) async fn users_with(shared: &Arc<Shared>, flags: UserFlags) -> Result<Vec<String>, KvError> {
-    shared.raft.read_barrier().await?;
-    let users = current_users(shared).await?;
-    Ok(users.flags.iter().filter(|(_, own)| **own == flags).map(|(name, _)| name.clone()).collect())
-}
-
 /// Returns all users.
-pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<User>, KvError> {
+pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<ListedUser>, KvError> {
     shared.raft.read_barrier().await?;
-    Ok(current_users(shared).await?.users.iter().map(|(_, user)| (**user).clone()).collect())
+    let known = current_users(shared).await?;
+    let listed = |user: &User| {
+        let flags = known.flags.get(&user.name).copied().unwrap_or_default();
+        ListedUser {
+            user: user.clone(),
+            bypass_governance: flags.bypasses_governance,
+            objects_only: flags.is_objects_only,
+        }
+    };
+    Ok(known.users.iter().map(|(_, user)| listed(user)).collect())
 }
 
 #[cfg(test)]

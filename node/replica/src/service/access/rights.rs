@@ -104,14 +104,7 @@ impl Effect for KvRequest {
 
 impl Effect for AdminRequest {
     fn only_reads(&self) -> bool {
-        self.role() == UserRole::Read
-            || matches!(
-                self,
-                Self::Users { .. }
-                    | Self::BypassingUsers { .. }
-                    | Self::ObjectsOnlyUsers { .. }
-                    | Self::DamagedKeys { .. }
-            )
+        self.role() == UserRole::Read || matches!(self, Self::Users { .. } | Self::DamagedKeys { .. })
     }
 }
 
@@ -227,8 +220,6 @@ methods! {
         Checkpoint { } needs Admin, Keys::All, "all keys";
         VerifyTables { } needs Admin, Keys::None, "";
         ClusterHealth { } needs Read, Keys::None, "";
-        ReplaceNode { } needs Admin, Keys::All, "all keys";
-        CopyCheckpoint { } needs Admin, Keys::All, "all keys";
         TrustClock { } needs Admin, Keys::All, "all keys";
         Members { } needs Read, Keys::None, "";
         ChangeMembers { } needs Admin, Keys::All, "all keys";
@@ -249,22 +240,13 @@ methods! {
         KeyHistory { key } needs Read, Keys::One(key), "the key";
         ColdStatus { } needs Read, Keys::None, "";
         Recall { } needs Admin, Keys::None, "";
-        VerifyCold { } needs Admin, Keys::None, "";
-        AddS3User { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
         ChangeRanges { } needs Admin, Keys::All, "all keys";
-        AttachGroups { } needs Admin, Keys::All, "all keys";
         StoreStatus { } needs Read, Keys::None, "";
-        BeginGroupBackup { } needs Admin, Keys::All, "all keys";
         ReleaseBackup { } needs Admin, Keys::All, "all keys";
-        RangeUsage { prefix } needs Read, Keys::Range(ScanRange::prefix(prefix)), "the range";
-        AddBypassingUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
-        BypassingUsers { } needs Admin, Keys::None, "";
         RotateUser { } needs Admin, Keys::All, "all keys";
         DamagedKeys { } needs Admin, Keys::None, "";
         CollectSegment { } needs Admin, Keys::None, "";
         RecordBackup { } needs Admin, Keys::All, "all keys";
-        AddObjectsOnlyUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
-        ObjectsOnlyUsers { } needs Admin, Keys::None, "";
         ChangeUser { } needs Admin, Keys::All, "all keys";
         Disks { } needs Read, Keys::All, "all keys";
         ChangeDisks { } needs Admin, Keys::All, "all keys";

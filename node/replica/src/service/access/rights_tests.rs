@@ -1,6 +1,9 @@
 //! Tests of the rights that each request needs.
 
 use kv_api::kv::{Check, Cursor, Expect, PreviewRequest};
+use kv_api::members::MemberChange;
+use kv_api::ranges::{KeySpan, RangeCommand};
+use kv_api::users::{SecretKey, Token};
 
 use super::*;
 
@@ -126,13 +129,71 @@ fn scans_stay_within_one_prefix() {
 #[test]
 fn administrators_with_prefixes_cannot_reach_other_keys() {
     let admin = user(UserRole::Admin, &["a/"]);
-    let token = kv_api::users::Token::new([1; 32]).hash();
-    let add =
-        |prefixes: &[&'static str]| AdminRequest::AddUser { user: user(UserRole::Admin, prefixes), token };
-    assert!(may(&admin, &add(&["a/", "a/b"])) && !may(&admin, &add(&[])) && !may(&admin, &add(&["a/", "b"])));
-    assert!(!may(&admin, &AdminRequest::Checkpoint { dir: "/copy".into() }));
+    for form in USER_FORMS {
+        let add = |prefixes: &[&'static str]| add_user(user(UserRole::Write, prefixes), form);
+        assert!(may(&admin, &add(&["a/", "a/b"])), "{form:?}");
+        assert!(!may(&admin, &add(&[])) && !may(&admin, &add(&["a/", "b"])), "{form:?}");
+    }
     assert!(!may(&admin, &AdminRequest::Compact { from: "".into(), to: None }));
     assert!(may(&admin, &AdminRequest::Compact { from: "a/".into(), to: Some("a/9".into()) }));
+}
+
+/// Secret key, `bypass_governance` and `objects_only` of a new user.
+const USER_FORMS: [[bool; 3]; 4] =
+    [[false; 3], [true, false, false], [true, true, false], [false, false, true]];
+
+fn add_user(user: User, [s3, bypass_governance, objects_only]: [bool; 3]) -> AdminRequest {
+    let token = Token::new([171; 32]);
+    let secret = s3.then(|| SecretKey::new(&token));
+    AdminRequest::AddUser { user, token: token.hash(), secret, bypass_governance, objects_only }
+}
+
+/// Catches: a flag with which a request needs a lower role, or fewer keys.
+#[test]
+fn each_form_of_a_request_needs_its_right() {
+    let users = [
+        user(UserRole::Read, &["a/"]),
+        user(UserRole::Write, &[]),
+        user(UserRole::Admin, &["a/"]),
+        user(UserRole::Admin, &[]),
+    ];
+    let expect = |request: AdminRequest, allowed: [bool; 4]| {
+        assert_eq!(users.each_ref().map(|user| may(user, &request)), allowed, "{request:?}");
+    };
+    let any_admin = [false, false, true, true];
+    let admin_of_all_keys = [false, false, false, true];
+    for flag in [false, true] {
+        expect(AdminRequest::Verify { with_cold: flag }, any_admin);
+        expect(AdminRequest::Checkpoint { dir: "/copy".into(), copy: flag }, admin_of_all_keys);
+        expect(AdminRequest::BeginBackup { accepts_group: flag }, admin_of_all_keys);
+        let usage = |prefix: &'static str| {
+            let keys = flag.then(|| KeySpan::prefix(b"a/").into());
+            AdminRequest::PrefixUsage { prefix: prefix.into(), keys, limit: 1 }
+        };
+        expect(usage("a/"), [true; 4]);
+        expect(usage(""), [false, true, false, true]);
+    }
+    for form in USER_FORMS {
+        expect(add_user(user(UserRole::Read, &["a/"]), form), any_admin);
+    }
+    expect(AdminRequest::Users {}, any_admin);
+    let change = MemberChange::Replace { old: 1, new: 1, addr: "h:1".into() };
+    expect(AdminRequest::ChangeMembers { change, dry_run: false }, admin_of_all_keys);
+    let attach = RangeCommand::Attach { addresses: [].into(), lost: [].into(), accepts_loss: false };
+    for command in [attach, RangeCommand::AllowAll] {
+        expect(AdminRequest::ChangeRanges { command }, admin_of_all_keys);
+    }
+}
+
+/// Catches: an audit line that hides a right of a new user, or shows its token.
+#[test]
+fn audit_line_of_a_new_user_has_its_rights_and_no_secret() {
+    let line = format!("{:?}", add_user(user(UserRole::Write, &[]), [true, true, false]));
+    let rest = "token: TokenHash(secret), secret: Some(SecretKey(secret)), bypass_governance: true, objects_only: false }";
+    assert_eq!(
+        line,
+        format!(r#"AddUser {{ user: User {{ name: "ann", role: Write, prefixes: [] }}, {rest}"#)
+    );
 }
 
 /// Catches: a method whose rights the documentation does not show, or shows wrongly.

@@ -72,7 +72,10 @@ pub(in crate::service) async fn add(
     run_to_end(async move {
         let _turn = call.feeds.lead_alone(&call).await?;
         if let Some(name) = &user
-            && !list_users(&call).await?.iter().any(|user| user.name == *name && user.covers(&prefix))
+            && !list_users(&call)
+                .await?
+                .iter()
+                .any(|listed| listed.user.name == *name && listed.user.covers(&prefix))
         {
             return Err(KvError::Invalid(
                 "no user with this name may read the whole prefix of the feed: see `kvadmin user list`"

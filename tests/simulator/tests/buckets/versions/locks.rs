@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kv_api::versions::{LockMode, ObjectLock, ObjectRetention, VersionEdit, VersionTerms};
+use kv_client::manage::UserExtras;
 use kv_client::{Batch, BucketCalls, Cause, UserRole};
 use kv_simulator::simulate;
 use kv_tests::s3::complete;
@@ -25,10 +26,18 @@ fn governance_yields_only_to_a_user_who_may_bypass_it_and_asks() {
     simulate(async |world| {
         let (node, admin) = locked_shop(world.nodes(1)).await;
         let plain = writer(&node, 1, "plain", "shop/").await;
+        let extras = UserExtras { s3: true, bypass_governance: true, objects_only: false };
         let secret =
-            node.client().admin().add_bypassing_user(&user("boss", UserRole::Write, "shop/"), true).await;
+            node.client().admin().add_with_new_token(&user("boss", UserRole::Write, "shop/"), extras).await;
         let boss = admin.as_user("boss", &secret.unwrap().reveal());
-        assert_eq!(node.client().admin().bypassing_users().await.unwrap(), ["boss"]);
+        let users = node.client().admin().listed_users().await.unwrap();
+        assert!(
+            users
+                .iter()
+                .filter(|listed| listed.bypass_governance)
+                .map(|listed| &listed.user.name)
+                .eq(["boss"])
+        );
         let governed = id_in(plain.send("PUT /shop/a", &retained("GOVERNANCE"), "governed").await);
         let strict = id_in(plain.send("PUT /shop/a", &retained("COMPLIANCE"), "strict").await);
         let held = id_in(plain.send("PUT /shop/a", &[("x-amz-object-lock-legal-hold", "ON")], "held").await);

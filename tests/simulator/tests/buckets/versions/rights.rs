@@ -12,7 +12,7 @@ use kv_tests::s3::{begin, complete};
 use super::*;
 use crate::buckets::groups::divided_shop;
 use crate::buckets::{read_policy, rule, tagging};
-use crate::users::user;
+use crate::users::{OBJECTS_ONLY, user};
 
 const MONTH: BucketChange = BucketChange::RetentionMax(Some(RetentionLimit { seconds: 30 * DAY_SECONDS }));
 const REMOVE: VersionEdit = VersionEdit::Remove { bypasses_governance: false };
@@ -23,7 +23,12 @@ const FOR_EVER: [(&str, &str); 2] = [
 
 /// Adds the objects-only user `app`, and returns its token.
 async fn add_app(admin: &Client, prefix: &'static str) -> String {
-    admin.admin().add_objects_only_user(&user("app", UserRole::Write, prefix), true).await.unwrap().reveal()
+    admin
+        .admin()
+        .add_with_new_token(&user("app", UserRole::Write, prefix), OBJECTS_ONLY)
+        .await
+        .unwrap()
+        .reveal()
 }
 
 fn client_with(world: &World, cluster: &SimulatedCluster, token: &str) -> Client {
