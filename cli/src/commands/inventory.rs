@@ -110,12 +110,12 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         message(&format!("the sums lack the keys of group {group}: {failure}"));
     }
     let exit = if owners.silent.is_empty() { Exit::Ok } else { Exit::Unreachable };
-    let (PrefixUsage { groups, other_groups, total, largest }, old) = usage?;
+    let (PrefixUsage { groups, other_groups, total, largest, .. }, old) = usage?;
     if total.keys == 0 && old.is_empty() && exit == Exit::Ok {
         keys::refuse_wildcard(prefix)?;
     }
     if context.out.is_json() {
-        let group = |KeyGroup { prefix, keys, live_bytes, past_bytes }: &KeyGroup, old: &KeptUsage| {
+        let group = |KeyGroup { prefix, keys, live_bytes, past_bytes, .. }: &KeyGroup, old: &KeptUsage| {
             json!({
                 "prefix": Base64(prefix), "keys": keys, "live_bytes": live_bytes, "past_bytes": past_bytes,
                 "old_versions": old.versions, "old_version_bytes": old.bytes, "delete_markers": old.markers,
@@ -125,7 +125,7 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
         context.out.json(&json!({
             "groups": groups.iter().map(|row| group(row, &old.of(&row.prefix))).collect::<Vec<_>>(),
             "other_groups": other_groups,
-            "total": group(&KeyGroup { prefix: prefix.to_vec().into(), ..total }, old.total()),
+            "total": group(&kv_api::report!(KeyGroup { prefix: prefix.to_vec().into(), ..total }), old.total()),
             "largest": largest.collect::<Vec<_>>(),
             "silent_groups": owners.silent.keys().collect::<Vec<_>>(),
         }))?;
@@ -214,7 +214,7 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
         require_attributes(&client, key).await?;
     }
     let history = client.admin().key_history(key, args.limit).await?;
-    let KeyHistory { revisions, count: all, value_bytes, keep } = &history;
+    let KeyHistory { revisions, count: all, value_bytes, keep, .. } = &history;
     let versions = NewestVersions::read(&client, key, args.limit).await?;
     if revisions.is_empty() && versions.is_none() {
         let why = if keep.is_some() { "no past revision of it is kept" } else { NOT_KEPT };
@@ -254,7 +254,7 @@ pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit
     columns.extend(args.long.then_some(("TYPE", Align::Left)));
     let mut table = TextTable::new(&columns);
     for (age, row) in rows.into_iter().enumerate() {
-        let KeyRevision { revision, written_at, value_bytes, current } = row.revision;
+        let KeyRevision { revision, written_at, value_bytes, current, .. } = row.revision;
         let state = match (current, age, value_bytes) {
             (true, ..) => "current",
             (false, 0, Some(_)) => "expired",

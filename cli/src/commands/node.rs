@@ -147,7 +147,7 @@ pub async fn compact(args: args::Compact, context: &mut Context) -> Result<Exit,
 }
 
 fn compacted(report: &CompactReport) -> String {
-    let sum = |TableSum { tables, bytes, entries }: TableSum| {
+    let sum = |TableSum { tables, bytes, entries, .. }: TableSum| {
         format!("{}, {}, {}", count(tables, "table"), short_size(bytes), count(entries, "version"))
     };
     format!("node {}: before {}; after {}", report.node_id, sum(report.before), sum(report.after))

@@ -99,7 +99,7 @@ fn parts(disk: &DiskOverview, held_bytes: u64, out: &mut Output) -> Result<(), F
 fn kept_data(kept: &[KeptData], out: &mut Output) -> Result<(), Failure> {
     let mut table =
         TextTable::new(&[("KEPT FOR", Align::Left), ("NUMBER", Align::Right), ("SIZE", Align::Right)]);
-    for KeptData { kept_for, count, bytes } in kept {
+    for KeptData { kept_for, count, bytes, .. } in kept {
         let size = bytes.map_or_else(|| "-".into(), short_size);
         table.row(out, vec![kept_for.clone(), count.to_string(), size])?;
     }
@@ -137,7 +137,7 @@ fn figures(stats: &Stats, all: bool, out: &mut Output) -> Result<(), Failure> {
 fn waits(waits: &[Waits], out: &mut Output) -> Result<(), Failure> {
     let columns = ["WAIT BELOW, MICROSECONDS", "WRITES"].map(|name| (name, Align::Right));
     let mut table = TextTable::new(&columns);
-    for Waits { below_micros, count } in waits {
+    for Waits { below_micros, count, .. } in waits {
         table.row(out, vec![below_micros.to_string(), count.to_string()])?;
     }
     table.end(out)

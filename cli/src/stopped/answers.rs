@@ -133,7 +133,11 @@ impl StoppedKeys {
             }
             // The sign of life during a long request.
             AdminRequest::ClusterStatus {} => {
-                let status = ClusterStatus { cluster_id: String::new(), leader_id: None, nodes: Vec::new() };
+                let status = kv_api::report!(ClusterStatus {
+                    cluster_id: String::new(),
+                    leader_id: None,
+                    nodes: Vec::new()
+                });
                 AdminResponse::ClusterStatus(Ok(status))
             }
             _ => return None,

@@ -53,6 +53,7 @@ impl Role {
 
 /// One node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct NodeStatus {
     /// Number of the node.
     pub id: u64,
@@ -79,6 +80,7 @@ pub struct NodeStatus {
 
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ClusterStatus {
     /// Cluster identity, hexadecimal.
     pub cluster_id: String,
@@ -103,6 +105,7 @@ pub struct Problem {
 
 /// Health of the cluster as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ClusterHealth {
     /// Cluster identity, hexadecimal.
     pub cluster_id: String,
@@ -116,6 +119,7 @@ pub struct ClusterHealth {
 
 /// Result of verifying all segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct VerifyReport {
     /// Segments read.
     pub segments: u64,
@@ -129,6 +133,7 @@ pub struct VerifyReport {
 
 /// One segment, as `kvadmin vlog list` shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct SegmentStatus {
     /// Logical number of the segment; 0 for a recycled file.
     pub segment: u64,
@@ -152,6 +157,7 @@ pub struct SegmentStatus {
 
 /// Estimate for one garbage collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcPlan {
     /// Numbers of the files that become obsolete.
     pub files: Vec<u64>,
@@ -171,6 +177,7 @@ pub struct GcPlan {
 
 /// File with values, and the decision of value GC about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcFile {
     /// Number of the file.
     pub file: u64,
@@ -196,6 +203,7 @@ pub struct GcFile {
 
 /// Obsolete file that a reader still uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcHeld {
     /// Number of the file.
     pub file: u64,
@@ -209,6 +217,7 @@ pub struct GcHeld {
 
 /// Readers of one kind. They keep the files that they may still read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcPin {
     /// Kind of reader, for display: `scans or iterators`, `exports or transfers`, `checkpoints`,
     /// `collections`, `downloads`.
@@ -219,6 +228,7 @@ pub struct GcPin {
 
 /// Plan of value GC, and the reasons for files that are not part of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcStatus {
     /// True if automatic garbage collection is paused.
     pub paused: bool,
@@ -244,6 +254,7 @@ pub struct GcStatus {
 
 /// Requested garbage collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcRun {
     /// Estimate before the collection.
     pub plan: GcPlan,
@@ -253,6 +264,7 @@ pub struct GcRun {
 
 /// Result of verifying all tables.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct TablesReport {
     /// Tables read.
     pub tables: u64,
@@ -264,6 +276,7 @@ pub struct TablesReport {
 
 /// Totals of all tables of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct TableSum {
     /// Number of tables.
     pub tables: u64,
@@ -275,6 +288,7 @@ pub struct TableSum {
 
 /// Result of a requested compaction: totals of all tables of the node, before and after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct CompactReport {
     /// Number of the node.
     pub node_id: u64,
@@ -286,6 +300,7 @@ pub struct CompactReport {
 
 /// Description of a new checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct CheckpointReport {
     /// Number of the node.
     pub node_id: u64,
@@ -419,6 +434,7 @@ pub trait Admin {
 
 /// Result of a request to free disk space. Sizes cover the data directory and the value disks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ReclaimReport {
     /// Number of the node.
     pub node_id: u64,
@@ -472,6 +488,7 @@ pub struct DamagedInterval {
 
 /// Result of a comparison of the contents of all members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ContentsReport {
     /// Numbers of the compared nodes.
     pub nodes: Vec<u64>,
@@ -489,6 +506,7 @@ pub struct ContentsReport {
 
 /// Range of keys in which nodes differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct DifferingRange {
     /// First key.
     pub from: Bytes,
@@ -500,6 +518,7 @@ pub struct DifferingRange {
 
 /// Result of the verification of stored files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ScrubReport {
     /// Number of the node.
     pub node_id: u64,
@@ -517,6 +536,7 @@ pub struct ScrubReport {
 
 /// Data that a node keeps on its disk for others, or for past revisions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct KeptData {
     /// For whom or for what, for display: `log for other nodes`, `past revisions`, or a kind of reader.
     pub kept_for: String,
@@ -528,6 +548,7 @@ pub struct KeptData {
 
 /// Files of a node that are pinned for a backup, and what a copy of them contains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct PinnedBackup {
     /// Number of the backup, for the other calls. The node releases the files after some minutes without a
     /// call.
@@ -551,6 +572,7 @@ pub struct PinnedBackup {
 
 /// A pinned file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct BackupFile {
     /// Name in the data directory.
     pub name: String,
@@ -562,6 +584,7 @@ pub struct BackupFile {
 
 /// Part of a pinned file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct BackupPart {
     /// Contents.
     #[serde(with = "crate::encoding")]
@@ -572,6 +595,7 @@ pub struct BackupPart {
 
 /// Result of a recall, which moves cold files back to the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct RecallReport {
     /// Number of the node.
     pub node_id: u64,

@@ -78,6 +78,7 @@ pub enum MemberChange {
 
 /// Members of a cluster before and after a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct MembersChange {
     /// Members before the change.
     pub before: Vec<Member>,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Storage statistics of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Stats {
     /// Number of the node.
     pub node_id: u64,
@@ -35,6 +36,7 @@ pub struct Stats {
 
 /// The tables of one level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Level {
     /// Number of the level.
     pub level: u64,
@@ -54,6 +56,7 @@ pub struct Level {
 
 /// Memtables and open snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Memory {
     /// Estimated memory of all memtables, in bytes.
     pub memtable_bytes: u64,
@@ -69,6 +72,7 @@ pub struct Memory {
 
 /// Segments, recycled files and obsolete files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Segments {
     /// Number of segments.
     pub count: u64,
@@ -88,6 +92,7 @@ pub struct Segments {
 
 /// Disk usage, and the minimum that is needed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Disk {
     /// Disk usage of the data directory, with obsolete files and preallocated space.
     pub bytes: u64,
@@ -99,6 +104,7 @@ pub struct Disk {
 
 /// Bytes written into the data directory.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Written {
     /// Keys and values that users wrote, before compression.
     pub user_bytes: u64,
@@ -116,6 +122,7 @@ pub struct Written {
 
 /// Cost of key reads, without scans.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Reads {
     /// Number of requested keys.
     pub gets: u64,
@@ -129,6 +136,7 @@ pub struct Reads {
 
 /// Cache of table blocks, and open table files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct BlockCache {
     /// Blocks found in the cache.
     pub hits: u64,
@@ -150,6 +158,7 @@ pub struct BlockCache {
 
 /// Cache of values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ValueCache {
     /// Values found in the cache.
     pub hits: u64,
@@ -165,6 +174,7 @@ pub struct ValueCache {
 
 /// Write stalls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Stalls {
     /// Number of throttled writes.
     pub slowed: u64,
@@ -185,6 +195,7 @@ pub struct Stalls {
 
 /// Number of waits whose duration is in one range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Waits {
     /// End of the range (exclusive), in microseconds. The range begins at half of it.
     pub below_micros: u64,
@@ -194,6 +205,7 @@ pub struct Waits {
 
 /// Memtables written out as tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Flushes {
     /// Number of flushes so far.
     pub done: u64,
@@ -203,6 +215,7 @@ pub struct Flushes {
 
 /// Compactions of tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Compactions {
     /// Number of running compactions.
     pub running: u64,
@@ -220,6 +233,7 @@ pub struct Compactions {
 
 /// Statistics of value GC since the node was started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct GcTotals {
     /// Number of garbage collections.
     pub runs: u64,

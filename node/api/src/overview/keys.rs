@@ -8,6 +8,7 @@ pub const ROWS_MAX: u32 = 1_000;
 
 /// Keys with a common prefix. Sizes are those of the values before compression.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct KeyGroup {
     /// The prefix, or a whole key.
     pub prefix: Bytes,
@@ -30,6 +31,7 @@ impl KeyGroup {
 
 /// Sizes of the keys below a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct PrefixUsage {
     /// The largest groups, largest first. A group ends at the next `/` after the prefix.
     pub groups: Vec<KeyGroup>,
@@ -43,6 +45,7 @@ pub struct PrefixUsage {
 
 /// A revision of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct KeyRevision {
     /// Number of the write.
     pub revision: u64,
@@ -56,6 +59,7 @@ pub struct KeyRevision {
 
 /// Revisions of a key that a node can read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct KeyHistory {
     /// The newest revisions, newest first.
     pub revisions: Vec<KeyRevision>,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_api::report;
 use kv_api::{
     KvError, Limit, Limits,
     admin::{AdminResponse, GcFile, GcStatus, SegmentStatus},
@@ -134,7 +135,7 @@ fn replies_with_each_segment_of_100_tb_fit_into_a_frame() {
     // Segments are half full on average, with the default of 128 MiB.
     let count = 100_000_000_000_000 / (64 << 20);
     let number = u64::from(u32::MAX);
-    let segment = SegmentStatus {
+    let segment = report!(SegmentStatus {
         segment: number,
         file: number,
         bytes: number,
@@ -144,8 +145,8 @@ fn replies_with_each_segment_of_100_tb_fit_into_a_frame() {
         moved: false,
         first_index: Some(u64::MAX),
         last_index: Some(u64::MAX),
-    };
-    let file = GcFile {
+    });
+    let file = report!(GcFile {
         file: number,
         owner: number,
         segments: vec![number; 4],
@@ -155,8 +156,8 @@ fn replies_with_each_segment_of_100_tb_fit_into_a_frame() {
         age_ms: Some(u64::MAX),
         chosen: false,
         why: "x".repeat(150),
-    };
-    let status = GcStatus { files: vec![file; 1000], ..GcStatus::default() };
+    });
+    let status = report!(GcStatus { files: vec![file; 1000] });
     for thousand in [AdminResponse::Segments(Ok(vec![segment; 1000])), AdminResponse::GcStatus(Ok(status))] {
         let bytes = thousand.encode(Vec::new()).unwrap().len() as u64 * count / 1000;
         assert!(bytes <= u64::from(REPLY_BYTES_MAX), "{bytes}");

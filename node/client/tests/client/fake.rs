@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use kv_api::report;
 use kv_api::watch::{Change, WatchPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
@@ -219,35 +220,32 @@ impl FakeService for Fake {
     async fn admin(self, request: AdminRequest) -> Option<AdminResponse> {
         use {AdminRequest as Request, AdminResponse as Response};
         let checkpoint = async |dir: String| {
-            self.begin("checkpoint", dir.as_bytes())
-                .await
-                .map(|()| CheckpointReport { dir, ..Default::default() })
+            self.begin("checkpoint", dir.as_bytes()).await.map(|()| report!(CheckpointReport { dir }))
         };
         Some(match request {
             Request::ClusterStatus {} => {
-                let status = ClusterStatus { cluster_id: "01".into(), leader_id: Some(1), nodes: vec![] };
+                let status =
+                    report!(ClusterStatus { cluster_id: "01".into(), leader_id: Some(1), nodes: vec![] });
                 Response::ClusterStatus(self.constant("status", status).await)
             }
             Request::Segments {} => Response::Segments(self.constant("segments", vec![]).await),
-            Request::Verify { .. } => Response::Verify(
-                self.constant("verify", VerifyReport { records: 5, ..Default::default() }).await,
-            ),
+            Request::Verify { .. } => {
+                Response::Verify(self.constant("verify", report!(VerifyReport { records: 5 })).await)
+            }
             Request::VerifyTables {} => {
-                let report = TablesReport { tables: 7, ..Default::default() };
+                let report = report!(TablesReport { tables: 7 });
                 Response::VerifyTables(self.constant("verify_tables", report).await)
             }
             Request::Flush {} => Response::Flush(self.constant("flush", ()).await),
             Request::GcStatus { any_garbage } => {
-                let status = GcStatus { emergency: any_garbage, ..Default::default() };
+                let status = report!(GcStatus { emergency: any_garbage });
                 Response::GcStatus(self.constant("gc_status", status).await)
             }
             Request::GcRun {} => Response::GcRun(self.constant("gc_run", vec![]).await),
             Request::GcPause { .. } => Response::GcPause(self.constant("gc_pause", ()).await),
-            Request::Stats {} => {
-                Response::Stats(self.constant("stats", Stats { node_id: 3, ..Default::default() }).await)
-            }
+            Request::Stats {} => Response::Stats(self.constant("stats", report!(Stats { node_id: 3 })).await),
             Request::Compact { from, .. } => {
-                let report = CompactReport { node_id: 3, ..Default::default() };
+                let report = report!(CompactReport { node_id: 3 });
                 Response::Compact(self.begin("compact", &from).await.map(|()| report))
             }
             Request::Checkpoint { dir, copy: false } => Response::Checkpoint(checkpoint(dir).await),

@@ -313,7 +313,7 @@ pub(super) async fn change(
             true => handover.check_successor(id).await?,
             false => handover.transfer_leader(id).await?,
         }
-        return Ok(MembersChange { before: core.members(), after: core.members() });
+        return Ok(kv_api::report!(MembersChange { before: core.members(), after: core.members() }));
     }
     core.leading_term().ok_or_else(|| core.not_leading())?;
     if !dry_run {
@@ -342,7 +342,7 @@ pub(super) async fn change(
     };
     let plan = current.plan(&change)?;
     version.check_new_member(&change).await?;
-    let done = MembersChange { before: client_view(members), after: plan.after };
+    let done = kv_api::report!(MembersChange { before: client_view(members), after: plan.after });
     if dry_run || plan.steps.is_empty() {
         return Ok(done);
     }
