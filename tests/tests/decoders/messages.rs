@@ -15,7 +15,7 @@ use kv_api::transport::message::{
 };
 use kv_lsm::VersionList;
 use kv_lsm::transfer::FillRecord;
-use kv_replica::raft::peer::{PeerRequest, PeerResponse, TransferStep};
+use kv_replica::raft::peer::{PeerRequest, PeerResponse, SentValue, SentValues, TransferStep};
 use serde::de::DeserializeOwned;
 use tarpc::ServerError;
 
@@ -47,11 +47,11 @@ pub fn decoders(generator: &mut Generator) -> Vec<Decoder> {
     vec![
         Decoder::new("maps of ranges", Some(REPLY_HEAD_BYTES), maps.collect(), check_map),
         requests::<KvRequest>("requests of clients", generator, check_request::<KvRequest>),
-        replies::<KvResponse>("replies to clients", generator),
+        replies::<KvResponse>("replies to clients", generator, check_reply::<KvResponse>),
         requests::<AdminRequest>("requests of operators", generator, check_request::<AdminRequest>),
-        replies::<AdminResponse>("replies to operators", generator),
+        replies::<AdminResponse>("replies to operators", generator, check_reply::<AdminResponse>),
         requests::<PeerRequest>("requests of nodes", generator, check_peer_request),
-        replies::<PeerResponse>("replies to nodes", generator),
+        replies::<PeerResponse>("replies to nodes", generator, check_peer_reply),
         Decoder::new(
             "cancellations",
             NO_HEAD,
@@ -68,9 +68,9 @@ fn requests<T: Message>(name: &str, generator: &mut Generator, check: Check) -> 
     Decoder::new(name, Some(REQUEST_HEAD_BYTES), inputs.collect(), check)
 }
 
-fn replies<T: Message>(name: &str, generator: &mut Generator) -> Decoder {
+fn replies<T: Message>(name: &str, generator: &mut Generator, check: Check) -> Decoder {
     let inputs = (0..GENERATED).map(|_| encode_reply(CALL, &generator.message::<T>()).into());
-    Decoder::new(name, Some(REPLY_HEAD_BYTES), inputs.collect(), check_reply::<T>)
+    Decoder::new(name, Some(REPLY_HEAD_BYTES), inputs.collect(), check)
 }
 
 fn check_request<T: Message>(input: &Bytes) -> bool {
@@ -83,9 +83,6 @@ fn check_peer_request(input: &Bytes) -> bool {
     check_request_with::<PeerRequest>(input, |message| match message {
         PeerRequest::Append { request, .. } => {
             request.entries.iter().cloned().for_each(|entry| drop(entry.into_raft()));
-        }
-        PeerRequest::SnapshotPage { page, .. } => {
-            page.records.iter().cloned().for_each(|record| drop(record.unpack()));
         }
         PeerRequest::TransferStep {
             step: TransferStep::Survey(page) | TransferStep::Versions(page), ..
@@ -117,6 +114,19 @@ fn check_reply<T: Message>(input: &Bytes) -> bool {
         Some((id, outcome.ok()?.decode::<T>().ok()?))
     };
     check(input, read, |(id, message)| encode_reply(*id, message))
+}
+
+/// Like [`check_reply`], for messages between nodes. Also converts received values, as a repair does.
+fn check_peer_reply(input: &Bytes) -> bool {
+    let body = decode_to_client(input.clone()).ok().and_then(|reply| reply.outcome.ok());
+    if let Some(Ok(PeerResponse::Values(Ok((_, SentValues(sent)))))) = body.map(|body| body.decode()) {
+        for value in sent {
+            if let SentValue::Record(record) = value {
+                drop(record.unpack());
+            }
+        }
+    }
+    check_reply::<PeerResponse>(input)
 }
 
 /// Like [`check_reply`]. Clients route by any map that they can decode, so it must give each key exactly one group.

@@ -248,8 +248,7 @@ impl Round<'_> {
         let ask = |member: PeerConnection| {
             let range = range.clone();
             async move {
-                let asking =
-                    member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions_with_metadata(range)));
+                let asking = member.call_while_moving(ANSWER_DEADLINE, peer_call!(versions(range)));
                 asking.await.map(|page| page.try_into().ok())
             }
         };

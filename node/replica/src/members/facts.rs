@@ -3,15 +3,11 @@
 //! The logs are compared by their running checksums ([`kv_lsm::Store::log_checksums`]). Two members that have applied
 //! different entries have different data from there on, although Raft sees equal terms and indexes. This can happen after all
 //! nodes were restored from copies that were made at different times.
-//!
-//! The facts that nodes tell each other about themselves are a JSON document, so that later versions can add fields
-//! without a new call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use kv_api::admin::Problem;
 use kv_api::erased::join_all;
 use kv_api::members::MemberRole;
@@ -29,35 +25,35 @@ use crate::value_disks::{self, DISK_RETIRING};
 const ANSWER_DEADLINE: Duration = Duration::from_millis(500);
 /// Time between two rounds of [`MemberFacts::run`].
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum length of the document in bytes. Today's documents have at most a few KiB.
+/// Maximum memory for the texts and lists in the facts of a member, in bytes. They usually have a few KiB.
 const FACTS_BYTES_MAX: usize = 64 << 10;
 
 /// Facts about a node. Missing fields have their defaults, and unknown fields are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Facts {
+pub struct Facts {
     /// Version of the program.
-    pub version: String,
+    pub(crate) version: String,
     /// [Cluster version](crate::raft::ClusterVersion) of the program.
-    pub cluster_version: u32,
+    pub(crate) cluster_version: u32,
     /// Running checksums of the log: indexes of entries, each with the checksum after the entry
     /// ([`kv_lsm::Store::log_checksums`]).
-    pub checksums: Vec<(u64, u64)>,
+    pub(crate) checksums: Vec<(u64, u64)>,
     /// True while value GC is paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub gc_paused: bool,
+    pub(crate) gc_paused: bool,
     /// True while the node is behind.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_behind: bool,
+    pub(crate) is_behind: bool,
     /// Progress of the members to which the node sends a transfer.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub transfers: BTreeMap<u64, TransferFigures>,
+    pub(crate) transfers: BTreeMap<u64, TransferFigures>,
     /// Paths of the value disks that the node is emptying, with their progress.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub retiring: Option<String>,
+    pub(crate) retiring: Option<String>,
     /// Figures for the status page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub figures: Option<Box<Figures>>,
+    pub(crate) figures: Option<Box<Figures>>,
 }
 
 /// Figures of a node for the status pages of all members.
@@ -109,19 +105,13 @@ impl LoadCounts {
 }
 
 impl Facts {
-    pub(crate) fn encode(&self) -> Result<Bytes, String> {
-        serde_json::to_vec(self).map(Bytes::from).map_err(|error| error.to_string())
-    }
-
-    /// Decodes the facts of another node.
-    ///
-    /// # Errors
-    /// The document is too long, or not of this form.
-    fn decode(document: &[u8]) -> Result<Self, String> {
-        if document.len() > FACTS_BYTES_MAX {
-            return Err(format!("the facts have {} bytes, more than {FACTS_BYTES_MAX}", document.len()));
-        }
-        serde_json::from_slice(document).map_err(|error| format!("the facts cannot be decoded: {error}"))
+    /// Returns true if the texts and lists are short enough to be kept.
+    fn is_within_limit(&self) -> bool {
+        let page = self.figures.as_ref().and_then(|figures| figures.page.as_ref());
+        let texts = [Some(&self.version), self.retiring.as_ref(), page].into_iter().flatten();
+        let list_bytes = size_of_val(self.checksums.as_slice())
+            + self.transfers.len() * size_of::<(u64, TransferFigures)>();
+        texts.map(String::len).sum::<usize>() + list_bytes <= FACTS_BYTES_MAX
     }
 }
 
@@ -199,7 +189,7 @@ impl MemberFacts {
         let connection = self.core.peers().control(id);
         // The deadline of the call itself begins only after dialling.
         let answer = timeout(ANSWER_DEADLINE, connection.call(ANSWER_DEADLINE, peer_call!(facts()))).await;
-        Facts::decode(&answer.ok()?.ok()?).ok()
+        answer.ok()?.ok().filter(Facts::is_within_limit)
     }
 
     /// Asks the members for their facts, and compares their logs. Runs until aborted.
@@ -378,30 +368,13 @@ mod tests {
         assert_eq!(listed(&[4, 1, 2]), "1, 2 and 4");
     }
 
-    /// Catches: a later version whose facts this version cannot read, so that it never raises the cluster version.
+    /// Catches: a member whose facts, which each request for the status copies, may be as long as a frame.
     #[test]
-    fn unknown_fields_are_ignored_and_missing_ones_have_defaults() {
-        let later = br#"{"version":"9.9.9","cluster_version":9,"checksums":[[1024,7]],"gc_paused":true,"disk":{"free":[1,2]}}"#;
-        let checksums = vec![(1024, 7)];
-        let facts = Facts {
-            version: "9.9.9".into(),
-            cluster_version: 9,
-            checksums,
-            gc_paused: true,
-            ..Facts::default()
-        };
-        assert_eq!(Facts::decode(later), Ok(facts.clone()));
-        assert_eq!(Facts::decode(b"{}"), Ok(Facts::default()));
-        assert_eq!(Facts::decode(&facts.encode().unwrap()), Ok(facts));
-    }
-
-    #[test]
-    fn other_documents_are_refused() {
-        for document in [&b""[..], b"[1", b"7", br#"{"checksums":7}"#, b"\xff"] {
-            assert!(Facts::decode(document).is_err(), "{}", document.escape_ascii());
+    fn long_facts_are_not_kept() {
+        for (bytes, is_kept) in [(FACTS_BYTES_MAX, true), (FACTS_BYTES_MAX + 1, false)] {
+            let retiring = Some("d".repeat(bytes - size_of::<(u64, u64)>()));
+            let facts = Facts { retiring, checksums: vec![(1024, 7)], ..Facts::default() };
+            assert_eq!(facts.is_within_limit(), is_kept);
         }
-        let of_length = |bytes: usize| [vec![b' '; bytes - 2], b"{}".to_vec()].concat();
-        assert_eq!(Facts::decode(&of_length(FACTS_BYTES_MAX)), Ok(Facts::default()));
-        assert!(Facts::decode(&of_length(FACTS_BYTES_MAX + 1)).unwrap_err().contains("more than"));
     }
 }

@@ -116,13 +116,12 @@ replies!(AdminResponse, kind_of_error:
     RotateUser DamagedKeys CollectSegment RecordBackup ChangeUser
     Disks ChangeDisks DiskHolds Reclaim VotersAt;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
-replies!(GroupPeerResponse, kind_of_error: Describe Enroll Report Share Reset Start Abort Begin Page Accept Cancel
-    NewerMap Users ShareBuckets Buckets ReportBuckets Survey Weigh ResetWithLoss Restored Recall
-    DirectoryEntry EmptyParts Provision CreateBucket ProvisionObjectsOnly);
+replies!(GroupPeerResponse, kind_of_error: Describe Enroll Survey Share Reset Start Abort Begin Page Accept Cancel
+    NewerMap Users ShareBuckets Buckets ReportBuckets Weigh Restored Recall DirectoryEntry EmptyParts Provision
+    CreateBucket);
 replies!(PeerResponse, kind_of_refusal:
-    Append Vote PreVote BeginSnapshot SnapshotPage EndSnapshot Transfer ReadIndex Status SpaceForSnapshot
-    SnapshotPages Moved Facts SnapshotChecksum Value Versions Outcome SnapshotSessions Entry Compare
-    RangeEnd VersionsWithMetadata BeginTransfer TransferStep EndTransfer Distrust CanRead PairedReadIndex Values);
+    Append Vote PreVote Transfer ReadIndex Status SpaceForSnapshot Moved Facts Versions Outcome Entry Compare
+    RangeEnd BeginTransfer TransferStep EndTransfer Distrust CanRead Values);
 
 fn kind_of_error(error: &KvError) -> &'static str {
     match error {

@@ -348,10 +348,13 @@ impl Core {
     pub(crate) async fn paired_read_index(
         self: &Arc<Self>,
         follower: u64,
-        vote: WireVote,
+        vote: Option<WireVote>,
     ) -> Result<Option<Position>, KvError> {
         // In the common rounds, each read waits for the timestamp entry by which a key expires.
-        if !self.is_expiry_due() && paired_reads::is_confirmed_by(self, follower, vote).await {
+        if let Some(vote) = vote
+            && !self.is_expiry_due()
+            && paired_reads::is_confirmed_by(self, follower, vote).await
+        {
             let index = self.confirm_read_index(None).await?;
             // The vote proves nothing for a later term of this node.
             if index.is_some_and(|at| at.term == vote.term) {
@@ -367,10 +370,8 @@ impl Core {
         match self.not_leading() {
             KvError::NotLeader { leader: Some((id, _)) } if id != self.node_id => {
                 let leader = self.peers.control(id);
-                let answer = match paired_reads::own_vote(self) {
-                    Some(vote) => leader.call(READ_DEADLINE, peer_call!(paired_read_index(vote))).await,
-                    None => leader.call(READ_DEADLINE, peer_call!(read_index())).await,
-                };
+                let vote = paired_reads::own_vote(self);
+                let answer = leader.call(READ_DEADLINE, peer_call!(read_index(vote))).await;
                 let silent = |why| KvError::unavailable(format!("the leader does not answer: {why}"));
                 // The inner error is the answer of the leader.
                 let index = answer.map_err(silent)??.map(Position::from);

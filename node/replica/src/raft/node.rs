@@ -34,7 +34,7 @@ use super::health::{round_trip_ms_max, send_heartbeats};
 use super::log_holds::LogHolds;
 use super::membership;
 use super::peer::server::Responder;
-use super::peer::{Contacts, Deferral, MemberAddresses, Peers, SnapshotReceiver, StatusReport, Withholding};
+use super::peer::{Contacts, Deferral, MemberAddresses, Peers, StatusReport, Withholding};
 use super::retention::{LeaderFirstEntry, LogLimit, PurgeFloor, Retention};
 use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
 use super::storage::{LogStore, StateMachine};
@@ -107,7 +107,6 @@ impl RaftNode {
         drop(store.take_uncommitted());
         let floor = PurgeFloor::of(&store);
         let leader_first_entry = LeaderFirstEntry::default();
-        let receiving = SnapshotReceiver::default();
         let transfer = TransferReceiver::new(config.node_id, store.clone(), config.disk.clone());
         let (healer, mut round_requests) = Healer::new();
         let peers = Peers {
@@ -149,7 +148,6 @@ impl RaftNode {
             store: store.clone(),
             floor,
             leader_first_entry: leader_first_entry.clone(),
-            receiving: receiving.clone(),
             transfer: transfer.clone(),
             holds: peers.log_holds.clone(),
             disk: config.disk.clone(),
@@ -193,7 +191,6 @@ impl RaftNode {
             facts: facts.clone(),
             poll: poll.clone(),
             recorder: recorder.clone(),
-            receiving,
             transfer,
             leader_first_entry,
             outcomes,

@@ -13,7 +13,6 @@ use openraft::errors::Fatal;
 use openraft::{Raft, ServerState};
 
 use super::log_holds::LogHolds;
-use super::peer::snapshot::SnapshotReceiver;
 use super::storage::{PendingPurge, StateMachine};
 use super::transfer::receiver::TransferReceiver;
 use super::types::TypeConfig;
@@ -127,7 +126,6 @@ pub(super) struct Retention {
     pub store: Arc<Store>,
     pub floor: PurgeFloor,
     pub leader_first_entry: LeaderFirstEntry,
-    pub receiving: SnapshotReceiver,
     pub transfer: TransferReceiver,
     pub holds: LogHolds,
     pub disk: DiskGuard,
@@ -142,7 +140,6 @@ impl Retention {
         let mut interval = tokio::time::interval(INTERVAL);
         loop {
             interval.tick().await;
-            self.receiving.cancel_if_idle().await;
             self.transfer.end_if_idle().await;
             if let Err(error) = self.pending_purge.run(&self.store).await {
                 return (self.on_fatal)(&format!("the log was not purged: {error}"));

@@ -236,15 +236,9 @@ impl<'a> GroupAttacher<'a> {
             map.claims.insert(id, GroupClaim { number, keys });
             let group = group_in(&map, id)?;
             let before = &store.of(id)?.status;
-            let reset = match marked.is_empty() {
-                true => self.links.call(group, CALL_TIME, group_call!(reset(map, before, floor))).await,
-                false => {
-                    self.links
-                        .call(group, CALL_TIME, group_call!(reset_with_loss(map, before, floor, marked)))
-                        .await
-                }
-            };
-            reset
+            self.links
+                .call(group, CALL_TIME, group_call!(reset(map, before, floor, marked)))
+                .await
                 .map_err(|error| KvError::unknown(format!("group {id} may not be attached yet: {error}")))?;
         }
         if self.accepts_loss {
@@ -261,8 +255,7 @@ pub(super) async fn unmark(
     map: &StoreMap,
     keys: &SpanSet,
 ) -> Result<(), KvError> {
-    let ids =
-        Vec::from_iter(store.answers().filter(|(_, report)| !report.lost().is_empty()).map(|(id, _)| id));
+    let ids = Vec::from_iter(store.answers().filter(|(_, report)| !report.lost.is_empty()).map(|(id, _)| id));
     for id in ids {
         links.call(group_in(map, id)?, CALL_TIME, group_call!(restored(keys))).await?;
     }
@@ -355,17 +348,15 @@ fn reconcile(store: &StoreReports, accepts_loss: bool) -> Result<Reconciliation,
         store.map().placement().into_iter().filter(|(_, owner)| group_in(store.map(), *owner).is_err());
     let given_up: SpanSet = of_lost.map(|(span, _)| span).collect();
     let heir = behind.first().copied().unwrap_or(FIRST_GROUP);
-    // The removal of a group cannot be undone, and an older version cannot mark keys.
-    let can_wait = given_up.is_empty() && (missing.is_empty() || store.of(heir)?.facts.is_some());
+    // The removal of a group cannot be undone. Other missing keys are marked, and wait for their restore.
     require!(
-        accepts_loss || can_wait,
+        accepts_loss || given_up.is_empty(),
         "restore all groups from one backup, or use --accept-loss to give up these keys, or their last changes: {}",
         named(&missing.with(&given_up))
     );
     let mut lost = missing.with(&given_up);
     for (id, report) in &reports {
-        lost =
-            lost.with(&report.lost().without(&claims.get(id).unwrap_or(&report.status.owned).complement()));
+        lost = lost.with(&report.lost.without(&claims.get(id).unwrap_or(&report.status.owned).complement()));
     }
     if !missing.is_empty() {
         let own = claims.get(&heir).unwrap_or(&store.of(heir)?.status.owned);
@@ -380,12 +371,12 @@ mod tests {
 
     use super::*;
 
-    /// Returns the groups that get a range, if the first one runs, and the second is restored.
+    /// Returns the groups that get a range, and true if it is lost. The first group runs, and the second is restored.
     fn heirs(
         owns: [bool; 2],
         phase_of_first: Option<MovePhase>,
         accepts_loss: bool,
-    ) -> Result<Vec<GroupId>, KvError> {
+    ) -> Result<(Vec<GroupId>, bool), KvError> {
         let span = KeySpan::prefix(b"k");
         let (keys, planned) = (SpanSet::from(span.clone()), PlannedMove { span, source: 1, target: 2 });
         let moving =
@@ -403,17 +394,19 @@ mod tests {
             [(1, report(first, 5)), (2, report(GroupStatus { owned: second, ..GroupStatus::default() }, 3))];
         let mut map = StoreMap::default();
         map.settings.groups = [1, 2].map(|id| (id, MappedGroup::default())).into();
-        let claims = reconcile(&StoreReports::new(map, reports.into()), accepts_loss)?.claims;
-        Ok(claims.into_iter().filter(|(_, keys)| keys.contains(b"k")).map(|(id, _)| id).collect())
+        let Reconciliation { claims, lost } =
+            reconcile(&StoreReports::new(map, reports.into()), accepts_loss)?;
+        let heirs = claims.into_iter().filter(|(_, keys)| keys.contains(b"k")).map(|(id, _)| id);
+        Ok((heirs.collect(), lost.contains(b"k")))
     }
 
     /// Catches: a second owner, a silent loss, or the deletion of the only copy of a released range.
     #[test]
     fn newest_whole_copy_wins() {
-        assert_eq!(heirs([false, true], None, false), Ok(vec![2]));
-        assert_eq!(heirs([true, true], None, false), Ok(vec![]));
-        assert_eq!(heirs([false, true], Some(MovePhase::Released), false), Ok(vec![1]));
-        assert!(heirs([false, false], Some(MovePhase::Cleaning), false).is_err());
-        assert_eq!(heirs([false, false], None, true), Ok(vec![2]));
+        assert_eq!(heirs([false, true], None, false), Ok((vec![2], false)));
+        assert_eq!(heirs([true, true], None, false), Ok((vec![], false)));
+        assert_eq!(heirs([false, true], Some(MovePhase::Released), false), Ok((vec![1], false)));
+        assert_eq!(heirs([false, false], Some(MovePhase::Cleaning), false), Ok((vec![2], true)));
+        assert_eq!(heirs([false, false], None, true), Ok((vec![2], true)));
     }
 }

@@ -28,10 +28,10 @@ use tokio::time::sleep;
 use super::commands::require;
 use super::group::{OwnGroup, again, put};
 use super::keep_rules::{record_for, rules_for};
-use super::links::{CALL_TIME, GroupLinks, group_call, unless_unknown};
+use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
-use super::wire::{BucketBytes, BucketReport, GroupPeerClient, SharedBuckets};
+use super::wire::{BucketBytes, BucketReport, SharedBuckets};
 
 const LOG: &str = "kvnode::ranges::buckets";
 
@@ -390,10 +390,7 @@ impl BucketSharing {
     /// revive a rule that deletes.
     pub(super) async fn recover(&self, groups: Vec<&MappedGroup>) -> Result<(), KvError> {
         for group in groups {
-            let call = |peer: GroupPeerClient, context| async move {
-                unless_unknown(peer.buckets(context).await, || Ok(SharedBuckets::default()))
-            };
-            self.adopt(self.links.call(group, CALL_TIME, call).await?).await?;
+            self.adopt(self.links.call(group, CALL_TIME, group_call!(buckets())).await?).await?;
         }
         Ok(())
     }

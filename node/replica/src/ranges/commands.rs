@@ -259,7 +259,7 @@ pub(super) fn check_new_group(
         "all groups need the same limits for keys, values, batches and pages"
     );
     let mut cold_urls =
-        store.answers().map(|(_, report)| &report.cold_url).chain([&terms.cold_url]).flatten();
+        store.answers().map(|(_, report)| &report.terms.cold_url).chain([&terms.cold_url]).flatten();
     require!(
         cold_urls.all(|url| Some(url) != new.terms.cold_url.as_ref()),
         "each group needs a cold.url of its own"

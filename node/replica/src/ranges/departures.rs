@@ -49,7 +49,7 @@ impl Departures {
     /// Forgets all moves if the store has changed. `reports`: those of all groups that answer, with slices. `now`: any monotonic time.
     pub(super) fn forget_if_changed(&mut self, reports: &[&GroupReport], now: Duration) {
         let stored = |report: &&GroupReport| {
-            let cold: u64 = report.facts.iter().flat_map(|facts| &facts.cold_bytes).sum();
+            let cold: u64 = report.slices.iter().map(|slice| slice.cold_bytes).sum();
             Some(report.status.live_bytes.filter(|_| report.status.moving.is_none())? + cold)
         };
         let usable_bytes = reports.iter().map(|report| report.usable_bytes()).sum();

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::group::OwnGroup;
-use super::links::{GroupLinks, unless_unknown};
+use super::links::{GroupLinks, group_call};
 use super::status::REPORT_TIME;
-use super::wire::{DirectoryEntry, GroupPeerClient};
+use super::wire::DirectoryEntry;
 
 /// Time between two questions of a leader while no page is open.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -61,9 +61,7 @@ impl GroupDirectory {
     }
 
     async fn ask(&self, id: GroupId, group: MappedGroup) {
-        let call = |peer: GroupPeerClient, context| async move {
-            unless_unknown(peer.directory_entry(context).await, || Ok(DirectoryEntry::default()))
-        };
+        let call = group_call!(directory_entry());
         let Ok(DirectoryEntry { keys, page }) = self.links.call(&group, REPORT_TIME, call).await else {
             return;
         };

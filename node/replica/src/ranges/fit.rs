@@ -5,9 +5,8 @@ use kv_api::erased::join_all;
 use kv_api::ranges::{GroupId, KeySpan};
 
 use super::commands::{group_in, require};
-use super::links::{GroupLinks, unless_unknown};
+use super::links::{GroupLinks, group_call};
 use super::status::{REPORT_TIME, StoreReports};
-use super::wire::GroupPeerClient;
 
 /// One check at the leader of the first group. A group that does not answer counts in favour of the command: the planner checks
 /// each move again.
@@ -58,10 +57,7 @@ impl<'a> FitCheck<'a> {
     /// Returns the bytes of an interval in the chosen groups.
     async fn bytes_in(&self, span: &KeySpan, is_chosen: impl Fn(GroupId) -> bool) -> u64 {
         let weigh = |id| async move {
-            let call = |peer: GroupPeerClient, context| async move {
-                unless_unknown(peer.weigh(context, span.clone()).await, || Ok(0))
-            };
-            self.links.call(group_in(self.store.map(), id)?, REPORT_TIME, call).await
+            self.links.call(group_in(self.store.map(), id)?, REPORT_TIME, group_call!(weigh(span))).await
         };
         let has_keys = |id: &GroupId| {
             self.store.of(*id).is_ok_and(|report| report.status.owned.within(span).next().is_some())

@@ -1,7 +1,6 @@
 //! Connections to the leaders of the groups.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,25 +19,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::wire::{GROUPS, GroupPeerClient};
 use crate::raft::cluster_version::check_distance;
 use crate::raft::peer::FRAME_BYTES_MAX;
+use crate::raft::peer::connection::NO_SERVICE_FOR_NODES;
 
 /// Time for a call that writes at most a record.
 pub(super) const CALL_TIME: Duration = Duration::from_secs(4);
 const CONNECT_TIME: Duration = Duration::from_secs(1);
 /// Pauses before the first repetition of a call, and before late ones.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
-
-/// Replaces the error of a group that is older than a call.
-pub(super) fn unless_unknown<T>(
-    answer: Result<T, RpcError>,
-    of_older: impl FnOnce() -> T,
-) -> Result<T, RpcError> {
-    if is_unknown(&answer) { Ok(of_older()) } else { answer }
-}
-
-/// Returns true for the answer of a group that is older than a call.
-pub(super) fn is_unknown<T>(answer: &Result<T, RpcError>) -> bool {
-    matches!(answer, Err(RpcError::Server(error)) if error.kind == ErrorKind::InvalidData)
-}
 
 /// Returns the call of a method for [`GroupLinks::call`]. Each attempt clones the arguments.
 macro_rules! group_call {
@@ -195,10 +182,7 @@ impl GroupLinks {
         }
         let connected = timeout(CONNECT_TIME, connect(&*self.dialer, address, GROUPS)).await;
         let (io, welcome) = connected.map_err(|_| "no connection in time")?.map_err(|error| match error {
-            PreambleError::Refused(ConnectionRefusal::UnknownService) => {
-                "it runs a version without ranges, or it has s3.access_key and needs TLS or insecure_peers"
-                    .into()
-            }
+            PreambleError::Refused(ConnectionRefusal::UnknownService) => NO_SERVICE_FOR_NODES.into(),
             error => AttemptFailure::Silence(crate::raft::peer::tls::explain(&error)),
         })?;
         check_distance(self.cluster_version, welcome.cluster_version)

@@ -59,12 +59,11 @@ impl WeighedSlice<'_> {
 
 impl<'a> IdleGroup<'a> {
     fn new(id: GroupId, report: &'a GroupReport, live: u64, settings: &StoreSettings) -> Self {
-        let cold_bytes = report.facts.iter().flat_map(|facts| &facts.cold_bytes).chain(std::iter::repeat(&0));
-        let weigh = |(slice, cold_bytes): (&'a KeySlice, &u64)| {
+        let weigh = |slice: &'a KeySlice| {
             let pin = settings.pins.iter().find(|(prefix, _)| slice.span.from.starts_with(prefix));
             WeighedSlice {
                 slice,
-                freed_bytes: slice.bytes.saturating_sub(*cold_bytes),
+                freed_bytes: slice.bytes.saturating_sub(slice.cold_bytes),
                 pin: pin.map(|(_, group)| *group),
             }
         };
@@ -74,7 +73,7 @@ impl<'a> IdleGroup<'a> {
             live: live as f64,
             capacity: report.usable_bytes().max(1) as f64,
             is_draining: settings.groups.get(&id).is_some_and(|group| group.is_draining),
-            slices: report.slices.iter().zip(cold_bytes).map(weigh).collect(),
+            slices: report.slices.iter().map(weigh).collect(),
         }
     }
 
@@ -187,7 +186,7 @@ pub(super) fn plan(settings: &StoreSettings, reports: &Reports, departures: &Dep
         plan.next = Some(next);
     } else if settings.rules.enforced().0.is_empty() {
         plan.reasons.push("no keys can move: run `kvadmin range allow --all`".into());
-    } else if planner.idle.iter().any(|group| !group.report.lost().is_empty()) {
+    } else if planner.idle.iter().any(|group| !group.report.lost.is_empty()) {
         plan.reasons.push("lost keys cannot move until they are restored: see `kvadmin group attach`".into());
     } else if plan.reasons.is_empty() {
         let points = 100.0 * planner.tolerance;
@@ -371,7 +370,7 @@ impl<'a> Planner<'a> {
     /// Gives an empty range to a neighbour, so that the map stays small.
     fn for_empty_ranges(&self) -> Choice {
         self.pairs().find_map(|(source, target)| {
-            let span = source.report.facts.as_ref()?.empty_range.clone()?;
+            let span = source.report.empty_range.clone()?;
             let is_fit = target.borders_on(&span.from, span.to.as_ref()) && target.space() > 0;
             let why = format!("group {} has an empty range beside one of group {}", source.id, target.id);
             is_fit.then_some((PlannedMove { span, source: source.id, target: target.id }, why))

@@ -4,7 +4,6 @@ use kv_api::ranges::{GroupStatus, MappedGroup, UnitRule, UnitRules};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::super::wire::GroupFacts;
 use super::*;
 
 /// Model of a store.
@@ -82,29 +81,21 @@ impl Fleet {
         let slices = self.units_of(id).map(|(at, unit)| KeySlice {
             span: span_of(at),
             bytes: unit.bytes,
+            cold_bytes: unit.cold_bytes,
             write_share: unit.writes * ALL_WRITES / writes.max(1),
         });
         let is_spare = |range: &&KeySpan| {
             let is_pinned = self.settings.pins.iter().any(|(prefix, _)| range.contains(prefix));
             !is_pinned && self.units_of(id).all(|(at, unit)| unit.bytes == 0 || !range.covers(&span_of(at)))
         };
-        let facts = GroupFacts {
-            usable_bytes: Some(self.capacity(id)),
-            cold_bytes: self.units_of(id).map(|(_, unit)| unit.cold_bytes).collect(),
-            empty_range: status
-                .owned
-                .spans()
-                .iter()
-                .filter(|_| self.gives_empty_ranges)
-                .find(is_spare)
-                .cloned(),
-            ..GroupFacts::default()
-        };
+        let empty_range =
+            status.owned.spans().iter().filter(|_| self.gives_empty_ranges).find(is_spare).cloned();
         GroupReport {
             status,
             slices: slices.collect(),
             lasting_writes: writes,
-            facts: Some(facts),
+            usable_bytes: Some(self.capacity(id)),
+            empty_range,
             ..GroupReport::default()
         }
     }

@@ -17,8 +17,7 @@ use kv_vlog::{Expect, Op};
 use super::buckets::StoredBuckets;
 use super::commands::{group_in, require};
 use super::group::{OwnGroup, again, put};
-use super::links::{CALL_TIME, GroupLinks, unless_unknown};
-use super::wire::GroupPeerClient;
+use super::links::{CALL_TIME, GroupLinks, group_call};
 use crate::users::{AccessKey, NODE_ADMIN_PREFIX};
 use crate::users::{Provision, ProvisionPlan, StoredUsers, key_of};
 
@@ -58,14 +57,7 @@ impl Provisioner {
             if group == FIRST_GROUP && raft.is_leader() {
                 return self.apply(group, node, provision).await;
             }
-            let call = |peer: GroupPeerClient, context| async move {
-                let answer = if provision.key.as_ref().is_some_and(|key| key.is_objects_only) {
-                    peer.provision_objects_only(context, group, node, provision.clone()).await
-                } else {
-                    peer.provision(context, group, node, provision.clone()).await
-                };
-                unless_unknown(answer, too_old)
-            };
+            let call = group_call!(provision(group, node, provision));
             let conflict = self.links.call(&self.place_of(FIRST_GROUP)?, CALL_TIME, call).await?;
             // Until this node has applied the entry, it would accept the old secret.
             raft.read_barrier().await?;
@@ -130,9 +122,7 @@ impl Provisioner {
         if owner == FIRST_GROUP {
             return self.create_bucket(bucket.into()).await;
         }
-        let call = |peer: GroupPeerClient, context| async move {
-            unless_unknown(peer.create_bucket(context, bucket.into()).await, too_old)
-        };
+        let call = group_call!(create_bucket(bucket));
         self.links.call(&self.place_of(owner)?, CALL_TIME, call).await
     }
 
@@ -203,8 +193,4 @@ fn log_changes(group: GroupId, node: u64, before: &StoredUsers, plan: &Provision
             );
         }
     }
-}
-
-fn too_old<T>() -> Result<T, KvError> {
-    Err(KvError::Failed("a leader runs an older version of kvnode: upgrade all nodes".into()))
 }

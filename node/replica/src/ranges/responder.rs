@@ -24,8 +24,8 @@ use super::state::GroupState;
 use super::survey::Surveyor;
 use super::terms::OwnTerms;
 use super::wire::{
-    BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupFacts, GroupPeer, GroupReport,
-    MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
+    BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupPeer, GroupReport, MovedVersion,
+    ReportDetail, SharedBuckets, SharedUsers,
 };
 use crate::users::Provision;
 
@@ -105,36 +105,20 @@ impl GroupPeer for GroupResponder {
         Ok(self.group.place())
     }
 
-    async fn report(
-        self,
-        context: Context,
-        known: MapStamp,
-        detail: ReportDetail,
-    ) -> Result<GroupReport, KvError> {
-        Ok(self.survey(context, known, detail).await?.0)
-    }
-
-    async fn survey(
-        self,
-        _: Context,
-        known: MapStamp,
-        detail: ReportDetail,
-    ) -> Result<(GroupReport, GroupFacts), KvError> {
+    async fn survey(self, _: Context, known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError> {
         let state = self.group.newest().await?.ok_or_else(no_ranges)?;
         let GroupRecord { map, claim, .. } = state.record();
         let users_hash = SharedUsers::of(&self.group).await?.hash();
-        let (report, facts) = self.surveyor.report(&state, detail);
-        let report = GroupReport {
+        Ok(GroupReport {
             users_hash,
             place: self.group.place(),
-            cold_url: self.terms.current().cold_url,
+            terms: self.terms.current(),
             cluster_version: self.group.raft().cluster_version().current().await?,
             claim_number: claim.number,
             stamp: map.stamp(),
             map: map.is_newer_than(&known).then(|| map.clone()),
-            ..report
-        };
-        Ok((report, GroupFacts { terms: Some(self.terms.current()), ..facts }))
+            ..self.surveyor.report(&state, detail)
+        })
     }
 
     async fn weigh(self, _: Context, span: KeySpan) -> Result<u64, KvError> {
@@ -173,16 +157,6 @@ impl GroupPeer for GroupResponder {
     }
 
     async fn reset(
-        self,
-        context: Context,
-        map: StoreMap,
-        before: GroupStatus,
-        revision_floor: Revision,
-    ) -> Result<(), KvError> {
-        self.reset_with_loss(context, map, before, revision_floor, SpanSet::default()).await
-    }
-
-    async fn reset_with_loss(
         self,
         _: Context,
         map: StoreMap,
@@ -250,19 +224,6 @@ impl GroupPeer for GroupResponder {
     async fn users(self, _: Context) -> Result<SharedUsers, KvError> {
         let revision = self.group.leading().await?.record().users_at;
         Ok(SharedUsers { revision, ..SharedUsers::of(&self.group).await? })
-    }
-
-    async fn provision_objects_only(
-        self,
-        context: Context,
-        group: GroupId,
-        node: u64,
-        mut provision: Provision,
-    ) -> Result<Option<String>, KvError> {
-        if let Some(key) = &mut provision.key {
-            key.is_objects_only = true;
-        }
-        self.provision(context, group, node, provision).await
     }
 
     async fn empty_parts(self, _: Context, span: KeySpan) -> Result<SpanSet, KvError> {

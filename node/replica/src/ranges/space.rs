@@ -98,8 +98,8 @@ impl GroupSpace {
 impl GroupReport {
     /// Returns the live bytes with which the group would refuse puts.
     pub(super) fn usable_bytes(&self) -> u64 {
-        let measured = self.facts.as_ref().and_then(|facts| facts.usable_bytes);
-        measured.unwrap_or(self.status.live_bytes.unwrap_or(0).saturating_add(self.status.free_bytes))
+        self.usable_bytes
+            .unwrap_or(self.status.live_bytes.unwrap_or(0).saturating_add(self.status.free_bytes))
     }
 
     /// Returns the bytes that moves may bring, once GC has freed all garbage.

@@ -13,9 +13,9 @@ use kv_api::ranges::{
 
 use super::commands::group_in;
 use super::departures::Departures;
-use super::links::{GroupLinks, is_unknown};
+use super::links::{GroupLinks, group_call};
 use super::planner::{MovePlan, is_settled, plan};
-use super::wire::{GroupPeerClient, GroupReport, GroupTerms, ReportDetail};
+use super::wire::{GroupReport, GroupTerms, ReportDetail};
 use crate::tenants::CANNOT_MOVE;
 
 /// Time in which a group must answer.
@@ -105,7 +105,7 @@ impl StoreReports {
         for (id, report) in self.answers() {
             problems
                 .extend(report.status.problems.iter().filter(|problem| problem.kind == MOVE_BEHIND).cloned());
-            if report.status.is_attached && !report.lost().is_empty() {
+            if report.status.is_attached && !report.lost.is_empty() {
                 let message = format!("group {id} has lost keys, whose reads fail until they are restored");
                 problems.push(problem(KEYS_LOST, message, Some("kvadmin group attach")));
             }
@@ -120,10 +120,8 @@ impl StoreReports {
 
     /// Finds leaders whose settings must be equal, and are not.
     fn problem_of_settings(&self) -> Option<Problem> {
-        let terms: Vec<(GroupId, &GroupTerms)> = self
-            .answers()
-            .filter_map(|(id, report)| Some((id, report.facts.as_ref()?.terms.as_ref()?)))
-            .collect();
+        let terms: Vec<(GroupId, &GroupTerms)> =
+            self.answers().map(|(id, report)| (id, &report.terms)).collect();
         let with_tokens =
             |are_required| terms.iter().find(|(_, terms)| terms.requires_tokens == are_required);
         let message = if let Some(((open, _), (closed, _))) = with_tokens(false).zip(with_tokens(true)) {
@@ -170,21 +168,14 @@ impl StoreReports {
     }
 }
 
-/// Asks a group for its state, with all facts that its version knows.
+/// Asks a group for its state.
 pub(super) async fn report_of(
     links: &GroupLinks,
     group: &MappedGroup,
     known: &MapStamp,
     detail: ReportDetail,
 ) -> Result<GroupReport, KvError> {
-    let call = |peer: GroupPeerClient, context| async move {
-        let answer = peer.survey(context, known.clone(), detail).await;
-        if is_unknown(&answer) {
-            return peer.report(context, known.clone(), detail).await;
-        }
-        Ok(answer?.map(|(report, facts)| GroupReport { facts: Some(facts), ..report }))
-    };
-    links.call(group, REPORT_TIME, call).await
+    links.call(group, REPORT_TIME, group_call!(survey(known, detail))).await
 }
 
 /// Returns the reason why a call to a group has failed.

@@ -20,7 +20,7 @@ use super::space::GroupSpace;
 use super::state::{GroupState, cut_at, kept_span, scan_range};
 use super::status::move_behind;
 use super::weights::{KeptWeights, VersionScale, cold_segments};
-use super::wire::{GroupFacts, GroupReport, KeySlice, ReportDetail};
+use super::wire::{GroupReport, KeySlice, ReportDetail};
 use crate::value_disks;
 
 const LOG: &str = "kvnode::ranges::survey";
@@ -61,8 +61,6 @@ struct KeySurvey {
     keys: u64,
     capacity_bytes: u64,
     slices: Vec<KeySlice>,
-    /// For each slice.
-    cold_bytes: Vec<u64>,
     empty_range: Option<KeySpan>,
 }
 
@@ -163,7 +161,7 @@ impl Surveyor {
     }
 
     /// Returns the figures of the group.
-    pub(super) fn report(&self, state: &GroupState, detail: ReportDetail) -> (GroupReport, GroupFacts) {
+    pub(super) fn report(&self, state: &GroupState, detail: ReportDetail) -> GroupReport {
         let wants_slices = detail == ReportDetail::Slices;
         if wants_slices {
             self.schedule.lock().note_plan();
@@ -200,21 +198,16 @@ impl Surveyor {
         let with_slices = survey.filter(|_| wants_slices);
         let is_calm = rates.len() == PERIODS.1;
         let gives_range = is_calm || state.owned().spans().len() >= CROWDED_RANGES;
-        let facts = GroupFacts {
+        GroupReport {
             usable_bytes: self.space.usable_bytes(),
-            cold_bytes: with_slices.map(|survey| survey.cold_bytes.clone()).unwrap_or_default(),
             empty_range: survey.filter(|_| gives_range).and_then(|survey| survey.empty_range.clone()),
             lost: record.lost.clone(),
-            terms: None,
-        };
-        let report = GroupReport {
             status,
             has_old_count,
             slices: with_slices.map(|survey| survey.slices.clone()).unwrap_or_default(),
             lasting_writes: rates.iter().copied().min().filter(|_| is_calm).unwrap_or(0),
             ..GroupReport::default()
-        };
-        (report, facts)
+        }
     }
 }
 
@@ -268,7 +261,7 @@ fn survey(
         weighed?;
         kept.take_through(None, add)?;
     }
-    let (mut slices, cold_bytes) = slicer.finish();
+    let mut slices = slicer.finish();
     share_writes(store, since, &mut slices);
     let empty: SpanSet =
         slices.iter().filter(|slice| slice.bytes == 0).map(|slice| slice.span.clone()).collect();
@@ -282,7 +275,6 @@ fn survey(
         keys,
         capacity_bytes: vfs.space(dir)?.total.saturating_add(value_disks::total_bytes(store)),
         slices,
-        cold_bytes,
         empty_range: state.owned().spans().iter().find(|range| spare.covers(range)).cloned(),
     })
 }
@@ -319,7 +311,6 @@ struct Slicer {
 
 struct GrowingSlice {
     slice: KeySlice,
-    cold_bytes: u64,
     /// True if it continues the interval of the one before it.
     continues: bool,
 }
@@ -327,11 +318,7 @@ struct GrowingSlice {
 impl Slicer {
     fn begin(&mut self, span: KeySpan) {
         self.intervals += 1;
-        self.slices.push(GrowingSlice {
-            slice: KeySlice { span, ..KeySlice::default() },
-            cold_bytes: 0,
-            continues: false,
-        });
+        self.slices.push(GrowingSlice { slice: KeySlice { span, ..KeySlice::default() }, continues: false });
     }
 
     fn add(&mut self, rule: &UnitRule, key: &[u8], bytes: u64, cold_bytes: u64) {
@@ -341,12 +328,12 @@ impl Slicer {
         match is_due.then(|| cut_between(rule, &self.last_key, key)).flatten() {
             Some(cut) => {
                 let span = KeySpan { to: last.slice.span.to.replace(cut.clone()), from: cut };
-                let slice = KeySlice { span, bytes, write_share: 0 };
-                self.slices.push(GrowingSlice { slice, cold_bytes, continues: true });
+                let slice = KeySlice { span, bytes, cold_bytes, write_share: 0 };
+                self.slices.push(GrowingSlice { slice, continues: true });
             }
             None => {
                 last.slice.bytes += bytes;
-                last.cold_bytes += cold_bytes;
+                last.slice.cold_bytes += cold_bytes;
             }
         }
         key.clone_into(&mut self.last_key);
@@ -357,16 +344,15 @@ impl Slicer {
                 if fits {
                     last.slice.span.to = next.slice.span.to.take();
                     last.slice.bytes += next.slice.bytes;
-                    last.cold_bytes += next.cold_bytes;
+                    last.slice.cold_bytes += next.slice.cold_bytes;
                 }
                 fits
             });
         }
     }
 
-    /// Returns the slices, and the cold bytes of each.
-    fn finish(self) -> (Vec<KeySlice>, Vec<u64>) {
-        self.slices.into_iter().map(|grown| (grown.slice, grown.cold_bytes)).unzip()
+    fn finish(self) -> Vec<KeySlice> {
+        self.slices.into_iter().map(|grown| grown.slice).collect()
     }
 }
 
@@ -388,8 +374,8 @@ mod tests {
             (UnitRule { prefix: "p/".into(), depth: 1, is_enforced: true }, Slicer::default());
         slicer.begin(rule.span());
         (0..30_000).for_each(|n| slicer.add(&rule, format!("p/{:05}/{}", n / 3, n % 3).as_bytes(), 10, 5));
-        let (slices, cold_bytes) = slicer.finish();
-        assert!(slices.iter().map(|slice| slice.bytes / 2).eq(cold_bytes));
+        let slices = slicer.finish();
+        assert!(slices.iter().all(|slice| slice.cold_bytes == slice.bytes / 2));
         assert!((CUTS_MAX / 4..=CUTS_MAX + 1).contains(&slices.len()), "{}", slices.len());
         assert!(
             slices.iter().all(|slice| rule.allows_cut(&slice.span.from)

@@ -27,12 +27,16 @@ pub(crate) trait GroupPeer {
     async fn describe() -> Result<ClusterDescription, KvError>;
     /// Makes an empty cluster a group of this store. Returns its place.
     async fn enroll(group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError>;
-    /// Returns the state of the group.
-    async fn report(known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError>;
     /// Tells the map, and perhaps the users.
     async fn share(map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError>;
-    /// Gives the group its claim in this map, unless it has changed its part in moves since it has reported `before`.
-    async fn reset(map: StoreMap, before: GroupStatus, revision_floor: Revision) -> Result<(), KvError>;
+    /// Gives the group its claim in this map, and marks the keys `lost`. Fails if the group has changed its part in moves since
+    /// it has reported `before`.
+    async fn reset(
+        map: StoreMap,
+        before: GroupStatus,
+        revision_floor: Revision,
+        lost: SpanSet,
+    ) -> Result<(), KvError>;
     /// Makes the source start a move.
     async fn start(planned: PlannedMove, map: StoreMap) -> Result<(), KvError>;
     /// Makes the source abort this move, if it still can.
@@ -63,17 +67,10 @@ pub(crate) trait GroupPeer {
     async fn buckets() -> Result<SharedBuckets, KvError>;
     /// Tells how many bytes the other groups have in the buckets with a quota.
     async fn report_buckets(others: BucketBytes) -> Result<BucketReport, KvError>;
-    /// Like `report`, with more facts.
-    async fn survey(known: MapStamp, detail: ReportDetail) -> Result<(GroupReport, GroupFacts), KvError>;
+    /// Returns the state of the group.
+    async fn survey(known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError>;
     /// Returns a lower bound for the bytes that the group has in this interval, cold ones included.
     async fn weigh(span: KeySpan) -> Result<u64, KvError>;
-    /// Like `reset`, and marks some of the keys as lost.
-    async fn reset_with_loss(
-        map: StoreMap,
-        before: GroupStatus,
-        revision_floor: Revision,
-        lost: SpanSet,
-    ) -> Result<(), KvError>;
     /// Removes the mark from those of these keys that are lost.
     async fn restored(keys: SpanSet) -> Result<(), KvError>;
     /// Tells a cluster without ranges that it runs at the addresses of this group. It then serves no keys.
@@ -86,12 +83,6 @@ pub(crate) trait GroupPeer {
     async fn provision(group: GroupId, node: u64, provision: Provision) -> Result<Option<String>, KvError>;
     /// Creates a bucket whose marker this group serves.
     async fn create_bucket(name: String) -> Result<(), KvError>;
-    /// Like `provision`, for a node with the setting `s3.objects_only`.
-    async fn provision_objects_only(
-        group: GroupId,
-        node: u64,
-        provision: Provision,
-    ) -> Result<Option<String>, KvError>;
 }
 
 /// Facts about a group for people.
@@ -104,7 +95,7 @@ pub(crate) struct DirectoryEntry {
 }
 
 /// Settings of a node that must suit those of the other groups.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GroupTerms {
     pub limits: Limits,
     pub requires_tokens: bool,
@@ -138,7 +129,8 @@ pub(crate) enum ReportDetail {
 pub(crate) struct GroupReport {
     pub status: GroupStatus,
     pub place: MappedGroup,
-    pub cold_url: Option<String>,
+    /// Settings of its leader.
+    pub terms: GroupTerms,
     pub claim_number: u64,
     pub stamp: MapStamp,
     /// Its map, if that has anything new for the caller.
@@ -152,20 +144,8 @@ pub(crate) struct GroupReport {
     pub lasting_writes: u64,
     /// Cluster version that the data of the group needs.
     pub cluster_version: u32,
-    /// `None` for a group that does not know [`GroupPeer::survey`].
-    #[serde(skip)]
-    pub facts: Option<GroupFacts>,
-}
-
-/// Further state of a group.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct GroupFacts {
-    /// Settings of its leader.
-    pub terms: Option<GroupTerms>,
     /// Live bytes with which it would refuse puts; `None` until they are measured.
     pub usable_bytes: Option<u64>,
-    /// For each slice, the bytes that are in object storage.
-    pub cold_bytes: Vec<u64>,
     /// A whole range without keys that the group wants to give to a neighbour.
     pub empty_range: Option<KeySpan>,
     /// Keys that wait for their restore.
@@ -173,13 +153,9 @@ pub(crate) struct GroupFacts {
 }
 
 impl GroupReport {
-    pub(super) fn lost(&self) -> SpanSet {
-        self.facts.as_ref().map(|facts| facts.lost.clone()).unwrap_or_default()
-    }
-
     /// Returns true for a cluster that has started without the data of its group.
     pub(super) fn is_emptied(&self) -> bool {
-        self.claim_number == 0 && !self.lost().is_empty()
+        self.claim_number == 0 && !self.lost.is_empty()
     }
 }
 
@@ -188,6 +164,8 @@ impl GroupReport {
 pub(crate) struct KeySlice {
     pub span: KeySpan,
     pub bytes: u64,
+    /// Those of its bytes that are in object storage.
+    pub cold_bytes: u64,
     /// Its share of the changes of the group, in millionths.
     pub write_share: u64,
 }

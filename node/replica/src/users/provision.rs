@@ -42,8 +42,7 @@ pub struct ConfiguredKey {
     pub password: Password,
     /// Hash of the token in the data directory.
     pub admin_token: TokenHash,
-    /// The setting `s3.objects_only`. Between nodes, the choice of the call carries it.
-    #[serde(skip)]
+    /// The setting `s3.objects_only`.
     pub is_objects_only: bool,
 }
 

@@ -2,7 +2,6 @@
 //! to each member: slow, or refused.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -34,6 +33,10 @@ const MOVING_MAX: Duration = Duration::from_secs(3600);
 /// Timeout for dialling and the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Reason why a node answers [`ConnectionRefusal::UnknownService`] to another node.
+pub(crate) const NO_SERVICE_FOR_NODES: &str = "it accepts no calls of this node: with TLS, --tls-cert must name a node; \
+                                               without, a single node with s3.access_key needs insecure_peers";
+
 /// A peer and how to reach it.
 #[derive(Clone)]
 pub(crate) struct PeerTarget {
@@ -54,16 +57,13 @@ pub(crate) enum CallError {
     /// The peer has answered with an error, or from a data directory that this node does not accept.
     #[error("{0}")]
     Declined(String),
-    /// The peer cannot decode the request, because it runs a version that does not know the call.
-    #[error("{0}")]
-    UnknownCall(String),
 }
 
 /// Result of a call as tarpc returns it.
 type RpcResult<T> = Result<Answer<T>, tarpc::client::RpcError>;
 
 /// Returns the argument `call` of [`PeerConnection::call`] for a method of [`Peer`](super::Peer), with its arguments
-/// after the envelope: `peer_call!(value(key, revision))`.
+/// after the envelope: `peer_call!(entry(at))`.
 macro_rules! peer_call {
     ($method:ident($($argument:expr),*)) => {
         |peer, context, envelope| async move { peer.$method(context, envelope, $($argument),*).await }
@@ -190,10 +190,7 @@ impl PeerConnection {
             .await
             .map_err(|_| "no connection in time".to_string())?
             .map_err(|error| match error {
-                PreambleError::Refused(ConnectionRefusal::UnknownService) => {
-                    "runs a version of kvnode that does not speak with this one: run the same on all nodes"
-                        .into()
-                }
+                PreambleError::Refused(ConnectionRefusal::UnknownService) => NO_SERVICE_FOR_NODES.into(),
                 error => tls::explain(&error),
             })?;
         // Only the node number is checked here. Directory and cluster are checked with each message.
@@ -275,7 +272,9 @@ impl OpenConnection {
                 }
                 return result;
             }
-            Some(Err(tarpc::client::RpcError::Server(error))) => return Err(declined(error)),
+            Some(Err(tarpc::client::RpcError::Server(error))) => {
+                return Err(CallError::Declined(error.to_string()));
+            }
             Some(Err(error)) => error.to_string(),
             None => format!("no answer within {} ms", waited.as_millis()),
         };
@@ -302,14 +301,6 @@ impl OpenConnection {
     }
 }
 
-/// Converts the error of a peer that has answered, but not processed the request.
-fn declined(error: tarpc::ServerError) -> CallError {
-    match error.kind {
-        io::ErrorKind::InvalidData => CallError::UnknownCall(error.to_string()),
-        _ => CallError::Declined(error.to_string()),
-    }
-}
-
 /// Time that a request with entries may take before the member counts as slow.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// Time for which a member counts as slow after its last slow request.
@@ -327,7 +318,7 @@ impl Contacts {
         self.0.lock().entry(member).or_default().clone()
     }
 
-    /// Returns the progress of each member that receives a transfer or snapshot from this node.
+    /// Returns the progress of each member that receives a transfer from this node.
     pub(crate) fn transfers(&self) -> BTreeMap<u64, TransferFigures> {
         self.0.lock().iter().filter_map(|(member, contact)| Some((*member, contact.transfer()?))).collect()
     }
@@ -347,7 +338,7 @@ struct Seen {
     /// End of the last request that was slow.
     last_slow: Option<Instant>,
     refusal: Option<AppendRefusals>,
-    /// Begin and progress of the transfer or snapshot that the member is receiving, if any.
+    /// Begin and progress of the transfer that the member is receiving, if any.
     transfer: Option<(Instant, TransferFigures)>,
 }
 
@@ -383,19 +374,19 @@ impl Contact {
         seen.refusal = Some(AppendRefusals { since, had_entries, why: why.to_owned() });
     }
 
-    /// Records the begin and the progress of the snapshot that the member is receiving; `None`: there is none.
+    /// Records the begin and the progress of the transfer that the member is receiving; `None`: there is none.
     pub(crate) fn set_transfer(&self, progress: Option<(Instant, TransferFigures)>) {
         self.0.lock().transfer = progress;
     }
 
-    /// Returns the progress of the snapshot that the member is receiving, if any.
+    /// Returns the progress of the transfer that the member is receiving, if any.
     pub(crate) fn transfer(&self) -> Option<TransferFigures> {
         // The time goes on while a transfer stalls, so its rate falls.
         let (began, figures) = self.0.lock().transfer?;
         Some(TransferFigures { elapsed_ms: began.elapsed().as_millis() as u64, ..figures })
     }
 
-    /// Returns false while the member refuses entries, or receives a transfer or snapshot.
+    /// Returns false while the member refuses entries, or receives a transfer.
     pub(crate) fn confirms_writes(&self) -> bool {
         self.refusal().is_none() && self.transfer().is_none()
     }
@@ -435,6 +426,7 @@ impl Drop for Sending {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::io;
 
     use futures::future::BoxFuture;
     use kv_api::transport::{BoxIo, Welcome, preamble};

@@ -7,7 +7,6 @@ pub(crate) mod connection;
 mod deferral;
 mod network;
 pub mod server;
-pub(crate) mod snapshot;
 pub(crate) mod tls;
 pub(crate) mod wire;
 mod withholding;
@@ -21,19 +20,20 @@ use parking_lot::Mutex;
 pub(crate) use connection::{CallError, Contact, Contacts, PeerConnection, peer_call};
 pub(crate) use deferral::Deferral;
 pub(crate) use network::Peers;
-pub(crate) use snapshot::SnapshotReceiver;
-pub use wire::{Peer, PeerRequest, PeerResponse, StatusReport, TransferStep, WireVote};
+pub use wire::{
+    Peer, PeerRequest, PeerResponse, SentValue, SentValues, StatusReport, TransferStep, WireVote,
+};
 pub(crate) use withholding::Withholding;
 
 use super::admission::Admission;
 
-// `PEER_FIRST` + 0 to + 2 belonged to an older protocol and are not reused.
+// `PEER_FIRST` + 0 to + 2 are unused.
 
 /// Votes, read indexes, status requests and transfers of leadership: small and urgent.
 pub const CONTROL: Service = Service(Service::PEER_FIRST.0 + 3);
 /// Entries. Heartbeats use this service, too, on a connection of their own.
 pub const ENTRIES: Service = Service(Service::PEER_FIRST.0 + 4);
-/// Snapshots, for followers that need purged entries.
+/// Transfers, for followers that need purged entries.
 pub const SNAPSHOTS: Service = Service(Service::PEER_FIRST.0 + 5);
 
 /// Maximum size of a frame between nodes: 4 MiB of entries, and one more entry with the largest batch that

@@ -291,7 +291,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 // A member that lacks space refuses after each survey, and that of a large store takes minutes.
                 let pause = if report.is_comparing() { report.elapsed() - began } else { Duration::ZERO };
                 drop((report, log_hold));
-                if let CallError::Declined(why) | CallError::UnknownCall(why) = &why {
+                if let CallError::Declined(why) = &why {
                     contact.record_refused(has_entries, &format!("no snapshot was installed: {why}"));
                     if let Ok(closed) = tokio::time::timeout(pause.min(RESUME_MAX), cancel).await {
                         return Err(closed.into());
@@ -328,7 +328,7 @@ async fn send_round(
     report: &mut ProgressReport,
 ) -> Result<Option<WireVote>, CallError> {
     match target.connection.call(ENTRIES_DEADLINE, peer_call!(begin_transfer(head))).await? {
-        SnapshotBegun::Transfer(round) => RoundSender::new(target, round, report).run(export, log_hold).await,
+        SnapshotBegun::Round(round) => RoundSender::new(target, round, report).run(export, log_hold).await,
         SnapshotBegun::HigherVote(vote) => Ok(Some(vote)),
     }
 }
@@ -372,9 +372,7 @@ async fn append(
     drop(sending);
     match &answer {
         Ok(_) => contact.record_accepted(has_entries),
-        Err(CallError::Declined(why) | CallError::UnknownCall(why)) => {
-            contact.record_refused(has_entries, why);
-        }
+        Err(CallError::Declined(why)) => contact.record_refused(has_entries, why),
         Err(CallError::Unreachable(_)) => {}
     }
     let answer = answer.map_err(unreachable)?;

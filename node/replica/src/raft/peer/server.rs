@@ -7,7 +7,6 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::blocking::run_blocking;
 use kv_api::transport::AllowedNodes;
-use kv_lsm::VersionList;
 use kv_lsm::compaction::KeyRange;
 use kv_vlog::{Entry, Position};
 use openraft::EntryPayload;
@@ -16,20 +15,19 @@ use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, V
 use openraft::storage::{Snapshot, SnapshotMeta};
 use tarpc::context::Context;
 
-use super::SnapshotReceiver;
 use super::network::Turns;
 use super::wire::{
     Answer, AppendEntries, AppendEntriesReply, ComparisonStep, Declined, Peer, RequestVote, RequestVoteReply,
-    SentValues, SnapshotBegun, SnapshotHead, SnapshotPage, StatusReport, StepAnswer, TransferEnd,
-    TransferLeadership, TransferStep, VersionPage, VersionPageWithMetadata, VersionRange, WantedValues,
-    WireEntry, WirePosition, WireRecord, WireVote, from_wire_vote, to_wire_vote,
+    SentValues, SnapshotBegun, SnapshotHead, StatusReport, StepAnswer, TransferEnd, TransferLeadership,
+    TransferStep, VersionPage, VersionRange, WantedValues, WireEntry, WirePosition, WireVote, from_wire_vote,
+    to_wire_vote,
 };
 use crate::healing::contents::Contents;
 use crate::healing::fetch::send_values;
 use crate::healing::losses::has_intact_bytes;
 use crate::identity::{Envelope, MessageRefusal};
 use crate::members::MemberPoll;
-use crate::members::facts::MemberFacts;
+use crate::members::facts::{Facts, MemberFacts};
 use crate::raft::admission::Admission;
 use crate::raft::node::RaftNode;
 use crate::raft::restored::has_other_committed;
@@ -87,7 +85,7 @@ impl PeerService {
         self.answer_if(Admission::check_request, envelope, Box::pin(work))
     }
 
-    /// Processes a request with which a leader sends a snapshot, if this node may follow the leader.
+    /// Processes a request with which a leader sends a transfer, if this node may follow the leader.
     fn answer_leader<T>(
         &self,
         envelope: Envelope,
@@ -134,24 +132,6 @@ impl PeerService {
         }
         let answer = work.await?;
         Ok((admission.credentials(), answer))
-    }
-
-    /// Runs `begin`, which returns the number of a snapshot or a round, if this node may follow the sender of `head`.
-    async fn begin_receiving(
-        &self,
-        envelope: Envelope,
-        SnapshotHead { vote, at, .. }: SnapshotHead,
-        begin: impl Future<Output = Result<u64, String>>,
-    ) -> Answer<SnapshotBegun> {
-        let beginning = async {
-            // Check the vote before the transfer. openraft checks it again before it installs the snapshot.
-            if let Some(higher) = self.parts.vote_above(&from_wire_vote(vote)) {
-                return Ok(SnapshotBegun::HigherVote(to_wire_vote(&higher)));
-            }
-            let _receiving = self.parts.core.health().mark_receiving_snapshot();
-            begin.await.map(SnapshotBegun::Transfer)
-        };
-        self.follow(envelope, vote, &[at], Some(at), Box::pin(beginning)).await
     }
 
     /// Returns the request for openraft, once the disk has space for its entries.
@@ -251,27 +231,22 @@ impl Peer for PeerService {
         self.follow(envelope, vote, &[], None, Box::pin(voting)).await
     }
 
-    async fn begin_snapshot(
-        self,
-        _: Context,
-        envelope: Envelope,
-        head: SnapshotHead,
-    ) -> Answer<SnapshotBegun> {
-        let store = self.parts.core.store().clone();
-        self.begin_receiving(envelope, head.clone(), self.parts.receiving.begin(store, head)).await
-    }
-
     async fn begin_transfer(
         self,
         _: Context,
         envelope: Envelope,
         head: SnapshotHead,
     ) -> Answer<SnapshotBegun> {
+        let SnapshotHead { vote, at, .. } = head;
         let beginning = async {
-            self.parts.receiving.cancel().await;
-            self.parts.transfer.begin(head.clone()).await
+            // Check the vote before the transfer. openraft checks it again before it installs the snapshot.
+            if let Some(higher) = self.parts.vote_above(&from_wire_vote(vote)) {
+                return Ok(SnapshotBegun::HigherVote(to_wire_vote(&higher)));
+            }
+            let _receiving = self.parts.core.health().mark_receiving_snapshot();
+            self.parts.transfer.begin(head).await.map(SnapshotBegun::Round)
         };
-        self.begin_receiving(envelope, head.clone(), beginning).await
+        self.follow(envelope, vote, &[at], Some(at), Box::pin(beginning)).await
     }
 
     async fn transfer_step(
@@ -296,29 +271,11 @@ impl Peer for PeerService {
         round: u64,
         end: TransferEnd,
     ) -> Answer<WireVote> {
-        self.answer_leader(envelope, self.parts.install(self.parts.transfer.end(round, end))).await
+        self.answer_leader(envelope, self.parts.install(round, end)).await
     }
 
     async fn distrust(self, _: Context, envelope: Envelope, index: u64) -> Answer<()> {
         self.answer_leader(envelope, self.parts.transfer.distrust(index)).await
-    }
-
-    async fn snapshot_page(self, _: Context, envelope: Envelope, page: SnapshotPage) -> Answer<()> {
-        let storing = async {
-            let _receiving = self.parts.core.health().mark_receiving_snapshot();
-            self.parts.receiving.page(page).await
-        };
-        self.answer_leader(envelope, storing).await
-    }
-
-    async fn end_snapshot(
-        self,
-        _: Context,
-        envelope: Envelope,
-        transfer: u64,
-        pages: u64,
-    ) -> Answer<WireVote> {
-        self.answer_leader(envelope, self.parts.install(self.parts.receiving.end(transfer, pages))).await
     }
 
     async fn transfer(self, _: Context, envelope: Envelope, request: TransferLeadership) -> Answer<()> {
@@ -335,19 +292,7 @@ impl Peer for PeerService {
         self,
         _: Context,
         envelope: Envelope,
-    ) -> Answer<Result<Option<WirePosition>, KvError>> {
-        let reading = async {
-            self.parts.core.peers().deferral.note_follower_read();
-            Ok(self.parts.core.read_index().await.map(|at| at.map(WirePosition::from)))
-        };
-        self.answer(envelope, reading).await
-    }
-
-    async fn paired_read_index(
-        self,
-        _: Context,
-        envelope: Envelope,
-        vote: WireVote,
+        vote: Option<WireVote>,
     ) -> Answer<Result<Option<WirePosition>, KvError>> {
         let reading = async {
             self.parts.core.peers().deferral.note_follower_read();
@@ -359,7 +304,7 @@ impl Peer for PeerService {
 
     async fn space_for_snapshot(self, _: Context, envelope: Envelope, bytes: u64) -> Answer<()> {
         let (disk, store) = (self.parts.core.peers().disk.clone(), self.parts.core.store().clone());
-        // A snapshot does not wait for GC.
+        // A rebuild does not wait for GC.
         let freeable_bytes = 0;
         let checking = async {
             let checked =
@@ -369,59 +314,13 @@ impl Peer for PeerService {
         self.answer_leader(envelope, checking).await
     }
 
-    async fn snapshot_pages(self, _: Context, envelope: Envelope, transfer: u64) -> Answer<Option<u64>> {
-        let counting = async { Ok(self.parts.receiving.pages(transfer).await) };
-        self.answer_leader(envelope, counting).await
-    }
-
     async fn moved(self, _: Context, envelope: Envelope, address: String) -> Answer<()> {
         let node = envelope.from.node;
         self.answer(envelope, self.parts.recorder.record_address(node, address)).await
     }
 
-    async fn snapshot_checksum(
-        self,
-        _: Context,
-        envelope: Envelope,
-        transfer: u64,
-        checksum: u64,
-    ) -> Answer<()> {
-        self.answer_leader(envelope, self.parts.receiving.set_log_checksum(transfer, checksum)).await
-    }
-
-    async fn snapshot_sessions(
-        self,
-        _: Context,
-        envelope: Envelope,
-        transfer: u64,
-        sessions: Bytes,
-    ) -> Answer<()> {
-        self.answer_leader(envelope, self.parts.receiving.set_sessions(transfer, &sessions)).await
-    }
-
-    async fn facts(self, _: Context, envelope: Envelope) -> Answer<Bytes> {
-        self.answer(envelope, async { self.parts.facts.own().encode() }).await
-    }
-
-    async fn value(
-        self,
-        _: Context,
-        envelope: Envelope,
-        key: Bytes,
-        revision: u64,
-    ) -> Answer<Option<WireRecord>> {
-        let store = self.parts.core.store().clone();
-        let reading = async {
-            // The upper 48 bits of a revision are the index of its entry.
-            self.parts.core.wait_applied(revision >> 16).await.map_err(|error| error.to_string())?;
-            let read = move || {
-                kv_lsm::cold::waiting(kv_vfs::Patience::Client, || store.export().version(&key, revision))
-            };
-            let read = run_blocking(read).await;
-            let found = read.map_err(|panic| panic.to_string())?.map_err(|error| error.to_string())?;
-            Ok(found.map(WireRecord::from))
-        };
-        self.answer(envelope, reading).await
+    async fn facts(self, _: Context, envelope: Envelope) -> Answer<Facts> {
+        self.answer(envelope, async { Ok(self.parts.facts.own()) }).await
     }
 
     async fn values(self, _: Context, envelope: Envelope, wanted: WantedValues) -> Answer<SentValues> {
@@ -441,15 +340,6 @@ impl Peer for PeerService {
     }
 
     async fn versions(self, _: Context, envelope: Envelope, range: VersionRange) -> Answer<VersionPage> {
-        self.answer(envelope, version_page(&self.parts.core, range)).await
-    }
-
-    async fn versions_with_metadata(
-        self,
-        _: Context,
-        envelope: Envelope,
-        range: VersionRange,
-    ) -> Answer<VersionPageWithMetadata> {
         self.answer(envelope, version_page(&self.parts.core, range)).await
     }
 
@@ -504,7 +394,7 @@ impl Peer for PeerService {
 }
 
 /// Lists versions for a member that has lost some.
-async fn version_page<P: From<VersionList>>(core: &Core, range: VersionRange) -> Result<P, String> {
+async fn version_page(core: &Core, range: VersionRange) -> Result<VersionPage, String> {
     let VersionRange { first, last, applied } = range;
     core.wait_applied(applied).await.map_err(|error| error.to_string())?;
     let range = KeyRange { smallest: first.into(), largest: last.into() };
@@ -552,8 +442,6 @@ pub(crate) struct Responder {
     pub facts: Arc<MemberFacts>,
     pub poll: Arc<MemberPoll>,
     pub recorder: Arc<DirectoryRecorder>,
-    /// Snapshot that this node is receiving from a leader.
-    pub receiving: SnapshotReceiver,
     pub transfer: TransferReceiver,
     pub leader_first_entry: LeaderFirstEntry,
     pub outcomes: Outcomes,
@@ -577,13 +465,10 @@ impl Responder {
         (ours.partial_cmp(other) == Some(Ordering::Greater)).then_some(ours)
     }
 
-    /// Installs the state that `ending` returns; returns the current vote of this node.
-    async fn install(
-        &self,
-        ending: impl Future<Output = Result<(SnapshotHead, kv_lsm::StateImport), String>>,
-    ) -> Result<WireVote, String> {
+    /// Ends the last round of a transfer, and installs its state; returns the current vote of this node.
+    async fn install(&self, round: u64, end: TransferEnd) -> Result<WireVote, String> {
         let receiving = self.core.health().mark_receiving_snapshot();
-        let (head, received) = ending.await?;
+        let (head, received) = self.transfer.end(round, end).await?;
         let (vote, at) = (from_wire_vote(head.vote), Position::from(head.at));
         // Refuse a snapshot that contradicts its vote or the committed entries. Some of them may have been
         // committed since the snapshot began. openraft assumes that such a snapshot does not exist, and

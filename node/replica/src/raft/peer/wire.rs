@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use kv_api::encoding;
-use kv_lsm::{ExportRecord, ExportValue, VersionMetadata};
 use kv_vlog::format::KEY_BYTES_MAX;
 use kv_vlog::{
     Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, Payload, Position, RangeCheck, StoredValue,
@@ -10,15 +9,14 @@ use kv_vlog::{
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::identity::{Credentials, Envelope, MessageRefusal};
+use crate::members::facts::Facts;
 use crate::raft::types::{RaftEntry, RaftVote, from_vlog_entry, to_vlog_entry};
 
 mod hot;
 mod repair;
 mod transfer;
 
-pub use repair::{
-    ComparisonStep, SentValue, SentValues, VersionPage, VersionPageWithMetadata, VersionRange, WantedValues,
-};
+pub use repair::{ComparisonStep, SentValue, SentValues, VersionPage, VersionRange, WantedValues};
 pub use transfer::{StepAnswer, TransferEnd, TransferStep};
 
 /// New entries for a follower. A heartbeat contains none.
@@ -95,7 +93,7 @@ pub struct StatusReport {
     pub address: String,
     /// Index after the last entry that is durable in its log.
     pub durable_next: u64,
-    /// True while the member receives a snapshot. Its log makes no progress during this time.
+    /// True while the member receives a transfer. Its log makes no progress during this time.
     pub receives_snapshot: bool,
     /// Problems that the member knows, at most [`StatusReport::PROBLEMS_MAX`].
     pub problems: Vec<kv_api::admin::Problem>,
@@ -133,56 +131,33 @@ pub trait Peer {
     async fn vote(envelope: Envelope, request: RequestVote) -> Answer<RequestVoteReply>;
     /// Returns whether this node would grant a vote, without granting it.
     async fn pre_vote(envelope: Envelope, request: RequestVote) -> Answer<RequestVoteReply>;
-    /// Starts to receive a snapshot, and cancels an earlier transfer.
-    async fn begin_snapshot(envelope: Envelope, head: SnapshotHead) -> Answer<SnapshotBegun>;
-    /// Receives the next page of the snapshot.
-    async fn snapshot_page(envelope: Envelope, page: SnapshotPage) -> Answer<()>;
-    /// Installs the received snapshot durably; returns the vote of this node.
-    async fn end_snapshot(envelope: Envelope, transfer: u64, pages: u64) -> Answer<WireVote>;
     /// Starts an election at once if the request names this node as the next leader.
     async fn transfer(envelope: Envelope, request: TransferLeadership) -> Answer<()>;
-    /// Returns the leader's read index: the entry that must be applied before a linearizable read.
-    async fn read_index(envelope: Envelope) -> Answer<Result<Option<WirePosition>, kv_api::KvError>>;
+    /// Returns the leader's read index: the entry that must be applied before a linearizable read. `vote` is that of the
+    /// sender after its reads began; it may save the leader a round of heartbeats.
+    async fn read_index(
+        envelope: Envelope,
+        vote: Option<WireVote>,
+    ) -> Answer<Result<Option<WirePosition>, kv_api::KvError>>;
     /// Returns the state of the node.
     async fn status(envelope: Envelope) -> Answer<StatusReport>;
-    /// Checks whether the disk has space for a snapshot of `bytes` bytes.
+    /// Checks whether the disk has space for a rebuild that sends `bytes` bytes.
     async fn space_for_snapshot(envelope: Envelope, bytes: u64) -> Answer<()>;
-    /// Returns the number of received pages of a transfer; `None` if it was cancelled.
-    async fn snapshot_pages(envelope: Envelope, transfer: u64) -> Answer<Option<u64>>;
     /// Records a new address of the sender in the membership.
     async fn moved(envelope: Envelope, address: String) -> Answer<()>;
-    /// Returns facts about the node, as a JSON document. Nodes of commit 9768bfed do not support this call.
-    async fn facts(envelope: Envelope) -> Answer<Bytes>;
-    /// Receives the running checksum of the log up to the end of the snapshot. Nodes of commit 9768bfed do not support
-    /// this call.
-    async fn snapshot_checksum(envelope: Envelope, transfer: u64, checksum: u64) -> Answer<()>;
-    /// Returns this version of a key, if this node still has it. The sender cannot read its own copy. Nodes of commit
-    /// 9768bfed do not support this call.
-    async fn value(envelope: Envelope, key: Bytes, revision: u64) -> Answer<Option<WireRecord>>;
-    /// Returns the newest version of each key in a range. The sender has lost some of them. Nodes of commit 9768bfed do
-    /// not support this call.
+    /// Returns facts about the node.
+    async fn facts(envelope: Envelope) -> Answer<Facts>;
+    /// Returns the newest version of each key in a range. The sender has lost some of them.
     async fn versions(envelope: Envelope, range: VersionRange) -> Answer<VersionPage>;
-    /// Returns how this node has evaluated a recent log entry ([`kv_lsm::keeping::EntryResult`]). `None`: not known any more. Nodes of commit
-    /// 9768bfed do not support this call.
+    /// Returns how this node has evaluated a recent log entry ([`kv_lsm::keeping::EntryResult`]). `None`: not known any more.
     async fn outcome(envelope: Envelope, index: u64) -> Answer<Option<Bytes>>;
-    /// Receives the client sessions as of the end of the snapshot. Nodes of commit 9768bfed do not support this call.
-    async fn snapshot_sessions(envelope: Envelope, transfer: u64, sessions: Bytes) -> Answer<()>;
-    /// Returns this entry, if the log of this node has it. The sender cannot read its own copy. Nodes of commit 9768bfed
-    /// do not support this call.
+    /// Returns this entry, if the log of this node has it. The sender cannot read its own copy.
     async fn entry(envelope: Envelope, at: WirePosition) -> Answer<Option<WireEntry>>;
-    /// Does a step of a comparison of contents. Nodes of commit 9768bfed do not support this call.
+    /// Does a step of a comparison of contents.
     async fn compare(envelope: Envelope, step: ComparisonStep) -> Answer<u64>;
     /// Returns the end of the range to compare that begins with `from`, in the pinned state whose last entry is `index`.
-    /// Nodes of commit 2bea7820 do not support this call.
     async fn range_end(envelope: Envelope, index: u64, from: Bytes) -> Answer<Option<Bytes>>;
-    /// Returns what `versions` does, with the write time and the attributes of each version. Nodes of commit 2bea7820 do
-    /// not support this call.
-    async fn versions_with_metadata(
-        envelope: Envelope,
-        range: VersionRange,
-    ) -> Answer<VersionPageWithMetadata>;
-    /// Starts a round of a transfer, and ends an earlier round or snapshot. Nodes of commit 7dcde7b8 support neither this
-    /// call nor the next three.
+    /// Starts a round of a transfer, and ends an earlier one.
     async fn begin_transfer(envelope: Envelope, head: SnapshotHead) -> Answer<SnapshotBegun>;
     /// Does the step with this number, from 0 on. The last step may be repeated, and then gets the same answer.
     async fn transfer_step(
@@ -196,16 +171,8 @@ pub trait Peer {
     /// Records durably that transfers must reuse no value of this node until it has the entry `index`.
     async fn distrust(envelope: Envelope, index: u64) -> Answer<()>;
     /// Returns true if this node has the version of an object with this id, and can read these bytes of its value.
-    /// Nodes of commit fe6043cd do not support this call.
     async fn can_read(envelope: Envelope, key: Bytes, id: u64, start: u64, end: u64) -> Answer<bool>;
-    /// Returns what `read_index` does. `vote` is that of the sender after its reads began. Needs the feature
-    /// `paired-reads`.
-    async fn paired_read_index(
-        envelope: Envelope,
-        vote: WireVote,
-    ) -> Answer<Result<Option<WirePosition>, kv_api::KvError>>;
-    /// Returns what `value` does for the first ones of these values: about 4 MiB, and at least one. Nodes of commit fe6043cd
-    /// do not support this call.
+    /// Answers for the first ones of these values, which the sender cannot read: about 4 MiB, and at least one.
     async fn values(envelope: Envelope, wanted: WantedValues) -> Answer<SentValues>;
 }
 
@@ -214,7 +181,7 @@ pub trait Peer {
 #[error("{0}")]
 pub struct MalformedMessage(String);
 
-/// Maximum number of parts in one message: log entries and their operations, or records of a snapshot. The
+/// Maximum number of parts in one message: log entries and their operations, or values of a transfer. The
 /// sender limits a message to 4 MiB of stored data, and each part takes at least 32 bytes of it. Only the
 /// last entry can exceed the 4 MiB, with at most 65,535 operations: `4 MiB / 32 + 65,535 < 2^18`.
 const PARTS_MAX: usize = 1 << 18;
@@ -392,7 +359,7 @@ fn unpack_op(op: WireOp) -> Result<Op, MalformedMessage> {
     })
 }
 
-/// Head of a snapshot.
+/// Head of the snapshot that a round of a transfer sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotHead {
     /// The leader's vote.
@@ -406,93 +373,13 @@ pub struct SnapshotHead {
     pub membership: (Option<WirePosition>, Bytes),
 }
 
-/// Answer to the beginning of a snapshot.
+/// Answer to the beginning of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotBegun {
-    /// Number of the transfer, which each page must name.
-    Transfer(u64),
+    /// Number of the round, which each step must name.
+    Round(u64),
     /// A newer leader or candidate exists.
     HigherVote(WireVote),
-}
-
-/// Page of a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotPage {
-    /// Number of the transfer.
-    pub transfer: u64,
-    /// Number of the page, from 0.
-    pub number: u64,
-    /// Records in key order, after those of the previous page.
-    #[serde(deserialize_with = "records")]
-    pub records: Vec<WireRecord>,
-}
-
-/// A key and its newest version.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WireRecord {
-    key: Bytes,
-    seq: u64,
-    value: RecordValue,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum RecordValue {
-    /// Short value, which tables store next to its key. The number is the expiry time of the value.
-    Inline(#[serde(with = "encoding")] Bytes, u32),
-    /// Value from a segment.
-    Stored(WireValue),
-    /// Part at this position of its list.
-    Part(u32, WireValue),
-    /// `Inline`, and the encoded metadata of the version.
-    InlineWith(#[serde(with = "encoding")] Bytes, u32, Bytes),
-    /// `Stored`, and the encoded metadata of the version.
-    StoredWith(WireValue, Bytes),
-}
-
-/// Deserialises the records of a page, at most [`PARTS_MAX`].
-fn records<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireRecord>, D::Error> {
-    encoding::bounded(deserializer, PARTS_MAX, |_record| 1)
-}
-
-impl From<ExportRecord> for WireRecord {
-    fn from(record: ExportRecord) -> Self {
-        let ExportRecord { key, seq, value } = record;
-        let value = match value {
-            ExportValue::Inline(bytes, expires) => RecordValue::Inline(bytes, expires.stored()),
-            ExportValue::Stored(value) => RecordValue::Stored(value.into()),
-            ExportValue::Part(number, value) => RecordValue::Part(number, value.into()),
-            ExportValue::InlineWith(bytes, expires, metadata) => {
-                RecordValue::InlineWith(bytes, expires.stored(), metadata.encode().into())
-            }
-            ExportValue::StoredWith(value, metadata) => {
-                RecordValue::StoredWith(value.into(), metadata.encode().into())
-            }
-        };
-        Self { key, seq, value }
-    }
-}
-
-impl WireRecord {
-    /// Converts a received record. Does not verify its value: `StateImport::add` does that.
-    ///
-    /// # Errors
-    /// The value has an unknown codec, or the metadata cannot be decoded.
-    pub fn unpack(self) -> Result<ExportRecord, MalformedMessage> {
-        let Self { key, seq, value } = self;
-        let decode = |metadata| VersionMetadata::decode(&metadata).map_err(MalformedMessage);
-        let value = match value {
-            RecordValue::Inline(bytes, expires) => ExportValue::Inline(bytes, Expiry::from_stored(expires)),
-            RecordValue::Stored(value) => ExportValue::Stored(value.try_into()?),
-            RecordValue::Part(number, value) => ExportValue::Part(number, value.try_into()?),
-            RecordValue::InlineWith(bytes, expires, metadata) => {
-                ExportValue::InlineWith(bytes, Expiry::from_stored(expires), decode(metadata)?)
-            }
-            RecordValue::StoredWith(value, metadata) => {
-                ExportValue::StoredWith(value.try_into()?, decode(metadata)?)
-            }
-        };
-        Ok(ExportRecord { key, seq, value })
-    }
 }
 
 /// Value in its stored form, with the fields of [`StoredValue`]. After it is received, its checksum must be
@@ -610,16 +497,6 @@ mod tests {
         for (bytes, is_accepted) in [(KEY_BYTES_MAX, true), (KEY_BYTES_MAX + 1, false)] {
             let op = WireOp::Attributes { op: 0, attributes: vec![0; bytes].into() };
             assert_eq!(unpack_op(op).is_ok(), is_accepted);
-        }
-    }
-
-    #[test]
-    fn records_keep_their_metadata() {
-        let stored = StoredValue::new(b"k", "value".into(), &Compression::default());
-        for value in [ExportValue::Inline("value".into(), Expiry::at(9)), ExportValue::Stored(stored)] {
-            let value = value.with_metadata(VersionMetadata::new(Some(7), "attributes".into()));
-            let record = ExportRecord { key: "k".into(), seq: 3, value };
-            assert_eq!(WireRecord::from(record.clone()).unpack(), Ok(record));
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, oneshot};
 use tokio::time::Instant;
 
 use crate::disk::DiskGuard;
-use crate::raft::peer::wire::{SnapshotHead, StepAnswer, TransferEnd, TransferStep, VersionPageWithMetadata};
+use crate::raft::peer::wire::{SnapshotHead, StepAnswer, TransferEnd, TransferStep, VersionPage};
 
 const LOG: &str = "kvnode::raft::transfer::receiver";
 
@@ -117,7 +117,7 @@ impl TransferReceiver {
         step: TransferStep,
         taken: oneshot::Sender<()>,
     ) -> Result<StepAnswer, String> {
-        let versions = |page: VersionPageWithMetadata| VersionList::try_from(page).map(|list| list.versions);
+        let versions = |page: VersionPage| VersionList::try_from(page).map(|list| list.versions);
         match step {
             TransferStep::Survey(page) => {
                 return Ok(StepAnswer::of_flags(&incoming.survey(&versions(page)?).map_err(failure)?));

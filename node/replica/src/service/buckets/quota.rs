@@ -39,8 +39,7 @@ pub(in crate::service) struct Quotas {
     refused_writes: AtomicU64,
 }
 
-/// Returns the name under which groups exchange the length of a bucket's keys. No bucket has it, and older nodes add up the
-/// figures of any name.
+/// Returns the name under which groups exchange the length of a bucket's keys. No bucket has it.
 fn name_of_keys(bucket: &str) -> String {
     format!("{bucket}/")
 }

@@ -5,9 +5,8 @@ use super::{PeerRequest, PeerResponse};
 
 kv_api::hot_methods!(PeerRequest, PeerResponse, {
     1 => Append(envelope, request),
-    2 => ReadIndex(envelope),
-    3 => PairedReadIndex(envelope, vote),
-    4 => TransferStep(envelope, round, number, step),
-    5 => Values(envelope, wanted),
-    6 => Entry(envelope, at),
+    2 => ReadIndex(envelope, vote),
+    3 => TransferStep(envelope, round, number, step),
+    4 => Values(envelope, wanted),
+    5 => Entry(envelope, at),
 });

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use kv_api::encoding;
-use kv_lsm::{ListedVersion, VersionList, VersionMetadata};
+use kv_lsm::{ExportRecord, ExportValue, ListedVersion, VersionList, VersionMetadata};
 use kv_vlog::{Expiry, PartList};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::WireRecord;
+use super::{MalformedMessage, WireValue};
 
 /// Maximum number of versions in a page. The sender limits a page to 1 MiB, and counts at least 40 bytes for each.
 const VERSIONS_MAX: usize = 1 << 18;
@@ -37,6 +37,52 @@ pub enum SentValue {
     Record(WireRecord),
     /// The node lacks the value, but one of its value disks is absent, and may bring it back.
     DiskAbsent,
+}
+
+/// A value or a part, with the key and the sequence number in its record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WireRecord {
+    key: Bytes,
+    seq: u64,
+    value: RecordValue,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum RecordValue {
+    /// Short value, which tables store next to its key. The number is the expiry time of the value.
+    Inline(#[serde(with = "encoding")] Bytes, u32),
+    /// Value from a segment.
+    Stored(WireValue),
+}
+
+impl From<ExportRecord> for WireRecord {
+    /// Keeps only the value: the receiver has the rest of the version.
+    fn from(ExportRecord { key, seq, value }: ExportRecord) -> Self {
+        let value = match value {
+            ExportValue::Inline(bytes, expires) | ExportValue::InlineWith(bytes, expires, _) => {
+                RecordValue::Inline(bytes, expires.stored())
+            }
+            ExportValue::Stored(value) | ExportValue::StoredWith(value, _) | ExportValue::Part(_, value) => {
+                RecordValue::Stored(value.into())
+            }
+        };
+        Self { key, seq, value }
+    }
+}
+
+impl WireRecord {
+    /// Converts a received record. Does not verify its value: the store does that.
+    ///
+    /// # Errors
+    /// The value has an unknown codec.
+    pub fn unpack(self) -> Result<ExportRecord, MalformedMessage> {
+        let Self { key, seq, value } = self;
+        let value = match value {
+            RecordValue::Inline(bytes, expires) => ExportValue::Inline(bytes, Expiry::from_stored(expires)),
+            RecordValue::Stored(value) => ExportValue::Stored(value.try_into()?),
+        };
+        Ok(ExportRecord { key, seq, value })
+    }
 }
 
 /// Deserialises a list with one item for each value, at most [`WantedValues::COUNT_MAX`].
@@ -73,22 +119,25 @@ struct WireVersion {
     value: Option<Bytes>,
     /// Encoded list of parts.
     parts: Option<Bytes>,
+    /// Encoded write time and attributes.
+    metadata: Bytes,
 }
 
-/// Deserialises a list with one item for each version of a page, at most [`VERSIONS_MAX`].
-fn versions<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+/// Deserialises the versions of a page, at most [`VERSIONS_MAX`].
+fn versions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<WireVersion>, D::Error> {
     encoding::bounded(deserializer, VERSIONS_MAX, |_version| 1)
 }
 
 impl From<VersionList> for VersionPage {
     fn from(VersionList { at, versions, is_complete }: VersionList) -> Self {
-        let pack = |ListedVersion { key, seq, value_bytes, expires, value, parts, .. }| WireVersion {
+        let pack = |ListedVersion { key, seq, value_bytes, expires, value, parts, metadata }| WireVersion {
             key,
             seq,
             value_bytes,
             expires: Expiry::stored(expires),
             value,
             parts: parts.map(|list| list.encode().into()),
+            metadata: metadata.encode().into(),
         };
         Self { at, is_complete, versions: versions.into_iter().map(pack).collect() }
     }
@@ -98,17 +147,15 @@ impl TryFrom<VersionPage> for VersionList {
     type Error = String;
 
     fn try_from(VersionPage { at, is_complete, versions }: VersionPage) -> Result<Self, String> {
-        let unpack = |WireVersion { key, seq, value_bytes, expires, value, parts }| {
-            let (expires, parts) =
-                (Expiry::from_stored(expires), parts.as_deref().map(PartList::decode).transpose()?);
+        let unpack = |WireVersion { key, seq, value_bytes, expires, value, parts, metadata }| {
             Ok(ListedVersion {
                 key,
                 seq,
                 value_bytes,
-                expires,
+                expires: Expiry::from_stored(expires),
                 value,
-                parts,
-                metadata: VersionMetadata::default(),
+                parts: parts.as_deref().map(PartList::decode).transpose()?,
+                metadata: VersionMetadata::decode(&metadata)?,
             })
         };
         Ok(Self {
@@ -116,40 +163,6 @@ impl TryFrom<VersionPage> for VersionList {
             versions: versions.into_iter().map(unpack).collect::<Result<_, String>>()?,
             is_complete,
         })
-    }
-}
-
-/// A [`VersionPage`], and the encoded metadata of each of its versions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionPageWithMetadata {
-    page: VersionPage,
-    #[serde(deserialize_with = "versions")]
-    metadata: Vec<Bytes>,
-}
-
-impl From<VersionList> for VersionPageWithMetadata {
-    fn from(list: VersionList) -> Self {
-        let metadata = list.versions.iter().map(|version| version.metadata.encode().into()).collect();
-        Self { page: list.into(), metadata }
-    }
-}
-
-impl TryFrom<VersionPageWithMetadata> for VersionList {
-    type Error = String;
-
-    fn try_from(VersionPageWithMetadata { page, metadata }: VersionPageWithMetadata) -> Result<Self, String> {
-        let mut list = Self::try_from(page)?;
-        if list.versions.len() != metadata.len() {
-            return Err(format!(
-                "{} versions come with the metadata of {}",
-                list.versions.len(),
-                metadata.len()
-            ));
-        }
-        for (version, encoded) in list.versions.iter_mut().zip(&metadata) {
-            version.metadata = VersionMetadata::decode(encoded)?;
-        }
-        Ok(list)
     }
 }
 
@@ -184,9 +197,6 @@ mod tests {
         };
         let metadata = [VersionMetadata::default(), VersionMetadata::new(Some(7), "attributes".into())];
         let list = VersionList { at: 3, versions: metadata.map(version).into(), is_complete: true };
-        let mut page = VersionPageWithMetadata::from(list.clone());
-        assert_eq!(page.clone().try_into(), Ok(list));
-        page.metadata.pop();
-        assert!(VersionList::try_from(page).is_err());
+        assert_eq!(VersionPage::from(list.clone()).try_into(), Ok(list));
     }
 }

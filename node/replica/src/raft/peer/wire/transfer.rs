@@ -5,13 +5,13 @@ use kv_api::encoding;
 use kv_lsm::transfer::FillRecord;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{MalformedMessage, PARTS_MAX, VersionPageWithMetadata, WireValue};
+use super::{MalformedMessage, PARTS_MAX, VersionPage, WireValue};
 
 /// Step of a round of a transfer, in the order of the round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransferStep {
     /// Asks which values of these versions the receiver lacks.
-    Survey(VersionPageWithMetadata),
+    Survey(VersionPage),
     /// Ends the survey. The numbers are lengths of value records.
     EndSurvey {
         /// Values that the receiver has.
@@ -28,7 +28,7 @@ pub enum TransferStep {
     /// Ends the values of the last round.
     BeginAdoption,
     /// Lists the next versions of the state.
-    Versions(VersionPageWithMetadata),
+    Versions(VersionPage),
 }
 
 /// Answer to a [`TransferStep`].
