@@ -8,7 +8,7 @@ use kv_client::{BrowseVersions, Client, Error, VersionCalls};
 
 use crate::progress::ProgressLine;
 
-/// Returns at least the versions that the filter selects: an older node sends all.
+/// Returns at least the versions that the filter selects.
 pub fn list_versions<'a>(
     client: &Client,
     prefix: Bytes,
@@ -20,7 +20,7 @@ pub fn list_versions<'a>(
         if let Some(progress) = progress {
             progress.advance(found.read);
         }
-        stream::iter(found.page.entries).map(Ok)
+        stream::iter(found.entries).map(Ok)
     });
     entries.try_flatten().boxed()
 }

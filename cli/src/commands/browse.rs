@@ -24,7 +24,7 @@ const COLUMNS: [(&str, Align); 6] = [
 /// Runs the command.
 ///
 /// # Errors
-/// The node is too old, or the list fails.
+/// The list fails.
 pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     keys::check_prefix(&client, args.prefix()).await?;

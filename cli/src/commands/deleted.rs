@@ -25,7 +25,7 @@ struct DeletedJson<'a> {
 /// Runs the command.
 ///
 /// # Errors
-/// The node is too old, or the list fails.
+/// The list fails.
 pub async fn run(args: &args::Scan, context: &mut Context) -> Result<Exit, Failure> {
     let mut markers = VersionCalls::new(&context.client()?)
         .list(BrowseVersions::prefix(args.prefix()).filter(VersionSubset::WithHistory))

@@ -12,7 +12,6 @@ use kv_api::overview::short_size;
 use kv_client::{Item, Scan};
 use serde::Serialize;
 
-use super::node::require_attributes;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, AtomicFile, TargetDirectory};
@@ -57,9 +56,6 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
     // Also checks the right to read, before the directory is created.
     if keys::none_with_prefix(&client, &args.prefix.0).await? {
         keys::refuse_wildcard(&args.prefix.0)?;
-    }
-    if args.times {
-        require_attributes(&client, &args.prefix.0).await?;
     }
     prepare(&root, args.yes).await?;
     if args.prefix.0.last().is_some_and(|last| *last != b'/') {

@@ -9,11 +9,9 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::short_size;
-use kv_client::Cause;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::node::require_attributes;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::progress::{ProgressLine, Style, TOTAL_FOLLOWS, Unit, mb_per_second, message};
@@ -77,11 +75,6 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
     let limits = context.client()?.limits().await?;
     let client = context.patient_client()?;
     let has_no_old_parts = keys::none_with_prefix(&client, &prefix).await?;
-    let knows_attributes = require_attributes(&client, &prefix).await;
-    let stores_types = knows_attributes.is_ok().into();
-    if args.times {
-        knows_attributes?;
-    }
     let style = context.progress();
     let progress = Arc::new(ProgressLine::start(style, "import", Unit::Bytes, TOTAL_FOLLOWS));
     if style == Style::Bar {
@@ -95,7 +88,6 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
         budget,
         has_no_old_parts,
         keeps_times: args.times,
-        stores_types,
         progress: Arc::clone(&progress),
     };
 
@@ -214,9 +206,7 @@ impl Import {
             }
             Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(name(&path))),
             // The other files would fail, too.
-            Err(failure) if failure.exit == Exit::Refused || failure.cause == Some(Cause::FeatureOff) => {
-                Err(failure)
-            }
+            Err(failure) if failure.exit == Exit::Refused => Err(failure),
             Err(failure) => {
                 self.progress.note(&failure.of(name(&path)).to_string());
                 Ok(Done::Failed)

@@ -13,7 +13,6 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::key_versions::{NewestVersions, advice_from_bucket};
-use super::node::require_attributes;
 use super::version_sizes::VersionSizes;
 use crate::context::{Context, SHORT_REQUEST_INTERVAL};
 use crate::exit::{Exit, Failure};
@@ -94,11 +93,7 @@ pub async fn du(args: &args::Du, context: &mut Context) -> Result<Exit, Failure>
             return Ok((usage, VersionSizes::default()));
         }
         match VersionSizes::count(&client, &admin, prefix, args.limit as usize, &mut usage).await {
-            Err(error)
-                if matches!(error, Error::Protocol { .. }) || error.cause() == Some(Cause::KeysLost) =>
-            {
-                Ok((usage, VersionSizes::default()))
-            }
+            Err(error) if error.cause() == Some(Cause::KeysLost) => Ok((usage, VersionSizes::default())),
             sizes => Ok((usage, sizes?)),
         }
     };
@@ -210,9 +205,6 @@ impl RevisionDetails {
 /// No node answers, the user lacks the right, or the key has no revision that can be read.
 pub async fn history(args: &args::History, context: &mut Context) -> Result<Exit, Failure> {
     let (client, key) = (context.client()?, &args.key.0);
-    if args.long {
-        require_attributes(&client, key).await?;
-    }
     let history = client.admin().key_history(key, args.limit).await?;
     let KeyHistory { revisions, count: all, value_bytes, keep, .. } = &history;
     let versions = NewestVersions::read(&client, key, args.limit).await?;

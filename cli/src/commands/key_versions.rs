@@ -35,8 +35,7 @@ impl NewestVersions {
     pub(super) async fn read(client: &Client, key: &[u8], limit: u32) -> Result<Option<Self>, Error> {
         let listed = VersionCalls::new(client).list(BrowseVersions::key(key).page_entries(limit + 1));
         let mut versions: Vec<_> = match listed.take(limit as usize + 1).try_collect().await {
-            // An older node keeps no versions, and a lost range lists none. Both still have revisions.
-            Err(Error::Protocol { .. }) => return Ok(None),
+            // A lost range lists no versions, but still has revisions.
             Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(None),
             listed => listed?,
         };

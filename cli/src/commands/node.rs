@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use futures::TryStreamExt as _;
 use futures::future::LocalBoxFuture;
 use kv_api::admin::{CheckpointReport, CompactReport, TableSum};
 use kv_api::overview::short_size;
-use kv_client::{Admin, Browse, Client, Error};
+use kv_client::{Admin, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -22,17 +21,6 @@ use crate::views::{self, count};
 
 /// Advice after an unknown outcome of a command that can safely be repeated.
 const REPEAT: &str = "the node may still be working on it; you can repeat the command";
-
-/// Checks that the node knows attributes, before a command does work in vain. Needs the right to read `prefix`.
-///
-/// # Errors
-/// The node is older, or does not answer.
-pub async fn require_attributes(client: &Client, prefix: &[u8]) -> Result<(), Failure> {
-    match client.browse(Browse::prefix(prefix).limit(1)).try_next().await {
-        Err(error) if error.cause() != Some(kv_client::Cause::KeysLost) => Err(error.into()),
-        _ => Ok(()),
-    }
-}
 
 /// Runs a command on the first endpoint that answers, or on each member of each group. The command gets the number of the node.
 ///

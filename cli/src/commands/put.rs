@@ -12,7 +12,6 @@ use kv_api::versions::{VersionChoice, VersionEdit, VersionFacts};
 use kv_client::{Client, Error, Expect, PutOptions, Scan, Ttl, UnfinishedUpload, VersionCalls};
 use serde::Serialize;
 
-use super::node::require_attributes;
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::local::{self, PIECE_BYTES, Source};
@@ -40,9 +39,6 @@ pub async fn run(args: args::Put, context: &mut Context) -> Result<Exit, Failure
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     client.limits().await?;
     let (key, file) = (Bytes::from(args.key.0), args.file.filter(|file| file != Path::new("-")));
-    if args.content_type.is_some() {
-        require_attributes(&client, &key).await?;
-    }
     let source = file.as_ref().map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
     // The value `-` and the file `-` stand for standard input.
     let (content, length) = match args.value.filter(|value| value != "-") {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv_api::overview::short_size;
 use kv_api::ranges::{FIRST_GROUP, KeySpan};
 use kv_api::versions::{VersionChoice, VersionFacts};
-use kv_client::{Attributes, Client, Error, KeyDetails, RuleExpiry, VersionCalls};
+use kv_client::{Attributes, Client, KeyDetails, RuleExpiry, VersionCalls};
 use serde_json::{Value, json};
 
 use crate::args::Stat;
@@ -39,11 +39,7 @@ pub async fn run(args: Stat, context: &mut Context) -> Result<Exit, Failure> {
 
 async fn of_current(client: &Client, key: Bytes) -> Result<(KeyDetails, Option<VersionFacts>), Failure> {
     let details = KeyDetails::read(client, key.clone()).await?;
-    let latest = match VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await {
-        // An older node keeps no versions.
-        Err(Error::Protocol { .. }) => None,
-        latest => latest?,
-    };
+    let latest = VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await?;
     let Some(details) = details else {
         let hint =
             if latest.is_some() { "; it is deleted, and `kvadmin history` lists its versions" } else { "" };

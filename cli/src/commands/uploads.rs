@@ -133,7 +133,7 @@ pub async fn convert_objects(range: Scan, args: &args::Compact, context: &Contex
         }
         _ => false,
     };
-    let Conversion { converted, unused_parts, unused_bytes, waits_for, damaged, .. } =
+    let Conversion { converted, unused_parts, unused_bytes, damaged, .. } =
         match client.convert_objects(range, delete_unused).await {
             Ok(done) => done,
             Err(error) if delete_unused || (error.is_unreachable() && !is_of_other_group(&error)) => {
@@ -146,11 +146,6 @@ pub async fn convert_objects(range: Scan, args: &args::Compact, context: &Contex
         };
     if converted > 0 {
         message(&format!("{} of earlier versions converted", count(converted, "long value")));
-    }
-    if let Some(why) = waits_for {
-        message(&format!(
-            "long values of earlier versions remain under several keys: {why}; run the command again when `kvadmin cluster health` names no such node"
-        ));
     }
     if unused_parts > 0 {
         let next = if delete_unused { "deleted" } else { "--unfinished-uploads deletes them" };

@@ -13,8 +13,7 @@ use kv_api::listing::{ListRequest, ListedKey, ListedPage, PAGE_ENTRIES_MAX};
 use kv_api::overview::{PrefixUsage, UsageSums};
 use kv_api::ranges::{KeySpan, RecordedGroup, SpanSet};
 use kv_api::versions::{
-    FilteredVersionsPage, KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, OpenedVersion,
-    VersionChoice, VersionSubset,
+    KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
 };
 use kv_api::{KvError, Limits};
 use kv_lsm::keeping::{NULL_VERSION, VersionStamp, VersionStep, kept_range, object_of};
@@ -89,6 +88,9 @@ impl StoppedKeys {
             KvRequest::MultiGet { request } => {
                 KvResponse::MultiGet(Ok(vec![kv_api::kv::ShortRead::NotRead; request.gets.len()]))
             }
+            KvRequest::GetMany { request } => {
+                KvResponse::GetMany(Ok(vec![kv_api::kv::ShortRead::NotRead; request.gets.len()]))
+            }
             KvRequest::Read { request } => KvResponse::Read(self.open(&request).map_err(wire)),
             KvRequest::OpenVersion { request, choice: VersionChoice::Id(id) } => {
                 KvResponse::OpenVersion(self.open_version(&request, id).map_err(wire))
@@ -100,19 +102,11 @@ impl StoppedKeys {
                 self.downloads().remove(&download);
                 KvResponse::Close(Ok(()))
             }
-            KvRequest::Scan { request } => {
-                KvResponse::Scan(self.scan(request, u64::MAX, ScanOrder::Ascending).map_err(wire))
-            }
-            KvRequest::Preview { request } => KvResponse::Preview(
-                self.scan(request.scan, request.value_bytes_max, ScanOrder::Ascending).map_err(wire),
-            ),
-            KvRequest::Reverse { request } => KvResponse::Reverse(
-                self.scan(request.scan, request.value_bytes_max, ScanOrder::Descending).map_err(wire),
-            ),
+            KvRequest::Scan { request } => KvResponse::Scan(self.scan(request).map_err(wire)),
             KvRequest::Release { .. } => KvResponse::Release(Ok(())),
             KvRequest::List { request } => KvResponse::List(self.list(&request).map_err(wire)),
-            KvRequest::FilteredVersions { request, filter: VersionSubset::WithHistory } => {
-                KvResponse::FilteredVersions(self.latest_versions(&request.list).map_err(wire))
+            KvRequest::Versions { request } if request.filter == Some(VersionSubset::WithHistory) => {
+                KvResponse::Versions(self.latest_versions(&request.list).map_err(wire))
             }
             KvRequest::KeptUsage { request, cursor } => {
                 KvResponse::KeptUsage(self.kept_usage(&request, cursor).map_err(wire))
@@ -292,15 +286,12 @@ impl StoppedKeys {
     }
 
     /// Lists a key whose value cannot be read without the value.
-    fn scan(
-        &self,
-        request: ScanRequest,
-        value_bytes_max: u64,
-        order: ScanOrder,
-    ) -> Result<ScanPage, StoreError> {
-        let ScanRequest { from, to, limit, keys_only, cursor, at_revision, .. } = request;
+    fn scan(&self, request: ScanRequest) -> Result<ScanPage, StoreError> {
+        let ScanRequest {
+            from, to, limit, keys_only, value_bytes_max, is_reverse, cursor, at_revision, ..
+        } = request;
         self.admit(None, at_revision)?;
-        let is_reverse = order == ScanOrder::Descending;
+        let order = if is_reverse { ScanOrder::Descending } else { ScanOrder::Ascending };
         let mut span = match cursor {
             Some(cursor) if is_reverse => KeySpan { from, to: Some(cursor.from) },
             cursor => KeySpan { from: cursor.map_or(from, |cursor| cursor.from), to },
@@ -318,7 +309,7 @@ impl StoppedKeys {
                     continue;
                 }
                 let GetReply { revision, value_bytes, expires_at, .. } = self.reply(&found, 0..0)?;
-                let wanted_bytes = value_bytes.min(value_bytes_max);
+                let wanted_bytes = value_bytes.min(value_bytes_max.unwrap_or(u64::MAX));
                 let is_too_long =
                     found.parts().is_some() && wanted_bytes > Limits::default().value_bytes_max.into();
                 let read = (!keys_only && !is_too_long).then(|| self.store.read(&found, 0..wanted_bytes));
@@ -394,7 +385,7 @@ impl StoppedKeys {
     }
 
     /// Lists only the latest version of each key that has old ones: `ls --deleted` needs no others.
-    fn latest_versions(&self, request: &ListRequest) -> Result<FilteredVersionsPage, StoreError> {
+    fn latest_versions(&self, request: &ListRequest) -> Result<ObjectVersionsPage, StoreError> {
         let mut page = ObjectVersionsPage::default();
         let mut rest = PageRest::new(request.limit);
         let mut unlimited = u64::MAX;
@@ -419,7 +410,7 @@ impl StoppedKeys {
                 break;
             }
         }
-        Ok(FilteredVersionsPage { read: page.entries.len() as u64, page })
+        Ok(ObjectVersionsPage { read: page.entries.len() as u64, ..page })
     }
 
     /// `cursor`: the first hidden key.

@@ -5,12 +5,11 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::LocalBoxFuture;
-use kv_client::{Batch, Cause, Client, ContentHeader, Error, PutOptions};
+use kv_client::{Batch, Client, ContentHeader, Error, PutOptions};
 
 use super::{Budget, STREAM_BYTES, content_type, mtime};
 use crate::exit::Failure;
@@ -38,8 +37,6 @@ pub struct Uploader {
     pub has_no_old_parts: bool,
     /// True if the modification times of the files are stored.
     pub keeps_times: bool,
-    /// True unless the cluster is known to be too old for content types.
-    pub stores_types: AtomicBool,
     /// Counts the bytes stored.
     pub progress: Arc<ProgressLine>,
 }
@@ -51,24 +48,11 @@ impl Uploader {
     /// The file cannot be read, or changes meanwhile; or the cluster refuses the write.
     #[inline(never)]
     pub fn store(&self, path: PathBuf, key: Bytes) -> LocalBoxFuture<'_, Result<Stored, Failure>> {
-        Box::pin(async move {
-            let content_type = content_type::of(&path).filter(|_| self.stores_types.load(Ordering::Relaxed));
-            match self.store_as(path.clone(), key.clone(), content_type).await {
-                Err(failure) if content_type.is_some() && failure.cause == Some(Cause::FeatureOff) => {
-                    self.stores_types.store(false, Ordering::Relaxed);
-                    self.store_as(path, key, None).await
-                }
-                stored => stored,
-            }
-        })
+        Box::pin(self.store_file(path, key))
     }
 
-    async fn store_as(
-        &self,
-        path: PathBuf,
-        key: Bytes,
-        content_type: Option<&str>,
-    ) -> Result<Stored, Failure> {
+    async fn store_file(&self, path: PathBuf, key: Bytes) -> Result<Stored, Failure> {
+        let content_type = content_type::of(&path);
         let source = Arc::new(local::blocking(move || Source::open(&path)).await?);
         let (bytes, in_parts) = (source.length(), source.length() >= self.part_bytes);
         let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;

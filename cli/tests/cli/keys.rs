@@ -8,7 +8,6 @@ use std::process::Stdio;
 
 use kv_api::Limits;
 use kv_api::members::MemberChange;
-use kv_client::object::part_key;
 use serde_json::json;
 
 use crate::node::{Node, small_limits};
@@ -126,10 +125,6 @@ fn files_are_values_too() {
     assert_eq!(node.value("joined").unwrap(), [8; 1001][..]);
     assert_eq!(node.state().keys.uploads.count(), 0);
 
-    node.state().keys.cannot_join = true;
-    let error = with_stdin(&node, &["put", "new", "-", "--if-absent"], &[8; 1001]).failure(1);
-    assert!(error.contains("a condition") && error.contains("1000 bytes"), "{error}");
-    with_stdin(&node, &["put", "new", "-", "--if-absent"], &[8; 1000]).stdout(0);
     kvadmin(&node, ["get", "absent", "--out", to.to_str().unwrap()]).failure(4);
     assert_eq!(std::fs::read(&to).unwrap(), [7; 1000]);
 }
@@ -138,13 +133,11 @@ fn files_are_values_too() {
 /// deleted; JSON that lacks a value, with exit code 0.
 #[test]
 fn a_file_that_is_stored_as_an_object_is_one_value() {
-    let node = Node::with_objects();
+    let node = Node::start(small_limits());
     let dir = tempfile::tempdir().unwrap();
-    let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+    let to = dir.path().join("to");
     let content: Vec<u8> = (0..2500_u32).map(|n| (n % 251) as u8).collect();
-    std::fs::write(&from, &content).unwrap();
-    let put = || kvadmin(&node, ["put", "k", "--file", from.to_str().unwrap()]);
-    let revision = put().stdout(0);
+    let revision = node.put_object("k", &content);
     assert_eq!(node.keys().len(), 4, "a header and three parts");
     let listed = kvadmin(&node, ["scan", "-o", "json"]);
     assert!(listed.stderr.contains("k: the output lacks this value"), "{}", listed.stderr);
@@ -156,15 +149,12 @@ fn a_file_that_is_stored_as_an_object_is_one_value() {
     );
     assert_eq!(kvadmin(&node, ["get", "k", "--offset", "2500"]).bytes(0), b"");
     let json = kvadmin(&node, ["-o", "json", "get", "k", "--out", to.to_str().unwrap()]).json(0);
-    let revision: u64 = revision.trim().parse().unwrap();
     assert_eq!(json, json!({ "key": "aw==", "revision": revision, "value_bytes": 2500 }));
     assert_eq!(std::fs::read(&to).unwrap(), content);
-    let error = kvadmin(&node, ["put", "k", "--ttl", "30", "--file", from.to_str().unwrap()]).failure(1);
-    assert!(error.contains("a time to live"), "{error}");
 
     kvadmin(&node, ["put", "k", "short"]).stdout(0);
     assert_eq!(node.keys(), [&b"k"[..]], "the old parts are deleted");
-    put().stdout(0);
+    node.put_object("k", &content);
     kvadmin(&node, ["delete", "k"]).stdout(0);
     assert!(node.keys().is_empty());
 }
@@ -257,6 +247,7 @@ fn exit_codes_say_what_happened() {
     without_node(["--timeout", "0.3", "get", "k"]).failure(7);
     without_node(["--timeout", "0.3", "cluster", "status"]).failure(7);
     node.state().unknown_writes = 1;
+    node.state().expires_sessions = true;
     let error = kvadmin(&node, ["put", "k", "v"]).failure(1);
     assert!(error.contains("read the key"), "{error}");
 }
@@ -395,16 +386,12 @@ fn a_stored_value_is_a_success_even_if_old_parts_cannot_be_deleted() {
     assert_eq!(kvadmin(&node, ["put", "k", "v"]).stdout(0), "1\n");
     assert_eq!(node.value("k").unwrap(), "v");
 
-    // More old parts than the batch with the new header can delete.
     let node = Node::start(small_limits());
-    let upload = 7;
-    for number in 0..3000 {
-        node.put(part_key(b"k", upload, number), "old");
-    }
+    node.put_object("k", &[1; 4000]);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), [7; 2500]).unwrap();
-    // The user may write the three parts and the header, but then not delete the other old parts.
-    node.state().allowed_writes_max = Some(4);
+    // The user may join the new parts, but then not delete the old ones.
+    node.state().allowed_writes_max = Some(1);
     kvadmin(&node, ["put", "k", "--file", file.path().to_str().unwrap()]).stdout(0);
     assert!(node.keys().len() > 4, "old parts remain");
     assert_eq!(kvadmin(&node, ["get", "k"]).bytes(0), [7; 2500]);

@@ -17,7 +17,8 @@ use kv_api::members::MemberChange;
 use kv_api::ranges::{RangeCommand, StoreStatus};
 use kv_api::transport::Welcome;
 use kv_api::users::ListedUser;
-use kv_fake::{FakeKeys, FakeServer, FakeService};
+use kv_client::object::{Header, Plan, part_key};
+use kv_fake::{FakeKeys, FakeServer, FakeService, FakeSessions};
 use kv_lsm::FilesExport;
 use tokio::runtime::Runtime;
 
@@ -61,9 +62,10 @@ pub struct State {
     pub compacted: Vec<(Bytes, Option<Bytes>)>,
     /// Number of writes that take effect and are answered with "unknown".
     pub unknown_writes: u32,
+    /// If true, the session of a write has expired when the write is repeated.
+    pub expires_sessions: bool,
     /// Number of pages, first pages excepted, that are answered with "expired".
     pub expired_pages: u32,
-    pub meddler: Option<Meddler>,
     /// Files of the backup in progress, which are those of a real store.
     pub backup: Option<Arc<FilesExport>>,
     /// Gets and writes so far.
@@ -78,15 +80,6 @@ pub struct State {
     writes: u64,
     /// If true, the statistics contain the written bytes: twice as many on disk as from users.
     pub counts_written: bool,
-}
-
-/// Another writer, which writes once.
-pub struct Meddler {
-    /// Writes directly after a key that contains these bytes is written.
-    pub trigger: &'static [u8],
-    pub key: Bytes,
-    /// New value of `key`; `None`: deletes all keys that begin with `key`.
-    pub value: Option<Bytes>,
 }
 
 /// Binds the address. After a restart, an outgoing connection of another test may have the port for a moment.
@@ -120,9 +113,8 @@ struct Services(Arc<Mutex<State>>);
 
 impl FakeService for Services {
     fn welcome(&self) -> Welcome {
-        let mut state = self.0.lock().unwrap();
-        let limits = state.limits.clone();
-        let sessions = Some(state.keys.sessions.grant());
+        let limits = self.0.lock().unwrap().limits.clone();
+        let sessions = FakeSessions::grant();
         Welcome { cluster_id: [7; 16], node_id: 1, limits, sessions, ..Welcome::default() }
     }
 
@@ -145,13 +137,6 @@ impl Node {
         let state = Arc::new(Mutex::new(State { keys, limits, ..State::default() }));
         let (runtime, address) = start_serving("127.0.0.1:0", &state);
         Self { address, state, runtime: Some(runtime) }
-    }
-
-    /// Starts a node with [`small_limits`] that cannot join parts, as during an upgrade.
-    pub fn with_objects() -> Self {
-        let node = Self::start(small_limits());
-        node.state().keys.cannot_join = true;
-        node
     }
 
     /// Breaks all connections, and starts again at the same address after `pause`.
@@ -180,6 +165,17 @@ impl Node {
 
     pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.state().keys.put(key.into(), value.into());
+    }
+
+    /// Stores a content in the form of earlier versions: a header, and parts of 1,000 bytes. Returns the revision.
+    pub fn put_object(&self, key: &str, content: &[u8]) -> u64 {
+        let mut plan = Plan { total_bytes: content.len() as u64, part_bytes: 1000, parts: 0 };
+        for part in content.chunks(1000) {
+            self.put(part_key(key.as_bytes(), 7, plan.parts), part.to_vec());
+            plan.parts += 1;
+        }
+        self.put(key.to_owned(), Header { upload: 7, plan, content_crc: crc32fast::hash(content) }.encode());
+        self.state().keys.revision
     }
 
     pub fn keys(&self) -> Vec<Bytes> {

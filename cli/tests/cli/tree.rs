@@ -1,8 +1,7 @@
 //! Tests of `import` and `export`.
 //! `stdout(0)`, `json(0)` and `failure(1)` also check the exit code, which is their argument.
 //!
-//! With `small_limits()`, a value has at most 1,000 bytes. Longer files are joined from parts of this length, or
-//! stored as objects on a node that cannot join.
+//! With `small_limits()`, a value has at most 1,000 bytes. Longer files are joined from parts of this length.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -17,7 +16,7 @@ use kv_fake::FakeKeys;
 use kv_testkit::wait;
 use serde_json::{Value, json};
 
-use crate::node::{Meddler, Node, small_limits};
+use crate::node::{Node, small_limits};
 use crate::run::{Run, command, kvadmin, without_node};
 
 fn write(root: &Path, name: &[u8], content: &[u8]) {
@@ -89,13 +88,6 @@ fn a_tree_comes_back_byte_for_byte() {
     assert_eq!(parts(&node, "p/large").len(), 0);
     let uploads = &node.state().keys.uploads;
     assert_eq!((uploads.joined.iter().max(), uploads.count()), (Some(&18), 0));
-}
-
-#[test]
-fn a_tree_of_objects_comes_back_byte_for_byte() {
-    let node = Node::with_objects();
-    import_and_export_a_tree(&node);
-    assert_eq!(parts(&node, "p/large").len(), 18, "the parts of the first import are deleted");
 }
 
 fn import_and_export_a_tree(node: &Node) {
@@ -173,30 +165,25 @@ fn files_without(root: &Path, names: &[&str]) -> BTreeMap<Vec<u8>, Vec<u8>> {
 #[test]
 fn values_are_read_in_pieces() {
     let value = content((20 << 20) + 5, 3);
-    for cannot_join in [false, true] {
-        let node = Node::start(kv_api::Limits::default());
-        node.state().keys.cannot_join = cannot_join;
-        let dirs = dirs();
-        write(&dirs.from, b"big", &value);
-        assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(1));
-        assert_eq!(node.keys(), ["big"], "a node that cannot join parts gets one value, if it accepts it");
-        assert_eq!(node.state().keys.uploads.joined.is_empty(), cannot_join);
-        export(&node, &dirs.to, &[]).json(0);
-        assert!(files(&dirs.to)[&b"big"[..]] == value);
-    }
+    let node = Node::start(kv_api::Limits::default());
+    let dirs = dirs();
+    write(&dirs.from, b"big", &value);
+    assert_eq!(import(&node, &dirs.from, "").json(0)["files_in_parts"], json!(1));
+    assert_eq!(node.state().keys.uploads.joined, [6]);
+    export(&node, &dirs.to, &[]).json(0);
+    assert!(files(&dirs.to)[&b"big"[..]] == value);
 }
 
-/// The node is upgraded after the third round, so a joined value replaces an object.
+/// Catches: parts of an object that outlast its replacement.
 #[test]
 fn a_file_replaces_what_was_there_whatever_its_size() {
-    let node = Node::with_objects();
+    let node = Node::start(small_limits());
     let dirs = dirs();
-    let rounds = [(5000, 5), (10, 0), (3000, 3), (40_000, 0), (0, 0), (2000, 0), (999, 0)];
-    for (round, (bytes, parts_of_object)) in rounds.into_iter().enumerate() {
-        node.state().keys.cannot_join = round < 3;
+    for (round, bytes) in [10, 40_000, 0, 2000, 999].into_iter().enumerate() {
+        node.put_object("f", &content(5000, 9));
         write(&dirs.from, b"f", &content(bytes, round as u8));
         import(&node, &dirs.from, "").json(0);
-        assert_eq!(parts(&node, "f").len(), parts_of_object, "round {round}");
+        assert_eq!(parts(&node, "f").len(), 0, "round {round}");
         export(&node, &dirs.to, &["--yes"]).json(0);
         assert!(files(&dirs.to) == files(&dirs.from), "round {round}");
     }
@@ -205,7 +192,7 @@ fn a_file_replaces_what_was_there_whatever_its_size() {
 
 #[test]
 fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
-    let node = Node::with_objects();
+    let node = Node::start(small_limits());
     let dirs = dirs();
     // The key of a part: name of the file, number of the import, number of the part.
     node.put("f\0part\x000123456789abcdef\x000000000000", "orphan");
@@ -218,14 +205,13 @@ fn parts_of_an_import_that_was_killed_are_named_and_skipped() {
 
 #[test]
 fn writes_of_unknown_outcome_are_repeated() {
-    let node = Node::with_objects();
+    let node = Node::start(small_limits());
     let dirs = dirs();
     write(&dirs.from, b"large", &content(3000, 1));
     write(&dirs.from, b"small", b"x");
     // The first six writes take effect, but the node answers that their outcome is unknown.
     node.state().unknown_writes = 6;
     import(&node, &dirs.from, "").json(0);
-    assert_eq!(parts(&node, "large").len(), 3);
     export(&node, &dirs.to, &[]).json(0);
     assert!(files(&dirs.to) == files(&dirs.from));
 }
@@ -273,30 +259,12 @@ fn an_import_and_an_export_survive_restarts_of_the_node() {
 }
 
 #[test]
-fn two_imports_of_one_file_do_not_mix() {
-    let node = Node::with_objects();
-    let dirs = dirs();
-    write(&dirs.from, b"f", &content(5000, 1));
-    // When part 4, the last one, is written, another import deletes all parts.
-    let (trigger, key) = (b"\x000000000004", Bytes::from_static(b"f\0part\0"));
-    node.state().meddler = Some(Meddler { trigger, key, value: None });
-    assert!(import(&node, &dirs.from, "").stderr.contains("another writer stores the same key"));
-    assert!(node.state().meddler.is_none() && node.value("f").is_none());
-    import(&node, &dirs.from, "").json(0);
-    assert_eq!(parts(&node, "f").len(), 5);
-    export(&node, &dirs.to, &[]).json(0);
-    assert!(files(&dirs.to) == files(&dirs.from));
-}
-
-#[test]
 fn a_damaged_file_is_named_and_the_others_are_written() {
-    let node = Node::with_objects();
+    let node = Node::start(small_limits());
     let dirs = dirs();
-    for name in ["checksum", "missing", "short"] {
-        write(&dirs.from, name.as_bytes(), &content(2500, 1));
+    for name in ["d/checksum", "d/missing", "d/short", "d/whole"] {
+        node.put_object(name, &content(2500, 1));
     }
-    write(&dirs.from, b"whole", &content(2500, 2));
-    import(&node, &dirs.from, "d/").json(0);
     let part = |name: &str| parts(&node, name)[1].clone();
     let (missing, short, checksum) = (part("d/missing"), part("d/short"), part("d/checksum"));
     node.state().keys.map.remove(&missing);
@@ -415,20 +383,16 @@ fn a_data_directory_is_no_target() {
 
 #[test]
 fn what_cannot_be_imported_is_named_and_the_rest_is_imported() {
-    let node = Node::with_objects();
+    let node = Node::start(small_limits());
     let dirs = dirs();
     write(&dirs.from, b"a", b"1");
     write(&dirs.from, b"z", b"2");
-    // The batch that completes a file names the keys of all its parts. These 40 keys are too long for one batch.
-    let long = ["l".repeat(200), "l".repeat(200), "l".repeat(200)].join("/");
-    write(&dirs.from, long.as_bytes(), &content(40_000, 1));
     let too_long = vec!["k".repeat(250); 4].join("/");
     write(&dirs.from, too_long.as_bytes(), b"the key is too long");
     let run = import(&node, &dirs.from, "");
-    assert!(run.stderr.contains("use a shorter key"), "{}", run.stderr);
     assert!(run.stderr.contains("key too large"), "{}", run.stderr);
     let summary = run.json(1);
-    assert_eq!((&summary["files"], &summary["failed"]), (&json!(2), &json!(2)));
+    assert_eq!((&summary["files"], &summary["failed"]), (&json!(2), &json!(1)));
     assert_eq!(node.keys(), ["a", "z"]);
 
     let error = import(&node, &dirs.from.join("none"), "").failure(1);

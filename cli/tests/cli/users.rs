@@ -4,7 +4,6 @@
 //! With `small_limits()`, a value has at most 1,000 bytes. Longer files are stored in parts of this length.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::time::Duration;
 
 use serde_json::json;
 
@@ -109,23 +108,12 @@ fn a_missing_right_is_reported_once() {
     assert!(!target.exists());
 }
 
-/// Catches: parts of a refused object that no command deletes.
+/// Catches: parts of a replaced object that no command deletes.
 #[test]
-fn parts_of_a_refused_file_can_be_deleted() {
-    let mut node = Node::with_objects();
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("file");
-    std::fs::write(&file, [7; 2500]).unwrap();
-    node.put("key", "old");
-    node.state().allowed_writes_max = Some(1);
-    node.state().denies_reads = true;
-    kvadmin(&node, ["put", "key", "--file", file.to_str().unwrap()]).failure(5);
-    assert!(node.keys().len() > 1, "the old value, and the parts of the first request");
-
-    // The restart drops writes that the node has not read yet. Otherwise it would now allow them.
-    node.restart(Duration::ZERO);
-    node.state().allowed_writes_max = None;
-    node.state().denies_reads = false;
+fn parts_without_a_header_can_be_deleted() {
+    let node = Node::start(small_limits());
+    node.put_object("key", &[7; 2500]);
+    node.put("key", "new");
     assert!(kvadmin(&node, ["compact"]).stderr.contains("--unfinished-uploads deletes them"));
     assert!(node.keys().len() > 1);
     kvadmin(&node, ["compact", "--unfinished-uploads"]).stdout(0);

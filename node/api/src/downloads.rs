@@ -66,10 +66,3 @@ pub struct OpenReply {
     /// Encoded [`Attributes`](crate::attributes::Attributes).
     pub attributes: Bytes,
 }
-
-impl From<GetReply> for OpenReply {
-    /// Returns the reply for a version without write time and attributes.
-    fn from(found: GetReply) -> Self {
-        Self { found, written_at: None, attributes: Bytes::new() }
-    }
-}

@@ -212,6 +212,8 @@ pub struct OnceRequest {
     pub write: AtomicWrite,
     /// Random number of a transaction that was refused several times. The leader lets such transactions take turns.
     pub turn: Option<u64>,
+    /// True if the write has no conditions, and its changes may be in different units of the group.
+    pub is_independent: bool,
 }
 
 /// Answer to a [`OnceRequest`].
@@ -237,8 +239,6 @@ pub enum OnceReply {
     Dead(SessionGrant),
     /// This attempt had no effect: the session has made a later write. Nothing is known of other attempts.
     Overtaken,
-    /// This attempt had no effect: the cluster has no sessions yet, for this reason.
-    Off(String),
 }
 
 impl Condition {
@@ -340,7 +340,7 @@ impl KeyChange {
         let value_bytes = match self {
             Self::Put { value, .. } | Self::PutPart { value, .. } => value.len(),
             Self::Describe { attributes, .. } => attributes.len(),
-            Self::EditVersion { edit: VersionEdit::Retag(tags), .. } => tags.len(),
+            Self::EditVersion { edit: VersionEdit::Retag(edit), .. } => edit.len(),
             Self::JoinPieces { runs, .. } => size_of_val(&**runs),
             _ => 0,
         };
@@ -365,22 +365,8 @@ impl AtomicWrite {
         conditions.chain(self.changes.iter().map(KeyChange::payload_bytes)).sum()
     }
 
-    /// Returns true if the write has a range, an addition, parts or attributes, or keeps a time to live.
-    #[must_use]
-    pub fn needs_session(&self) -> bool {
-        let is_new = |change: &KeyChange| {
-            matches!(
-                change,
-                KeyChange::Add { .. } | KeyChange::Describe { .. } | KeyChange::Put { ttl: PutTtl::Keep, .. }
-            ) || change.has_parts()
-                || change.concerns_versions()
-        };
-        self.changes.iter().any(is_new)
-            || self.conditions.iter().any(|condition| matches!(condition, Condition::Range { .. }))
-    }
-
-    /// Returns the write as nodes without sessions understand it; `None` if it has a range, an addition, parts or
-    /// attributes. Such nodes cannot keep a time to live: they remove it.
+    /// Returns the write as [`Kv::write`](crate::kv::Kv::write) takes it; `None` if it needs a session: it has a range, an
+    /// addition, parts or attributes, or keeps a time to live.
     #[must_use]
     pub fn to_plain(&self) -> Option<WriteRequest> {
         let check = |condition: &Condition| match condition {
@@ -388,6 +374,7 @@ impl AtomicWrite {
             Condition::Range { .. } => None,
         };
         let op = |change: &KeyChange| match change.clone() {
+            KeyChange::Put { ttl: PutTtl::Keep, .. } => None,
             KeyChange::Put { key, value, ttl } => Some(WriteOp::Put { key, value, ttl_ms: ttl.ms() }),
             KeyChange::Delete { key } => Some(WriteOp::Delete { key }),
             _ => None,

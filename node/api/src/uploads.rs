@@ -108,15 +108,6 @@ pub struct UploadsRequest {
     pub after: Option<UploadName>,
 }
 
-/// Reply to an [`UploadsRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UploadsReply {
-    /// The next uploads, in no meaningful order; empty at the end.
-    Listed(#[serde(deserialize_with = "crate::encoding::limited_list")] Vec<UnfinishedUpload>),
-    /// The cluster cannot join parts yet, for this reason.
-    Off(String),
-}
-
 /// An upload that is neither joined nor ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnfinishedUpload {

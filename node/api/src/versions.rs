@@ -120,7 +120,7 @@ pub enum VersionChoice {
     /// The newest one that was written in this second, or before it.
     At(u64),
     /// None of them. Instead, the value in the reply is the versioning that the group of the key applies to it, encoded as
-    /// [`BucketSettings`](crate::buckets::BucketSettings). Older nodes do not know this choice.
+    /// [`BucketSettings`](crate::buckets::BucketSettings).
     Versioning,
 }
 
@@ -146,6 +146,8 @@ pub struct VersionsRequest {
     pub to: Option<Bytes>,
     /// Lists only the values that [`VersionChoice::At`] finds, and their folders.
     pub at: Option<u64>,
+    /// Lets the node leave out other versions.
+    pub filter: Option<VersionSubset>,
 }
 
 /// A version, a delete marker, or a folder.
@@ -167,6 +169,8 @@ pub struct ObjectVersionsPage {
     pub entries: Vec<ObjectVersion>,
     /// [`ListRequest::from`] and [`VersionsRequest::below`] of the next page; `None`: this is the last page.
     pub next: Option<(Bytes, Option<u64>)>,
+    /// Number of versions that the node has looked at.
+    pub read: u64,
 }
 
 /// Selects the versions that a job needs, so that the node leaves out the others. A list may have more than these.
@@ -177,16 +181,6 @@ pub enum VersionSubset {
     WithHistory,
     /// The keys whose state differs from that of [`VersionChoice::At`] this time, each with its versions down to that one.
     ChangedAfter(u64),
-}
-
-/// Reply to [`Kv::filtered_versions`](crate::kv::Kv::filtered_versions).
-#[doc(hidden)]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FilteredVersionsPage {
-    /// The selected versions.
-    pub page: ObjectVersionsPage,
-    /// Number of versions that the node has looked at.
-    pub read: u64,
 }
 
 /// Sums of all that a key or a folder keeps besides its current values.
@@ -241,7 +235,7 @@ pub enum VersionEdit {
     /// Applies an encoded [`LabelEdit`](crate::buckets::LabelEdit).
     Retag(Bytes),
     /// Removes it permanently, unless it is locked, is the current value, or is the delete marker that hides all others.
-    /// None of these is an error. Older nodes do not know this edit.
+    /// None of these is an error.
     Expire,
     /// Removes it in spite of its lock, if no member can read its value. Needs the role admin.
     Discard,

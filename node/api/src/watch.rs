@@ -28,23 +28,10 @@ pub struct WatchRequest {
     pub wait_ms: u32,
     /// Puts come with their values up to this length; `None`: without values.
     pub value_bytes_max: Option<u32>,
-    /// If linearizable, [`WatchPage::newest`] includes each write that was acknowledged before the request.
+    /// If linearizable, [`FeedPage::newest`] includes each write that was acknowledged before the request.
     pub consistency: Consistency,
-}
-
-/// Next changes of a range.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WatchPage {
-    /// All changes of the range after [`WatchRequest::after`] and up to `through`, in order.
-    pub changes: Vec<Change>,
-    /// [`WatchRequest::after`] for the next page. It also advances while only other keys change.
-    pub through: Revision,
-    /// Newest revision on the node. If it is above `through`, more changes may follow at once.
-    pub newest: Revision,
-    /// Log time as of `newest`. Keys whose [`ChangedValue::log_expiry`] it has reached have expired.
-    pub log_time: u32,
-    /// Log time that a write would get now. It tells how long a key still lives.
-    pub log_clock: u32,
+    /// If true, the page also has the changes of old versions.
+    pub has_old_versions: bool,
 }
 
 /// Existing keys of a range, each as the put that has stored its value.
@@ -128,34 +115,23 @@ impl From<Change> for FeedChange {
     }
 }
 
-/// [`WatchPage`] with the details of each change, and with the changes of old versions.
-#[doc(hidden)]
+/// Next changes of a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedPage {
+    /// All changes of the range after [`WatchRequest::after`] and up to `through`, in order.
     pub changes: Vec<FeedChange>,
+    /// [`WatchRequest::after`] for the next page. It also advances while only other keys change.
     pub through: Revision,
+    /// Newest revision on the node. If it is above `through`, more changes may follow at once.
     pub newest: Revision,
+    /// Log time as of `newest`. Keys whose [`ChangedValue::log_expiry`] it has reached have expired.
     pub log_time: u32,
+    /// Log time that a write would get now. It tells how long a key still lives.
     pub log_clock: u32,
     /// No change after `through` is older than this log time; `None`: the node cannot tell.
     pub through_time: Option<u32>,
     /// True if some of the keys have left this group since the start of the page, also if they have returned.
     pub has_handover: bool,
-}
-
-impl From<WatchPage> for FeedPage {
-    fn from(WatchPage { changes, through, newest, log_time, log_clock }: WatchPage) -> Self {
-        let changes = changes.into_iter().map(FeedChange::from).collect();
-        let through_time = (through >= newest).then_some(log_clock);
-        Self { changes, through, newest, log_time, log_clock, through_time, has_handover: false }
-    }
-}
-
-impl From<FeedPage> for WatchPage {
-    fn from(FeedPage { changes, through, newest, log_time, log_clock, .. }: FeedPage) -> Self {
-        let changes = changes.into_iter().filter(|it| !it.is_old_version).map(|it| it.change).collect();
-        Self { changes, through, newest, log_time, log_clock }
-    }
 }
 
 /// Point in the changes of one cluster. As text: `REVISION@CLUSTER`.

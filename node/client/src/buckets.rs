@@ -1,9 +1,6 @@
 //! Calls for the settings of buckets and the tags of objects. The gateway and `kvadmin` make them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
@@ -24,7 +21,6 @@ use crate::{
     group::reply::{ReplySlot, TakeReply},
     group::retry::Repeat,
     routing::{PlacedRange, Sought},
-    scan::browse::list_page,
 };
 
 /// A bucket with settings.
@@ -38,7 +34,7 @@ pub struct BucketStatus {
     pub used_bytes: Option<u64>,
 }
 
-/// Calls of one client. Older nodes answer each with [`Error::Protocol`].
+/// Calls of one client.
 #[derive(Clone, Copy, Debug)]
 pub struct BucketCalls<'a> {
     client: &'a Client,
@@ -51,52 +47,24 @@ impl<'a> BucketCalls<'a> {
         Self { client }
     }
 
-    /// Returns all buckets that have settings, or only the one with this name. Leaves out the limits of retentions, and
-    /// the [further settings](BucketSettings::extras), which decide what is public.
+    /// Returns all buckets that have settings, or only the one with this name.
     ///
     /// # Errors
     /// See [`Client::get`].
     pub async fn list(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
         let request = || KvRequest::Buckets { name: name.map(str::to_owned) };
         let listed = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(Buckets)).await?;
-        let decode = |ListedBucket { name, settings, used_bytes }| {
+        let decode = |ListedBucket { name, settings, retention_max, extras, used_bytes }| {
             let settings =
                 BucketSettings::decode(&settings).map_err(|error| Error::failed(error.to_string()))?;
-            Ok(BucketStatus { name, settings, used_bytes })
+            let extras = extras.map(|record| BucketExtras::decode_or_block(&record)).unwrap_or_default();
+            Ok(BucketStatus {
+                name,
+                settings: BucketSettings { retention_max, extras, ..settings },
+                used_bytes,
+            })
         };
         listed.into_iter().map(decode).collect()
-    }
-
-    /// Like [`BucketCalls::list`], but also asks for [`BucketSettings::retention_max`] and [`BucketSettings::extras`].
-    ///
-    /// # Errors
-    /// See [`Client::get`].
-    pub async fn list_in_full(self, name: Option<&str>) -> Result<Vec<BucketStatus>, Error> {
-        let mut buckets = self.list(name).await?;
-        if buckets.is_empty() {
-            return Ok(buckets);
-        }
-        let request = || KvRequest::RetentionLimits { name: name.map(str::to_owned) };
-        let asking = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(RetentionLimits));
-        let limits = match asking.await {
-            // An older node has no limits.
-            Err(Error::Protocol { .. }) => BTreeMap::new(),
-            limits => BTreeMap::from_iter(limits?),
-        };
-        let request = || KvRequest::BucketExtras { name: name.map(str::to_owned) };
-        let asking = self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(BucketExtras));
-        let extras = match asking.await {
-            Err(Error::Protocol { .. }) => BTreeMap::new(),
-            extras => BTreeMap::from_iter(extras?),
-        };
-        for bucket in &mut buckets {
-            bucket.settings.extras = extras
-                .get(&bucket.name)
-                .map(|record| BucketExtras::decode_or_block(record))
-                .unwrap_or_default();
-            bucket.settings.retention_max = limits.get(&bucket.name).copied();
-        }
-        Ok(buckets)
     }
 
     /// Returns the size of each of these buckets; `None` while a group still counts it: ask again later. A node counts a bucket
@@ -138,7 +106,7 @@ impl<'a> BucketCalls<'a> {
     /// Lets objects have tags from now on.
     ///
     /// # Errors
-    /// A node of the store is too old, or does not answer.
+    /// A group of the store does not answer.
     pub async fn prepare(self) -> Result<(), Error> {
         let request = || KvRequest::PrepareBuckets {};
         self.ask(Sought::Group(FIRST_GROUP), Repeat::Read, &request, reply_of!(PrepareBuckets)).await
@@ -157,12 +125,11 @@ impl<'a> BucketCalls<'a> {
     /// # Errors
     /// See [`Client::put`].
     pub async fn relabel(self, key: &Bytes, edit: &LabelEdit) -> Result<bool, Error> {
-        let request = || KvRequest::Retag { key: key.clone(), tags: edit.encode() };
+        let request = || KvRequest::Retag { key: key.clone(), edit: edit.encode() };
         self.ask(Sought::Key(key), Repeat::WriteOnce, &request, reply_of!(Retag)).await
     }
 
-    /// Returns the effect of rules on one page of the keys with a prefix, and the start of the next page. An older node sends
-    /// the keys instead.
+    /// Returns the effect of rules on one page of the keys with a prefix, and the start of the next page.
     ///
     /// # Errors
     /// See [`Client::get`].
@@ -178,14 +145,7 @@ impl<'a> BucketCalls<'a> {
         let settings = BucketSettings { lifecycle: rules.to_vec(), ..BucketSettings::default() }.encode();
         let call = || KvRequest::ExpirySums { request: list.clone(), settings: settings.clone(), now };
         let ask = |limits: &Limits| limits.check_list(&list).map(|()| call());
-        match read_from_owner(self.client, (&list.prefix).max(&list.from), &ask, reply_of!(ExpirySums)).await
-        {
-            Err(Error::Protocol { .. }) => {
-                let page = list_page(self.client, &list).await?;
-                Ok((ExpirySums::of(rules, &page.entries, now), page.next))
-            }
-            sums => sums,
-        }
+        read_from_owner(self.client, (&list.prefix).max(&list.from), &ask, reply_of!(ExpirySums)).await
     }
 
     /// Makes a call on a leader.

@@ -344,8 +344,9 @@ impl Builder {
         self
     }
 
-    /// Repeats puts, deletes and unconditional batches after an unknown outcome even without a session, that is while a
-    /// node runs an older version. Default false. With a session, the client always repeats, and a write takes effect once.
+    /// Repeats puts, deletes and unconditional batches after an unknown outcome even without a session: a batch of
+    /// 65,535 operations, and a write whose session has expired. Default false. With a session, the client always repeats,
+    /// and a write takes effect once.
     ///
     /// Without a session, the first attempt may have taken effect, and then another client may have written the same
     /// keys. The second attempt overwrites that write. So use this only if this client is the only writer of its keys, as

@@ -105,7 +105,7 @@ fn rule_expiry(settings: &BucketSettings, stored: &ListedKey) -> RuleExpiry {
 /// Returns the user of a client; `None` if it has no token.
 ///
 /// # Errors
-/// [`Error::Protocol`] from a node of an older version, or see [`Client::get`].
+/// See [`Client::get`].
 pub async fn own_user(client: &Client) -> Result<Option<OwnUser>, Error> {
     let call = GroupCall::read(client.read_route(&client.inner), Size::Small, client.until());
     call.send(&client.inner, &|_| Ok(KvRequest::OwnUser {}), reply_of!(OwnUser)).await

@@ -338,11 +338,6 @@ impl AttemptFailure {
         matches!(self, Self::Answered(error) if error.cause() == Some(Cause::Moved))
     }
 
-    /// Returns true if the node could not decode the request, probably because it is older than the call.
-    pub(crate) fn is_unknown_call(&self) -> bool {
-        matches!(self, Self::Final(Error::Protocol { .. }))
-    }
-
     /// Returns true if the request had no effect, and would perhaps have succeeded with other keys or values.
     pub(crate) fn may_concern_one_call(&self) -> bool {
         match self {

@@ -15,8 +15,6 @@ use crate::{
 };
 
 /// Calls for feeds. This value and its clones count as one consumer, so a consumer keeps it for its whole run.
-///
-/// A store with an older node has no feeds. Such a node answers the addition of one with [`Error::Protocol`].
 #[derive(Clone, Debug)]
 pub struct FeedCalls {
     client: Client,
@@ -126,17 +124,11 @@ impl FeedCalls {
             webhooks: webhooks.clone(),
             position: position.clone(),
         };
-        match self.ask(Repeat::WriteOnce, &request, reply_of!(SetNotifications)).await {
-            Err(Error::Protocol { .. }) if webhooks.is_empty() => Ok(()),
-            result => result,
-        }
+        self.ask(Repeat::WriteOnce, &request, reply_of!(SetNotifications)).await
     }
 
     async fn query(&self, query: FeedQuery) -> Result<Vec<ListedFeed>, Error> {
-        match self.ask(Repeat::Read, &|| KvRequest::Feeds { query: query.clone() }, reply_of!(Feeds)).await {
-            Err(Error::Protocol { .. }) => Ok(Vec::new()),
-            feeds => feeds,
-        }
+        self.ask(Repeat::Read, &|| KvRequest::Feeds { query: query.clone() }, reply_of!(Feeds)).await
     }
 
     async fn ask<T: Send>(

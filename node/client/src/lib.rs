@@ -39,8 +39,7 @@
 //!   covers all attempts. The pauses grow exponentially, with full jitter.
 //! - **Each write takes effect once**, however often it is sent: the cluster remembers its answer. If no answer has come
 //!   by the deadline, or the call is dropped, the write may still take effect: see
-//!   [`may_have_happened`](Error::may_have_happened). While a node runs an older version, a write without an answer is not
-//!   repeated, and ends with [`Error::Unknown`].
+//!   [`may_have_happened`](Error::may_have_happened).
 //! - Combines short calls that a program makes at the same time: reads into one request, and unconditional writes
 //!   of different keys into one batch.
 //! - Sends bulk calls (over 64 KiB) on separate connections, so that small calls do not wait behind them.

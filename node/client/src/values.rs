@@ -132,7 +132,7 @@ mod rules {
 /// Time to live of a key after a write. A [`Duration`] converts to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ttl {
-    /// The key expires when it would have without the write. While a node runs an older version, it does not expire.
+    /// The key expires when it would have without the write.
     Keep,
     /// The key does not expire.
     Never,
@@ -222,7 +222,7 @@ pub struct KeyInfo {
     pub value_bytes: u64,
     /// Time at which the key expires, by the clock of the node, in seconds since 1970; `None`: never.
     pub expires_at: Option<u64>,
-    /// Time of the write, by the clock of its leader, in seconds since 1970; `None`: a node ran an older version then.
+    /// Time of the write, by the clock of its leader, in seconds since 1970; `None`: the value was stored without one.
     pub written_at: Option<u64>,
     /// Attributes that were written with the value.
     pub attributes: Attributes,

@@ -14,8 +14,8 @@ use kv_api::{
     listing::{ListRequest, ListedKey},
     ranges::KeySpan,
     versions::{
-        FilteredVersionsPage, KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, VersionChoice,
-        VersionEdit, VersionFacts, VersionSubset, VersionTerms, VersionsRequest,
+        KeptUsage, KeptUsagePage, ObjectVersion, ObjectVersionsPage, VersionChoice, VersionEdit,
+        VersionFacts, VersionSubset, VersionTerms, VersionsRequest,
     },
 };
 
@@ -38,7 +38,6 @@ pub struct BrowseVersions {
     request: VersionsRequest,
     after: Option<(Bytes, Option<u64>)>,
     position: Option<ListPosition>,
-    filter: Option<VersionSubset>,
     budget: ListBudget,
 }
 
@@ -77,9 +76,10 @@ impl BrowseVersions {
         Self { budget: budget.clone(), ..self }
     }
 
-    /// Lets the nodes leave out other versions. Older nodes send all.
-    pub fn filter(self, filter: VersionSubset) -> Self {
-        Self { filter: Some(filter), ..self }
+    /// Lets the nodes leave out other versions.
+    pub fn filter(mut self, filter: VersionSubset) -> Self {
+        self.request.filter = Some(filter);
+        self
     }
 
     /// Lists only the values that the keys had at the end of this second since 1970.
@@ -111,7 +111,7 @@ impl BrowseVersions {
     }
 }
 
-/// Calls of one client. Older nodes answer each with [`Error::Protocol`].
+/// Calls of one client.
 #[derive(Clone, Copy, Debug)]
 pub struct VersionCalls<'a> {
     client: &'a Client,
@@ -127,20 +127,20 @@ impl<'a> VersionCalls<'a> {
     /// Lists versions in the order of their keys, the newest first. Each page has a snapshot of its own.
     #[must_use]
     pub fn list(self, list: BrowseVersions) -> BoxStream<'static, Result<ObjectVersion, Error>> {
-        self.pages(list).map_ok(|found| stream::iter(found.page.entries).map(Ok)).try_flatten().boxed()
+        self.pages(list).map_ok(|found| stream::iter(found.entries).map(Ok)).try_flatten().boxed()
     }
 
     /// [`VersionCalls::list`] page by page, for a caller that shows its progress.
     #[must_use]
-    pub fn pages(self, list: BrowseVersions) -> BoxStream<'static, Result<FilteredVersionsPage, Error>> {
-        let start = (self.client.clone(), list.budget.clone(), list.filter, list.first_request());
-        let pages = stream::try_unfold(start, |(client, budget, mut filter, request)| async move {
+    pub fn pages(self, list: BrowseVersions) -> BoxStream<'static, Result<ObjectVersionsPage, Error>> {
+        let start = (self.client.clone(), list.budget.clone(), list.first_request());
+        let pages = stream::try_unfold(start, |(client, budget, request)| async move {
             let Some(mut request) = request else { return Ok::<_, Error>(None) };
             request.list.consistency = client.consistency;
-            let found = filtered_page(&client, &request, &mut filter).await?;
-            let next = found.page.next.clone().filter(|(next, below)| {
+            let found = versions_page(&client, &request).await?;
+            let next = found.next.clone().filter(|(next, below)| {
                 let from = (&request.list.prefix).max(&request.list.from);
-                let is_barren = found.page.entries.is_empty() && is_one_group(&client, from, next);
+                let is_barren = found.entries.is_empty() && is_one_group(&client, from, next);
                 !budget.ends_before(next, *below, is_barren)
             });
             let next = next.map(|(from, below)| VersionsRequest {
@@ -148,7 +148,7 @@ impl<'a> VersionCalls<'a> {
                 below,
                 ..request
             });
-            Ok(Some((found, (client, budget, filter, next))))
+            Ok(Some((found, (client, budget, next))))
         });
         pages.boxed()
     }
@@ -274,26 +274,6 @@ impl<'a> VersionCalls<'a> {
         let upload = ValueUpload::new(self.client, key, PutOptions::new().length(length).discard_on_error());
         upload.put_in_batch(BoxedPartReader::of_stream(content), batch_with).await
     }
-}
-
-/// Clears the filter if the node is too old for it.
-async fn filtered_page(
-    client: &Client,
-    request: &VersionsRequest,
-    filter: &mut Option<VersionSubset>,
-) -> Result<FilteredVersionsPage, Error> {
-    if let Some(wanted) = *filter {
-        let list = &request.list;
-        let call = || KvRequest::FilteredVersions { request: request.clone(), filter: wanted };
-        let ask = |limits: &Limits| limits.check_list(list).map(|()| call());
-        let from = (&list.prefix).max(&list.from);
-        match read_from_owner(client, from, &ask, reply_of!(FilteredVersions)).await {
-            Err(Error::Protocol { .. }) => *filter = None,
-            found => return found,
-        }
-    }
-    let page = versions_page(client, request).await?;
-    Ok(FilteredVersionsPage { read: page.entries.len() as u64, page })
 }
 
 async fn versions_page(client: &Client, request: &VersionsRequest) -> Result<ObjectVersionsPage, Error> {

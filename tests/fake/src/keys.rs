@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kv_api::buckets::{BucketSettings, BucketSize, ExpirySums};
 use kv_api::downloads::OpenReply;
 use kv_api::kv::{
-    ByteRange, Check, Cursor, Expect, GetReply, GetRequest, Item, KvRequest, KvResponse, PreviewRequest,
-    Revision, ScanPage, ScanRequest, ShortRead, WriteOp, WriteReply, WriteRequest,
+    ByteRange, Check, Cursor, Expect, GetReply, GetRequest, Item, KvRequest, KvResponse, Revision, ScanPage,
+    ScanRequest, ShortRead, WriteReply,
 };
 use kv_api::listing::{ListRequest, ListedKey, ListedPage};
-use kv_api::once::{AtomicWrite, KeyChange, OnceReply, OnceRequest};
-use kv_api::uploads::UploadsReply;
+use kv_api::once::{AtomicWrite, Condition, KeyChange, OnceReply, OnceRequest};
+use kv_api::versions::{
+    KeptUsagePage, NULL_ID, ObjectVersion, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionFacts,
+    VersionsRequest,
+};
 
 use crate::{FakeSessions, FakeUploads};
 
@@ -30,8 +34,6 @@ pub struct FakeKeys {
     pub uploads: FakeUploads,
     /// Sessions of the clients.
     pub sessions: FakeSessions,
-    /// If true, the node refuses uploads, so clients store a long value as an object: in keys of its own.
-    pub cannot_join: bool,
     /// Maximum number of items in a page of a scan.
     pub page_items_max: Option<usize>,
     /// Maximum size of a page with several items.
@@ -46,7 +48,7 @@ impl FakeKeys {
     /// Write time of all values: 2023-11-14T22:13:20Z.
     pub const WRITTEN_AT: u64 = 1_700_000_000;
 
-    /// Answers a call as a node without snapshots, times to live and ranges; `None`: it does not know the call.
+    /// Answers a call as a node without snapshots, times to live, old versions and ranges; `None`: it does not know the call.
     pub fn answer(&mut self, request: KvRequest) -> Option<KvResponse> {
         Some(match request {
             KvRequest::Get { request } => KvResponse::Get(Ok(self.get(&request))),
@@ -54,18 +56,29 @@ impl FakeKeys {
             KvRequest::Close { .. } => KvResponse::Close(Ok(())),
             KvRequest::MultiGet { request } => KvResponse::MultiGet(Ok(self.get_short(&request.gets))),
             KvRequest::GetMany { request } => KvResponse::GetMany(Ok(self.get_short(&request.gets))),
+            KvRequest::Scan { request } if request.is_reverse => KvResponse::Scan(Ok(self.reverse(request))),
             KvRequest::Scan { request } => KvResponse::Scan(Ok(self.scan(request))),
-            KvRequest::Preview { request } => KvResponse::Preview(Ok(self.preview(request))),
-            KvRequest::Reverse { request } => KvResponse::Reverse(Ok(self.reverse(request.scan))),
             KvRequest::Release { .. } => KvResponse::Release(Ok(())),
             KvRequest::List { request } => KvResponse::List(Ok(self.list(&request))),
-            KvRequest::Write { request } => KvResponse::Write(Ok(self.write(&request))),
-            KvRequest::WriteOnce { request } => KvResponse::WriteOnce(Ok(self.write_once(request))),
-            KvRequest::WriteEach { request } => KvResponse::WriteEach(Ok(self.write_once(request))),
-            KvRequest::Uploads { .. } if self.cannot_join => {
-                KvResponse::Uploads(Ok(UploadsReply::Off("a fake".into())))
+            KvRequest::Versions { request } => KvResponse::Versions(Ok(self.versions(&request))),
+            KvRequest::OpenVersion { request, choice } => {
+                KvResponse::OpenVersion(Ok(self.open_version(&request.get, choice)))
             }
-            KvRequest::Uploads { .. } => KvResponse::Uploads(Ok(UploadsReply::Listed(Vec::new()))),
+            KvRequest::KeptUsage { .. } => KvResponse::KeptUsage(Ok(KeptUsagePage::default())),
+            KvRequest::BucketSizes { prefixes } => KvResponse::BucketSizes(Ok(prefixes
+                .iter()
+                .map(|prefix| Some(self.size_of(prefix)))
+                .collect())),
+            KvRequest::ExpirySums { request, settings, now } => {
+                let rules = BucketSettings::decode(&settings).unwrap().lifecycle;
+                KvResponse::ExpirySums(Ok((ExpirySums::of(&rules, &self.list(&request).entries, now), None)))
+            }
+            KvRequest::Write { request } => KvResponse::Write(Ok(self.apply(request.into())?.0)),
+            KvRequest::WriteOnce { request } => KvResponse::WriteOnce(Ok(self.write_once(request)?)),
+            KvRequest::FindWrite { id } => KvResponse::FindWrite(Ok(self.sessions.known_answer(id).map(Ok))),
+            KvRequest::Uploads { .. } => KvResponse::Uploads(Ok(Vec::new())),
+            KvRequest::Multiparts { .. } => KvResponse::Multiparts(Ok(Vec::new())),
+            KvRequest::Feeds { .. } => KvResponse::Feeds(Ok(Vec::new())),
             KvRequest::EndUpload { name } => {
                 self.uploads.end(&name);
                 KvResponse::EndUpload(Ok(()))
@@ -116,7 +129,9 @@ impl FakeKeys {
             key: key.clone(),
             revision: *revision,
             value_bytes: value.len() as u64,
-            value: (!request.keys_only).then(|| value.clone()),
+            value: (!request.keys_only).then(|| {
+                value.slice(..value.len().min(request.value_bytes_max.map_or(usize::MAX, |max| max as usize)))
+            }),
             expires_at: None,
         })
     }
@@ -136,14 +151,6 @@ impl FakeKeys {
                 break;
             }
             page.items.push(item);
-        }
-        page
-    }
-
-    fn preview(&self, request: PreviewRequest) -> ScanPage {
-        let mut page = self.scan(request.scan);
-        for value in page.items.iter_mut().filter_map(|item| item.value.as_mut()) {
-            value.truncate(request.value_bytes_max as usize);
         }
         page
     }
@@ -176,67 +183,90 @@ impl FakeKeys {
         });
         let mut entries: Vec<_> = entries.collect();
         entries.dedup_by_key(|entry| entry.key.clone());
-        entries.truncate(request.limit as usize);
+        entries.truncate(if request.limit == 0 { usize::MAX } else { request.limit as usize });
         ListedPage { entries, next: None }
     }
 
-    fn write(&mut self, request: &WriteRequest) -> WriteReply {
-        for (check, Check { key, expect }) in (0..).zip(&request.checks) {
+    /// Lists each value as the null version of its key.
+    fn versions(&self, request: &VersionsRequest) -> ObjectVersionsPage {
+        let version = |stored: ListedKey| ObjectVersion {
+            facts: null_version(stored.revision),
+            stored,
+            is_latest: true,
+        };
+        let mut keys = self.list(&request.list).entries;
+        keys.retain(|stored| request.to.as_ref().is_none_or(|to| stored.key < to));
+        ObjectVersionsPage {
+            read: keys.len() as u64,
+            entries: keys.into_iter().map(version).collect(),
+            next: None,
+        }
+    }
+
+    fn open_version(&self, request: &GetRequest, choice: VersionChoice) -> Option<OpenedVersion> {
+        let opened = self
+            .open(request)
+            .filter(|_| matches!(choice, VersionChoice::Latest | VersionChoice::Id(NULL_ID)))?;
+        Some(OpenedVersion { facts: null_version(opened.found.revision), opened, is_current: true })
+    }
+
+    fn size_of(&self, prefix: &[u8]) -> BucketSize {
+        let mut size = BucketSize::default();
+        for (_, (value, _)) in self.map.iter().filter(|(key, _)| key.starts_with(prefix)) {
+            size.keys += 1;
+            size.value_bytes += value.len() as u64;
+        }
+        size
+    }
+
+    fn write_once(&mut self, request: OnceRequest) -> Option<OnceReply> {
+        if let Some(answer) = self.sessions.known_answer(request.id) {
+            return Some(answer);
+        }
+        let answer = match self.apply(request.write)? {
+            (WriteReply::Done { revision }, sums) => OnceReply::Done { revision, sums },
+            (WriteReply::Refused { check, current }, _) => OnceReply::Refused { op: check, current },
+        };
+        self.sessions.remember(request.id, &answer);
+        Some(answer)
+    }
+
+    /// Returns the outcome and the sums; `None` for a condition or a change that the fake does not know. Answers an addition as
+    /// if its key were missing.
+    fn apply(&mut self, write: AtomicWrite) -> Option<(WriteReply, Vec<i64>)> {
+        let mut sums = Vec::new();
+        for (check, condition) in (0..).zip(&write.conditions) {
+            let Condition::Key(Check { key, expect }) = condition else { return None };
             let current = self.map.get(key).map(|(_, revision)| *revision);
             if *expect != current.map_or(Expect::Absent, Expect::Revision) {
-                return WriteReply::Refused { check, current };
+                return Some((WriteReply::Refused { check, current }, sums));
             }
         }
-        let revision = self.revision + 1;
-        for op in &request.ops {
-            match op {
-                WriteOp::Put { key, value, .. } => self.put(key.clone(), value.clone()),
-                WriteOp::Delete { key } => {
+        let mut revision = self.revision + 1;
+        for change in write.changes {
+            match self.uploads.joined(change) {
+                KeyChange::Put { key, value, .. } => self.put(key, value),
+                KeyChange::Describe { key, attributes } => _ = self.attributes.insert(key, attributes),
+                KeyChange::Delete { key } => {
                     self.revision += 1;
-                    self.map.remove(key);
+                    self.map.remove(&key);
                 }
-            }
-        }
-        WriteReply::Done { revision }
-    }
-
-    fn write_once(&mut self, request: OnceRequest) -> OnceReply {
-        if let Some(answer) = self.sessions.known_answer(request.id) {
-            return answer;
-        }
-        let answer = self.apply(request.write);
-        self.sessions.remember(request.id, &answer);
-        answer
-    }
-
-    /// Answers an addition as if its key were missing, and makes uploads and puts with attributes. Other writes must go without a
-    /// session.
-    fn apply(&mut self, write: AtomicWrite) -> OnceReply {
-        let done = |revision| OnceReply::Done { revision, sums: vec![] };
-        match &write.changes[..] {
-            [KeyChange::Add { summand, .. }] => OnceReply::Done { revision: 1, sums: vec![*summand] },
-            [KeyChange::Put { key, value, .. }, KeyChange::Describe { attributes, .. }] => {
-                self.put(key.clone(), value.clone());
-                self.attributes.insert(key.clone(), attributes.clone());
-                done(self.revision)
-            }
-            [KeyChange::BeginUpload { name }] if !self.cannot_join => done(self.uploads.begin(name)),
-            [KeyChange::PutPart { ticket, number, value }] => {
-                self.uploads.put_part(ticket, *number, value.clone());
-                done(ticket.token)
-            }
-            [KeyChange::Join { .. }, ..] => {
-                let changes = write.changes.into_iter().map(|change| self.uploads.joined(change)).collect();
-                match self.write(&AtomicWrite { changes, ..write }.to_plain().unwrap()) {
-                    WriteReply::Done { revision } => done(revision),
-                    WriteReply::Refused { check, current } => OnceReply::Refused { op: check, current },
+                KeyChange::Touch { key, .. } => {
+                    self.revision += 1;
+                    self.map.get_mut(&key)?.1 = self.revision;
                 }
+                KeyChange::Add { summand, .. } => sums.push(summand),
+                KeyChange::BeginUpload { name } => revision = self.uploads.begin(&name),
+                KeyChange::PutPart { ticket, number, value } => self.uploads.put_part(&ticket, number, value),
+                _ => return None,
             }
-            // As an older node does for a value without parts.
-            [KeyChange::Touch { .. }] => OnceReply::Refused { op: 0, current: None },
-            _ => OnceReply::Off("a fake".into()),
         }
+        Some((WriteReply::Done { revision }, sums))
     }
+}
+
+fn null_version(id: Revision) -> VersionFacts {
+    VersionFacts { id, is_null: true, ..VersionFacts::default() }
 }
 
 fn limit_of(request: &ScanRequest) -> usize {

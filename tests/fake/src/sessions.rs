@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::sync::atomic::{self, AtomicU64};
 
 use kv_api::once::{OnceReply, SessionGrant, WriteId};
 
@@ -9,14 +10,14 @@ use kv_api::once::{OnceReply, SessionGrant, WriteId};
 #[derive(Default)]
 pub struct FakeSessions {
     last_writes: HashMap<[u8; 14], (u64, OnceReply)>,
-    grants: u64,
 }
 
 impl FakeSessions {
-    /// Returns session ids that no other connection has.
-    pub fn grant(&mut self) -> SessionGrant {
-        self.grants += 1;
-        SessionGrant { issued: 1, random: self.grants.to_le_bytes() }
+    /// Returns session ids that no other connection has, also to another fake.
+    #[must_use]
+    pub fn grant() -> SessionGrant {
+        static GRANTS: AtomicU64 = AtomicU64::new(0);
+        SessionGrant { issued: 1, random: GRANTS.fetch_add(1, atomic::Ordering::Relaxed).to_le_bytes() }
     }
 
     /// Returns the answer to a write that must not be made again; `None`: the write is new.

@@ -33,7 +33,7 @@ impl Writer {
         self.sessions += 1;
         let id = WriteId { session: self.grant.session(self.sessions), number: 1 };
         let write = AtomicWrite { conditions: Vec::new(), changes };
-        let request = OnceRequest { id, is_repeated: false, write, turn: None };
+        let request = OnceRequest { id, is_repeated: false, write, turn: None, is_independent: false };
         match ask(&self.channel, KvRequest::WriteOnce { request }).await {
             KvResponse::WriteOnce(reply) => reply.unwrap(),
             other => unreachable!("{other:?}"),

@@ -1,4 +1,4 @@
-//! Uploads that are slow, refused, abandoned or encoded, and values from before all members could join parts.
+//! Uploads that are slow, refused, abandoned or encoded, and long values in the form of earlier versions.
 
 use std::time::Duration;
 
@@ -334,6 +334,26 @@ fn unfinished_uploads_are_limited() {
         assert!(matches!(join(&uploads).await, Err(Error::Invalid(why)) if why.contains("at most 16")));
         join(&uploads[..16]).await.unwrap();
         client.put_stream("one more", one_part.stream()).await.unwrap();
+        node.stop().await;
+    });
+}
+
+/// Catches: an object that loses its content in a conversion; parts that outlast it.
+#[test]
+fn object_becomes_an_ordinary_value() {
+    simulate(async |world| {
+        let node = with_short_parts(world.nodes(1)).start().await;
+        let client = node.client();
+        for (number, part) in (0..).zip(["12345", "6789"]) {
+            client.put(part_key(b"object", 7, number), part).await.unwrap();
+        }
+        let plan = Plan { total_bytes: 9, part_bytes: 5, parts: 2 };
+        // The check value of CRC-32.
+        client.put("object", Header { upload: 7, plan, content_crc: 0xcbf4_3926 }.encode()).await.unwrap();
+        client.put(part_key(b"killed", 7, 0), "part of a killed writer").await.unwrap();
+        let done = client.convert_objects(Scan::all(), true).await.unwrap();
+        assert_eq!((done.converted, done.unused_parts, client.walk(Scan::all()).count().await), (1, 1, 1));
+        assert_eq!(client.raw().get("object").await.unwrap().unwrap().bytes, "123456789");
         node.stop().await;
     });
 }

@@ -9,9 +9,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use futures::{TryStreamExt as _, stream};
-use kv_client::object::{Header, ObjectKey, Plan, StoredPart, part_key};
+use kv_client::object::{Header, Plan, part_key};
 use kv_client::recipes::PrefixCache;
-use kv_client::{Bytes, Client, Error, Scan, Ttl};
+use kv_client::{Batch, Bytes, Client, Error, Expect, Scan, Ttl};
 use kv_tests::{
     Cluster, IDS, Launch, Node, Process, ProcessResult, files, kvadmin, next_node, number_from_env, programs,
     wait,
@@ -332,14 +332,15 @@ async fn values_that_look_like_a_header_are_ordinary_values() {
 
 /// Stores two parts of one byte, as earlier versions do.
 pub(crate) async fn put_object(client: &Client, key: &'static str) {
-    let mut stored = Vec::new();
+    let mut batch = Batch::new();
     for number in 0..2 {
-        let key = Bytes::from(part_key(key.as_bytes(), 7, number));
-        let revision = client.put(&key, "x").await.unwrap();
-        stored.push(StoredPart { key, revision, crc: crc32fast::hash(b"x"), bytes: 1 });
+        let part = Bytes::from(part_key(key.as_bytes(), 7, number));
+        let revision = client.put(&part, "x").await.unwrap();
+        batch = batch.check(part, Expect::Revision(revision));
     }
-    let object = ObjectKey { client, limits: &client.limits().await.unwrap(), key: &key.into() };
-    object.commit(7, Plan { total_bytes: 2, part_bytes: 1, parts: 2 }, stored).await.unwrap().unwrap();
+    let plan = Plan { total_bytes: 2, part_bytes: 1, parts: 2 };
+    let header = Header { upload: 7, plan, content_crc: crc32fast::hash(b"xx") };
+    client.commit(batch.put(key, header.encode())).await.unwrap();
 }
 
 /// Catches: a key that is hidden, deleted with another key, or not restored, because it looks like that of a part; the

@@ -36,7 +36,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             return view::created(&bucket.name, is_new, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::List => {
-            let buckets = BucketCalls::new(&client).list_in_full(None).await?;
+            let buckets = BucketCalls::new(&client).list(None).await?;
             return view::list(&with_sizes(&client, buckets).await, &mut context.out).map(|()| Exit::Ok);
         }
         args::Bucket::Show(bucket) => {
@@ -99,8 +99,6 @@ async fn with_sizes(client: &Client, buckets: Vec<BucketStatus>) -> Vec<SizedBuc
     let names = Vec::from_iter(buckets.iter().map(|bucket| bucket.name.as_str()));
     let sizes = match BucketCalls::new(client).sizes(&names).await {
         Ok(sizes) => sizes,
-        // An older node.
-        Err(Error::Protocol { .. }) => Vec::new(),
         Err(error) => {
             message(&format!("warning: the sizes are not known: {error}"));
             Vec::new()

@@ -140,15 +140,9 @@ pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exi
         let before = format!("; before that, the command has removed at least {}", pruner.removed.text());
         return Err(if has_removed { failure.and(&before) } else { failure });
     }
-    let Pruner { remover, removed, failures, .. } = pruner;
-    let has_left_markers = remover.has_left_markers();
+    let Pruner { removed, failures, .. } = pruner;
     // Ends the progress line before messages are printed.
     drop(progress);
-    if has_left_markers {
-        message(
-            "warning: the delete markers of deleted keys stay, because the node is too old to remove them safely: upgrade it",
-        );
-    }
     let removed = VersionSum { failed: failures.count(), ..removed };
     context.out.result(&removed, &format!("removed {}", removed.text()))?;
     if removed.failed == 0 {

@@ -287,11 +287,7 @@ impl Copier {
             };
             VersionCalls::new(&self.client).put_in_batch(key.clone(), content, bytes, &batch_with).await?;
         } else {
-            let mut options = PutOptions::new().ttl(ttl).length(bytes);
-            // A cluster with older nodes has no conditions for objects.
-            if head.header.is_none() || self.client.can_join_parts(key.clone()).await? {
-                options = options.expect(expect);
-            }
+            let options = PutOptions::new().ttl(ttl).length(bytes).expect(expect);
             self.client.put_described(key.clone(), content, options, attributes.clone()).await?;
         }
         Ok(())
@@ -363,7 +359,7 @@ impl Copier {
         }
         let present = match self.current(key).await {
             Ok(Some((_, present))) => present,
-            Ok(None) | Err(Error::Protocol { .. }) => return Ok(false),
+            Ok(None) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
         let [present, former] = [present.attributes, self.head(key).await?.0.attributes]
@@ -376,8 +372,7 @@ impl Copier {
         let Some((bucket, _)) = split_key(key) else { return Ok(false) };
         match VersionCalls::new(&self.client).info(key.clone(), VersionChoice::Id(NULL_ID)).await {
             Ok(Some((facts, _))) if !facts.is_marker && !facts.is_current() => {}
-            // An older node keeps no versions.
-            Ok(_) | Err(Error::Protocol { .. }) => return Ok(false),
+            Ok(_) => return Ok(false),
             Err(error) if error.cause() == Some(Cause::KeysLost) => return Ok(false),
             Err(error) => return Err(error),
         }

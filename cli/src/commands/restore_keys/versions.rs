@@ -424,8 +424,8 @@ impl<'a> VersionCopy<'a> {
             .await
         {
             Ok(revision) => Ok(Some(revision)),
-            // That version has been removed, or a node is too old.
-            Err(Error::Refused { .. } | Error::Protocol { .. }) => Ok(None),
+            // That version has been removed.
+            Err(Error::Refused { .. }) => Ok(None),
             Err(Error::Invalid(why)) if why.cause() == Some(Cause::NoSuchVersion) => Ok(None),
             Err(error) => Err(error.into()),
         }

@@ -224,7 +224,7 @@ async fn check_time(client: &Client, prefix: &[u8], to: u64) -> Result<(), Failu
 }
 
 async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketSettings, Failure> {
-    let listed = match BucketCalls::new(client).list_in_full(Some(bucket)).await.map_err(Failure::from) {
+    let listed = match BucketCalls::new(client).list(Some(bucket)).await.map_err(Failure::from) {
         Err(failure) if failure.exit == Exit::Refused => {
             return Err(failure.and(
                 ". An undo checks the settings of the bucket, so it needs a user of the whole bucket; the data browser \

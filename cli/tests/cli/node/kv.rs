@@ -4,19 +4,20 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::{BucketEdit, BucketSettings, ListedBucket};
 use kv_api::feeds::{AdvanceReply, FeedQuery, FeedState, ListedFeed};
-use kv_api::kv::{KvRequest, KvResponse, ScanRequest, WriteReply, WriteRequest};
+use kv_api::kv::{KvRequest, KvResponse, ScanRequest};
 use kv_api::listing::ListedKey;
-use kv_api::once::{KeyChange, OnceReply};
+use kv_api::once::{KeyChange, OnceReply, OnceRequest};
 use kv_api::ranges::MapReply;
 use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionFacts};
-use kv_api::watch::{Change, ChangedValue, WatchPage, WatchRequest};
+use kv_api::watch::{Change, ChangedValue, FeedChange, FeedPage, WatchRequest};
+use kv_fake::FakeSessions;
 
-use super::{Meddler, State};
+use super::State;
 
 impl State {
     /// Returns true if the call is a write that never gets an answer.
     pub(super) fn withholds_answer(&self, call: &KvRequest) -> bool {
-        matches!(call, KvRequest::Write { .. })
+        matches!(call, KvRequest::WriteOnce { .. })
             && self.answered_writes_max.is_some_and(|max| self.writes >= max)
     }
 
@@ -55,21 +56,20 @@ impl State {
             KvRequest::Scan { request } => {
                 self.admit_scan(request).err().map(|error| KvResponse::Scan(Err(error)))
             }
-            KvRequest::Preview { request } => {
-                self.admit_scan(&request.scan).err().map(|error| KvResponse::Preview(Err(error)))
-            }
-            KvRequest::Write { request } => {
-                self.admit_write(request).err().map(|error| KvResponse::Write(Err(error)))
+            KvRequest::WriteOnce { request } => {
+                return Some(KvResponse::WriteOnce(self.write_once(request)));
             }
             _ => None,
         };
-        refusal.or_else(|| self.answer_from_keys(call))
+        refusal.or_else(|| self.keys.answer(call))
     }
 
     fn list_buckets(&self, wanted: Option<&String>) -> Vec<ListedBucket> {
         let listed = |(name, settings): (&String, &BucketSettings)| ListedBucket {
             name: name.clone(),
             settings: settings.encode(),
+            retention_max: settings.retention_max,
+            extras: settings.extras.encode(),
             used_bytes: settings.quota_bytes.map(|_| 5_000),
         };
         self.buckets
@@ -86,30 +86,29 @@ impl State {
         Ok(())
     }
 
-    fn answer_from_keys(&mut self, call: KvRequest) -> Option<KvResponse> {
-        let written_keys: Vec<Bytes> = match &call {
-            KvRequest::Write { request } => request.ops.iter().map(|op| op.key().clone()).collect(),
-            KvRequest::WriteOnce { request } => match &request.write.changes[..] {
-                changes @ [KeyChange::Join { .. }, ..] => {
-                    changes.iter().map(|change| change.key().clone()).collect()
-                }
-                [KeyChange::PutPart { .. }] => {
-                    self.requests += 1;
-                    Vec::new()
-                }
-                _ => Vec::new(),
-            },
-            _ => Vec::new(),
+    fn write_once(&mut self, request: &OnceRequest) -> Result<OnceReply, KvError> {
+        if self.has_lost_right() {
+            return Err(KvError::denied("no right"));
+        }
+        if request.is_repeated && self.expires_sessions {
+            return Ok(OnceReply::Dead(FakeSessions::grant()));
+        }
+        self.limits.check_atomic_write(&request.write)?;
+        self.requests += 1;
+        let Some(KvResponse::WriteOnce(reply)) =
+            self.keys.answer(KvRequest::WriteOnce { request: request.clone() })
+        else {
+            panic!("the fake does not know {request:?}")
         };
-        Some(match self.keys.answer(call)? {
-            KvResponse::Write(Ok(done @ WriteReply::Done { .. })) => {
-                KvResponse::Write(self.after_write(&written_keys).map(|()| done))
-            }
-            KvResponse::WriteOnce(Ok(done @ OnceReply::Done { .. })) if !written_keys.is_empty() => {
-                KvResponse::WriteOnce(self.after_write(&written_keys).map(|()| done))
-            }
-            response => response,
-        })
+        if matches!(request.write.changes[..], [KeyChange::BeginUpload { .. } | KeyChange::PutPart { .. }]) {
+            return reply;
+        }
+        self.writes += 1;
+        if self.unknown_writes > 0 {
+            self.unknown_writes -= 1;
+            return Err(KvError::Unknown("as the test wants".into()));
+        }
+        reply
     }
 
     fn has_lost_right(&self) -> bool {
@@ -133,44 +132,16 @@ impl State {
         }
         Ok(())
     }
-
-    fn admit_write(&mut self, request: &WriteRequest) -> Result<(), KvError> {
-        if self.has_lost_right() {
-            return Err(KvError::denied("no right"));
-        }
-        self.writes += 1;
-        self.requests += 1;
-        self.limits.check_write(request)
-    }
-
-    /// Makes the write of the [`Meddler`] if one of these keys triggers it. Hides the outcome if the test wants that.
-    fn after_write(&mut self, keys: &[Bytes]) -> Result<(), KvError> {
-        let is_triggered = |meddler: &mut Meddler| {
-            keys.iter().any(|key| key.windows(meddler.trigger.len()).any(|part| part == meddler.trigger))
-        };
-        match self.meddler.take_if(is_triggered) {
-            Some(Meddler { key, value: Some(value), .. }) => self.keys.put(key, value),
-            Some(Meddler { key, value: None, .. }) => {
-                self.keys.map.retain(|other, _| !other.starts_with(&key))
-            }
-            None => {}
-        }
-        if self.unknown_writes > 0 {
-            self.unknown_writes -= 1;
-            return Err(KvError::Unknown("as the test wants".into()));
-        }
-        Ok(())
-    }
 }
 
 /// Returns a put and a delete after the position of the request.
-fn two_changes(request: &WatchRequest) -> WatchPage {
+fn two_changes(request: &WatchRequest) -> FeedPage {
     let value = Some("red".into());
     let puts = [Some(ChangedValue { value_bytes: 3, expires_at: None, log_expiry: None, value }), None];
     let after = request.after.unwrap_or(0);
     let change = |(revision, put)| Change { key: "fruit/apple".into(), revision, put };
-    let changes = (after + 1..).zip(puts).map(change).collect();
-    WatchPage { changes, through: after + 2, newest: after + 2, ..WatchPage::default() }
+    let changes = (after + 1..).zip(puts).map(change).map(FeedChange::from).collect();
+    FeedPage { changes, through: after + 2, newest: after + 2, ..FeedPage::default() }
 }
 
 fn two_feeds(query: &FeedQuery) -> Vec<ListedFeed> {
@@ -203,5 +174,5 @@ fn two_versions_of_1970() -> ObjectVersionsPage {
         facts: VersionFacts { id, ..VersionFacts::default() },
         is_latest: id == 2,
     };
-    ObjectVersionsPage { entries: vec![version(2), version(1)], next: None }
+    ObjectVersionsPage { entries: vec![version(2), version(1)], next: None, read: 2 }
 }

@@ -9,7 +9,7 @@
 use super::ObjectLabels;
 use crate::attributes::Attributes;
 
-/// Start of a mark. It is no varint of 32 bits, so older programs do not take it for the time of a restore.
+/// Start of a mark. It is no varint of 32 bits, so it cannot be taken for the time of a restore.
 const START: [u8; 5] = [0xff; 5];
 /// Length of a mark: start, kind and seal.
 const MARK_BYTES: usize = START.len() + 1 + 8;
@@ -63,9 +63,9 @@ impl AclMark {
 mod tests {
     use super::*;
 
-    /// The example of `docs/dev/format/objects.md`. Catches: a mark that older programs read as the time of a restore.
+    /// The example of `docs/dev/format/objects.md`. Catches: a mark that is read as the time of a restore.
     #[test]
-    fn mark_follows_the_labels_that_older_programs_know() {
+    fn mark_follows_the_other_labels() {
         let mark = [0xff, 0xff, 0xff, 0xff, 0xff, 0, 7, 0, 0, 0, 0, 0, 0, 0];
         for (restored_at, before) in [(None, &[2, 0, 0, 0, 0][..]), (Some(9), &[2, 0, 0, 0, 0, 9])] {
             let labels =

@@ -1,6 +1,6 @@
 //! The settings of a bucket that its first record has no field for, and what they mean for public access.
 //!
-//! They have a record of their own, because older versions of `kvadmin` must still decode the first one.
+//! They have a record of their own, because the stored form of the first one is fixed.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ pub struct BucketExtras {
     /// The block of public access.
     pub block: Option<PublicAccessBlock>,
     /// Random number that each [`AclMark`] of this bucket repeats. The leader draws it when the bucket first allows ACLs, and
-    /// it ends with the bucket. So no mark from another bucket counts, and none that an older node has stored unchecked.
+    /// it ends with the bucket. So no mark from another bucket counts, and none that was stored before leaders checked them.
     pub seal: Option<u64>,
     /// Form in which the lifecycle rules were sent. Only the gateway reads it.
     pub lifecycle_spelling: Bytes,

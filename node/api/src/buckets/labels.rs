@@ -1,4 +1,4 @@
-//! Tags of objects. They are a layer around the digests in the attributes, which clients of all versions leave alone.
+//! Tags of objects. They are a layer around the digests in the attributes.
 
 use std::collections::BTreeMap;
 
@@ -35,39 +35,34 @@ pub struct ObjectLabels {
     pub log_time: Option<u32>,
     /// The digests within this layer.
     pub digests: Bytes,
-    /// Time at which a restore has put the version in front of others. It is stored after the other fields, where older
-    /// programs ignore it.
+    /// Time at which a restore has put the version in front of others. It is stored after the other fields.
     #[serde(skip)]
     pub restored_at: Option<u32>,
     /// Time at which the tags or the ACL of a kept version were last changed in place. The former ones are not kept. It is
     /// stored after `restored_at`, for which 0 then stands in.
     #[serde(skip)]
     pub relabeled_at: Option<u32>,
-    /// The ACL `public-read`. It is stored last, and older programs ignore it, too.
+    /// The ACL `public-read`. It is stored last.
     #[serde(skip)]
     pub acl: Option<AclMark>,
 }
 
 /// Change of the labels of an existing version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LabelEdit {
     /// Replaces its tags.
     Tags(Tags),
-    /// Ends its ACL `public-read`. Older nodes refuse this edit, and the following one.
+    /// Ends its ACL `public-read`.
     Private,
     /// Gives it that ACL.
     PublicRead,
 }
 
 impl LabelEdit {
-    /// Returns the edit as a client sends it: tags; or no tags, and one more byte.
+    /// Returns the edit as a client sends it. A node can check this length before it decodes any tag.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        match self {
-            Self::Tags(tags) => ObjectLabels::encode_tags(tags),
-            Self::Private => Bytes::from_static(&[0, 0]),
-            Self::PublicRead => Bytes::from_static(&[0, 1]),
-        }
+        super::encode(self)
     }
 
     /// Decodes and checks the result of [`LabelEdit::encode`].
@@ -75,11 +70,11 @@ impl LabelEdit {
     /// # Errors
     /// [`KvError::Invalid`](crate::KvError::Invalid), which names the rule.
     pub fn decode(bytes: &[u8]) -> Result<Self, crate::KvError> {
-        match bytes {
-            [0, 0] => Ok(Self::Private),
-            [0, 1] => Ok(Self::PublicRead),
-            _ => ObjectLabels::decode_tags(bytes).map(Self::Tags),
+        let edit = super::decode(bytes)?;
+        if let Self::Tags(tags) = &edit {
+            check_tags(tags, OBJECT_TAGS_MAX).map_err(|why| crate::KvError::Invalid(why.into()))?;
         }
+        Ok(edit)
     }
 }
 
@@ -178,21 +173,6 @@ impl ObjectLabels {
         (labels.etag_revision.is_some() || !labels.digests.is_empty())
             .then(|| labels.store_in(attributes).encode())
     }
-
-    /// Returns tags as a client sends them.
-    #[must_use]
-    pub fn encode_tags(tags: &Tags) -> Bytes {
-        super::encode(tags)
-    }
-
-    /// Decodes and checks the result of [`ObjectLabels::encode_tags`].
-    ///
-    /// # Errors
-    /// [`KvError::Invalid`](crate::KvError::Invalid), which names the rule.
-    pub fn decode_tags(bytes: &[u8]) -> Result<Tags, crate::KvError> {
-        let tags = super::decode(bytes)?;
-        check_tags(&tags, OBJECT_TAGS_MAX).map(|()| tags).map_err(crate::KvError::invalid)
-    }
 }
 
 /// Checks the limits of tags.
@@ -222,7 +202,7 @@ pub fn check_tags(tags: &Tags, count_max: usize) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    /// The example of `docs/dev/format/objects.md`. Catches: a layer around each object, which older nodes cannot read.
+    /// The example of `docs/dev/format/objects.md`. Catches: a layer around each object, which wastes space.
     #[test]
     fn only_an_object_with_labels_has_the_layer() {
         let plain = ObjectLabels { digests: vec![0, 7].into(), ..ObjectLabels::default() };

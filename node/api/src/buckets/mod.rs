@@ -120,9 +120,9 @@ pub enum BucketChange {
     ObjectLock(Option<DefaultRetention>),
     /// Removes all settings, unless the bucket has versioning and is not empty. It must be the only change of its edit.
     Delete,
-    /// See [`BucketSettings::retention_max`]. Nodes of commit fe6043cd do not know this change.
+    /// See [`BucketSettings::retention_max`].
     RetentionMax(Option<RetentionLimit>),
-    /// See [`BucketExtras::ownership`]. Older nodes do not know this change, nor the following ones.
+    /// See [`BucketExtras::ownership`].
     Ownership(Option<ObjectOwnership>),
     /// See [`BucketExtras::block`].
     PublicBlock(Option<PublicAccessBlock>),
@@ -145,6 +145,10 @@ pub struct ListedBucket {
     pub name: String,
     /// Encoded [`BucketSettings`].
     pub settings: Bytes,
+    /// See [`BucketSettings::retention_max`].
+    pub retention_max: Option<RetentionLimit>,
+    /// Encoded [`BucketExtras`]; `None`: the default.
+    pub extras: Option<Bytes>,
     /// Bytes that count for its quota; `None` without one, and before the first count.
     pub used_bytes: Option<u64>,
 }
@@ -285,7 +289,7 @@ impl BucketSettings {
 
 impl BucketEdit {
     /// Returns changes that are refused unless the bucket still has the settings `basis`. Only the first record is compared,
-    /// because older programs know no other. Each setting in the others is replaced as a whole.
+    /// because each setting in the others is replaced as a whole.
     #[must_use]
     pub fn derived_from(basis: &BucketSettings, changes: Vec<BucketChange>) -> Self {
         Self { changes, basis: Some(Sha256::digest(basis.encode()).into()) }

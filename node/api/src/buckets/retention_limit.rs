@@ -1,6 +1,6 @@
 //! The limit of a bucket for the retentions that others than administrators set.
 //!
-//! It has a record of its own beside that of the other settings, which older versions of `kvadmin` must still decode.
+//! It has a record of its own beside that of the other settings, whose stored form is fixed.
 
 use std::fmt;
 

@@ -194,7 +194,7 @@ pub enum WriteReply {
     },
 }
 
-/// Request for one page of a range of keys, in key order.
+/// Request for one page of a range of keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanRequest {
     /// First key of the range (inclusive); empty: from the first key.
@@ -205,6 +205,10 @@ pub struct ScanRequest {
     pub limit: u32,
     /// If true, the page has no values.
     pub keys_only: bool,
+    /// Maximum number of bytes to return of each value; `None`: whole values.
+    pub value_bytes_max: Option<u64>,
+    /// If true, the keys come in descending order.
+    pub is_reverse: bool,
     /// Consistency of the first page. Later pages read the same snapshot.
     pub consistency: Consistency,
     /// Cursor of the previous page ([`ScanPage::next`]): the scan continues there, at the same revision, and
@@ -215,21 +219,12 @@ pub struct ScanRequest {
     pub at_revision: Option<Revision>,
 }
 
-/// Request for one page of a range of keys, with the first bytes of each value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PreviewRequest {
-    /// Range, size and consistency of the page.
-    pub scan: ScanRequest,
-    /// Maximum number of bytes to return of each value.
-    pub value_bytes_max: u64,
-}
-
 /// Position of a scan. Opaque to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     /// Number of the snapshot on the node. All pages of a scan read the same snapshot.
     pub snapshot: u64,
-    /// First key of the next page. In a [`reverse`](super::Kv::reverse) scan: end of the next page, exclusive.
+    /// First key of the next page. In a [reverse](ScanRequest::is_reverse) scan: end of the next page, exclusive.
     pub from: Bytes,
 }
 

@@ -14,12 +14,9 @@ use crate::listing::{ListRequest, ListedPage};
 use crate::multipart::{OpenMultipart, ReceiptsPage};
 use crate::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use crate::ranges::{GroupId, KeySpan, MapReply, MapStamp};
-use crate::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
-use crate::versions::{
-    FilteredVersionsPage, KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
-    VersionsRequest,
-};
-use crate::watch::{FeedPage, KeysPage, WatchPage, WatchRequest};
+use crate::uploads::{PartSummary, UnfinishedUpload, UploadName, UploadsRequest};
+use crate::versions::{KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionsRequest};
+use crate::watch::{FeedPage, KeysPage, WatchRequest};
 
 /// Reads and writes of keys.
 #[tarpc::service]
@@ -30,24 +27,14 @@ pub trait Kv {
     async fn write(request: WriteRequest) -> Result<WriteReply, KvError>;
     /// Reads a page of a range.
     async fn scan(request: ScanRequest) -> Result<ScanPage, KvError>;
-    /// Reads a page of a range, with the first bytes of each value. Nodes of the oldest supported version do
-    /// not support it.
-    async fn preview(request: PreviewRequest) -> Result<ScanPage, KvError>;
     /// Releases the snapshot of a scan ([`Cursor::snapshot`]) that the client does not read to its last page.
-    /// Nodes of the oldest supported version do not support it: they release the snapshot after a minute.
     async fn release(snapshot: u64) -> Result<(), KvError>;
     /// Returns the addresses of all nodes of the cluster, the leader first. A client needs them when the
-    /// nodes that it was configured with have been replaced. Nodes of the oldest supported version do not
-    /// support it.
+    /// nodes that it was configured with have been replaced.
     async fn nodes() -> Result<Vec<String>, KvError>;
-    /// Reads a page of a range in descending order of the keys. Nodes of the oldest supported version do not
-    /// support it.
-    async fn reverse(request: PreviewRequest) -> Result<ScanPage, KvError>;
-    /// Reads short values that are in memory, and returns an answer to each request. Nodes of the oldest
-    /// supported version do not support it.
+    /// Reads short values that are in memory, and returns an answer to each request.
     async fn multi_get(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
-    /// Applies a write atomically, unless an earlier attempt of it has arrived. This call and the following ones need a
-    /// node whose [`Welcome`](crate::transport::Welcome) has session ids.
+    /// Applies a write atomically, unless an earlier attempt of it has arrived.
     async fn write_once(request: OnceRequest) -> Result<OnceReply, KvError>;
     /// Returns the answer that another attempt of a write would get; `None` if no attempt is known. One may still arrive.
     /// The inner error is the outcome of the write; the outer one is a failure of the search.
@@ -56,19 +43,17 @@ pub trait Kv {
     async fn verify(write: AtomicWrite) -> Result<WriteReply, KvError>;
     /// Reads short values, also from disk. Answers the first requests, at least one, until the reply is full.
     async fn get_many(request: MultiGetRequest) -> Result<Vec<ShortRead>, KvError>;
-    /// Lists unfinished uploads. Older nodes do not know this call, nor the following ones.
-    async fn uploads(request: UploadsRequest) -> Result<UploadsReply, KvError>;
+    /// Lists unfinished uploads.
+    async fn uploads(request: UploadsRequest) -> Result<Vec<UnfinishedUpload>, KvError>;
     /// Lists the next parts of an upload, from the number `first` on; none at the end.
     async fn parts(name: UploadName, first: u32) -> Result<Vec<PartSummary>, KvError>;
     /// Deletes an unfinished upload with its parts.
     async fn end_upload(name: UploadName) -> Result<(), KvError>;
     /// Returns the next changes of a range, as soon as there is one. Fails with [`KvError::Compacted`] if the node no longer
-    /// has them, or has never reached this revision. Older nodes do not know this call, nor the following one.
-    async fn watch(request: WatchRequest) -> Result<WatchPage, KvError>;
+    /// has them, or has never reached this revision.
+    async fn watch(request: WatchRequest) -> Result<FeedPage, KvError>;
     /// Lists the first keys of a range, as of [`WatchRequest::after`] or later. Does not wait.
     async fn watched_keys(request: WatchRequest) -> Result<KeysPage, KvError>;
-    /// Begins a download; `None`: the key does not exist. Older nodes do not know this call, nor the following ones.
-    async fn open(request: OpenRequest) -> Result<Option<GetReply>, KvError>;
     /// Reads at most 1 MiB of the version of a download; `None`: the node does not keep it.
     async fn piece(key: Bytes, download: u64, range: ByteRange) -> Result<Option<GetReply>, KvError>;
     /// Ends a download, if the node still keeps its version.
@@ -79,28 +64,26 @@ pub trait Kv {
     async fn receipts(name: UploadName, first: u16, last: u16) -> Result<Option<ReceiptsPage>, KvError>;
     /// Lists the next multipart uploads; none at the end. [`Kv::uploads`] leaves them out, so that no writer takes one over.
     async fn multiparts(request: UploadsRequest) -> Result<Vec<OpenMultipart>, KvError>;
-    /// [`Kv::open`] that also returns write time and attributes.
+    /// Begins a download; `None`: the key does not exist.
     async fn read(request: OpenRequest) -> Result<Option<OpenReply>, KvError>;
     /// Returns the map of the store as this node has it; `None`: the store has no ranges. Only after this call, whatever its
     /// result, may the connection use keys within enforced rules.
     async fn map(known: MapStamp) -> Result<Option<MapReply>, KvError>;
-    /// [`Kv::write_once`] for changes without conditions that may be in different units of this group.
-    async fn write_each(request: OnceRequest) -> Result<OnceReply, KvError>;
     /// Divides an interval into parts, each with the group to ask for its next changes after this revision. Fails with
     /// [`KvError::Compacted`] if that is no longer known.
     async fn locate(span: KeySpan, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, KvError>;
-    /// Lists the buckets that have settings, or only the one with this name. Older nodes do not know this call, nor the
-    /// following ones.
+    /// Lists the buckets that have settings, or only the one with this name.
     async fn buckets(name: Option<String>) -> Result<Vec<ListedBucket>, KvError>;
     /// Applies an encoded [`BucketEdit`](crate::buckets::BucketEdit) in the first group, and tells the others.
     async fn change_bucket(name: String, change: Bytes) -> Result<(), KvError>;
-    /// Switches the feature `buckets` on in all groups. Only then may objects get tags.
+    /// Gives all groups the head of the bucket settings. Only then may objects get tags.
     async fn prepare_buckets() -> Result<(), KvError>;
-    /// Replaces the tags or the ACL of a key, and keeps its value, write time and expiry. Returns false if it does not exist.
-    async fn retag(key: Bytes, tags: Bytes) -> Result<bool, KvError>;
+    /// Applies an encoded [`LabelEdit`](crate::buckets::LabelEdit) to a key, and keeps its value, write time and expiry.
+    /// Returns false if it does not exist.
+    async fn retag(key: Bytes, edit: Bytes) -> Result<bool, KvError>;
     /// Returns the user whose token the connection has; `None` without a token.
     async fn own_user() -> Result<Option<crate::users::OwnUser>, KvError>;
-    /// Lists versions and delete markers. Older nodes do not know this call, nor the following ones.
+    /// Lists versions and delete markers.
     async fn versions(request: VersionsRequest) -> Result<ObjectVersionsPage, KvError>;
     /// [`Kv::read`] for one version or delete marker; `None`: there is none.
     async fn open_version(
@@ -109,11 +92,6 @@ pub trait Kv {
     ) -> Result<Option<OpenedVersion>, KvError>;
     /// Sums up old versions by key and folder. The cursor of the first page is empty.
     async fn kept_usage(request: ListRequest, cursor: Bytes) -> Result<KeptUsagePage, KvError>;
-    /// [`Kv::versions`] with a filter. Older nodes do not know this call, nor the following ones.
-    async fn filtered_versions(
-        request: VersionsRequest,
-        filter: VersionSubset,
-    ) -> Result<FilteredVersionsPage, KvError>;
     /// Returns the effect that the lifecycle rules of these encoded [settings](crate::buckets::BucketSettings) would have on a
     /// page of [`Kv::list`] at the time `now`, and the start of the next page.
     async fn expiry_sums(
@@ -124,14 +102,7 @@ pub trait Kv {
     /// Returns the share of this group in each of these buckets, which are named with their slash; `None` while the node
     /// counts one.
     async fn bucket_sizes(prefixes: Vec<Bytes>) -> Result<Vec<Option<crate::buckets::BucketSize>>, KvError>;
-    /// Returns the buckets that limit retentions, or only the one with this name.
-    async fn retention_limits(
-        name: Option<String>,
-    ) -> Result<Vec<(String, crate::buckets::RetentionLimit)>, KvError>;
-    /// [`Kv::watch`] with the kind, version and time of each change, and with the changes of old versions. Older nodes do not
-    /// know this call, nor the following ones.
-    async fn changes(request: WatchRequest) -> Result<FeedPage, KvError>;
-    /// Lists feeds. Older nodes do not know this call, nor the following ones.
+    /// Lists feeds.
     async fn feeds(query: FeedQuery) -> Result<Vec<ListedFeed>, KvError>;
     /// Adds a feed at the text of a position. `user` may advance it, beside administrators.
     async fn add_feed(
@@ -155,7 +126,4 @@ pub trait Kv {
         webhooks: Vec<WebhookRules>,
         position: String,
     ) -> Result<(), KvError>;
-    /// Returns the buckets with encoded [further settings](crate::buckets::BucketExtras), or only the one with this name. Older
-    /// nodes do not know this call.
-    async fn bucket_extras(name: Option<String>) -> Result<Vec<(String, Bytes)>, KvError>;
 }

@@ -88,8 +88,8 @@ pub struct Welcome {
     pub limits: Limits,
     /// Random number of the cluster's [bootstrap](BootstrapId); 0: unknown.
     pub founding_number: u64,
-    /// Session ids for this connection; `None`: the node does not support sessions.
-    pub sessions: Option<SessionGrant>,
+    /// Session ids for this connection.
+    pub sessions: SessionGrant,
     /// [Cluster version](CLUSTER_VERSION) of the node's program.
     pub cluster_version: u32,
 }
@@ -101,7 +101,7 @@ impl Default for Welcome {
             node_id: 0,
             limits: Limits::default(),
             founding_number: 0,
-            sessions: None,
+            sessions: SessionGrant { issued: 0, random: [0; 8] },
             cluster_version: CLUSTER_VERSION,
         }
     }

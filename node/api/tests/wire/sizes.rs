@@ -123,7 +123,7 @@ fn the_page_with_most_overhead_fits_into_a_frame() {
         // it has one more byte, a zero.
         let next = Some(Cursor { snapshot: u64::MAX, from: vec![0; 101].into() });
         let page = ScanPage { items: vec![one; count as usize], next };
-        let reply = KvResponse::Preview(Ok(page));
+        let reply = KvResponse::Scan(Ok(page));
         Prepared::reply(&reply, limits.frame_bytes_max).unwrap();
     }
     assert_eq!(item(None).page_bytes(), 1 + ITEM_BYTES, "the key has one byte");

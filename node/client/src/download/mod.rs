@@ -31,8 +31,6 @@ use crate::{
 
 /// Maximum number of bytes that come with the first answer of a stream. Unlike a piece, it gets no more time on a slow link.
 pub(crate) const FIRST_BYTES_MAX: u32 = 256 << 10;
-/// The same for a node that keeps no versions. An overwrite ends the download of a longer value there.
-const OLD_NODE_BYTES: u64 = 4 << 20;
 
 /// A value that arrives in pieces, in order. The stream ends after the first error.
 pub struct ValueStream {
@@ -207,14 +205,8 @@ impl Download {
             let mut get = GetRequest { key, consistency: client.consistency, range: wanted, at_revision: at };
             for _ in 0..object::ATTEMPTS {
                 let mut kept = OpenVersion::new(client, &get);
-                let old_bytes_max = if whole_bytes_max > 0 { OLD_NODE_BYTES } else { 0 };
-                let old_node_range = ByteRange { offset: range.start, length: length.min(old_bytes_max) };
-                let opening = kept.open(
-                    &get,
-                    whole_bytes_max,
-                    Some(old_node_range),
-                    client.until_for(old_node_range.length),
-                );
+                let opening =
+                    kept.open(&get, whole_bytes_max, client.until_for(length.min(whole_bytes_max.into())));
                 let Some(OpenReply { found, mut written_at, mut attributes }) = opening.await? else {
                     return Ok(None);
                 };

@@ -111,7 +111,7 @@ impl OpenVersion {
     ) -> BoxFuture<'a, Result<Option<Value>, Error>> {
         Box::pin(async move {
             let (mut kept, memory) = (Self::new(client, get), PieceMemory::default());
-            let Some(opened) = kept.open(get, memory.piece_bytes(), get.range, until).await? else {
+            let Some(opened) = kept.open(get, memory.piece_bytes(), until).await? else {
                 return Ok(None);
             };
             let version = value_of(opened.found);
@@ -137,12 +137,11 @@ impl OpenVersion {
         })
     }
 
-    /// Finds the version. `old_node_range`: the range to get from a node that keeps no versions.
+    /// Finds the version.
     pub(crate) async fn open(
         &mut self,
         get: &GetRequest,
         whole_bytes_max: u32,
-        old_node_range: Option<ByteRange>,
         until: Instant,
     ) -> Result<Option<OpenReply>, Error> {
         let bytes_max = get.range.map_or(u64::MAX, |range| range.length).min(whole_bytes_max.into());
@@ -151,19 +150,7 @@ impl OpenVersion {
             let attempt = async |endpoint: Arc<Endpoint>| {
                 let connection = group.connect(&endpoint, Size::of(bytes_max), until).await?;
                 connection.limits.check_stored_key(&get.key)?;
-                match this.open_at(&group, &endpoint, &connection, get.clone(), whole_bytes_max, until).await
-                {
-                    Err(failure) if failure.is_unknown_call() => {
-                        let found = read_once(
-                            &connection,
-                            GetRequest { range: old_node_range, ..get.clone() },
-                            until,
-                        )
-                        .await?;
-                        Ok(found.map(OpenReply::from))
-                    }
-                    opened => opened,
-                }
+                this.open_at(&group, &endpoint, &connection, get.clone(), whole_bytes_max, until).await
             };
             let found = group.run(&this.client.read_route(&group), Repeat::Read, until, attempt).await?;
             Ok((found, group))
@@ -234,15 +221,12 @@ impl OpenVersion {
         // Before the call, whose answer may never arrive.
         self.record(group, endpoint, true);
         let request = OpenRequest { get: get.clone(), download: self.number, whole_bytes_max };
-        let found = match call_if_known(connection, KvRequest::Read { request }, until).await {
-            Ok(KvResponse::Read(found)) => found.map_err(AttemptFailure::from),
-            Ok(_) => Err(mismatch(&connection.endpoint)),
-            Err(failure) if failure.is_unknown_call() => Err(failure),
-            Err(failure) => return Err(failure),
+        let KvResponse::Read(found) = connection.call(KvRequest::Read { request }, until).await? else {
+            return Err(mismatch(&connection.endpoint));
         };
         let is_kept = matches!(&found, Ok(Some(OpenReply { found, .. })) if !is_whole(&get, &found.value, found.value_bytes));
         self.record(group, endpoint, is_kept);
-        found
+        Ok(found?)
     }
 
     /// Makes the nearby node of a client keep the version, if another node has opened it, for example during an election.
@@ -423,11 +407,11 @@ impl OpenVersion {
         until: Instant,
     ) -> Result<Option<Bytes>, AttemptFailure> {
         let request = KvRequest::Piece { key: self.key.clone(), download: self.number, range };
-        match call_if_known(connection, request, until).await {
-            Ok(KvResponse::Piece(found)) => Ok(self.own(found?)),
-            Ok(_) => Err(mismatch(&connection.endpoint)),
-            Err(failure) if failure.is_unknown_call() => Ok(None),
-            Err(failure) => Err(failure),
+        match connection.call(request, until).await? {
+            KvResponse::Piece(found) => {
+                Ok(found?.filter(|found| found.revision == self.revision).map(|found| found.value))
+            }
+            _ => Err(mismatch(&connection.endpoint)),
         }
     }
 
@@ -443,9 +427,13 @@ impl OpenVersion {
     ) -> BoxFuture<'a, Result<Option<Bytes>, AttemptFailure>> {
         Box::pin(async move {
             let (key, consistency) = (self.key.clone(), self.client.consistency);
-            let get = GetRequest { key, consistency, range: Some(range), at_revision: self.at };
             let length = self.end.saturating_sub(range.offset).max(range.length);
-            let rest = GetRequest { range: Some(ByteRange { length, ..range }), ..get.clone() };
+            let rest = GetRequest {
+                key,
+                consistency,
+                range: Some(ByteRange { length, ..range }),
+                at_revision: self.at,
+            };
             let opened = if self.is_by_id {
                 let request = OpenRequest { get: rest, download: self.number, whole_bytes_max: 0 };
                 let same = VersionChoice::Id(self.revision);
@@ -456,9 +444,6 @@ impl OpenVersion {
             };
             match opened {
                 Ok(()) => self.read_at(connection, range, until).await,
-                Err(failure) if failure.is_unknown_call() => {
-                    Ok(self.own(read_once(connection, get, until).await?))
-                }
                 Err(AttemptFailure::Answered(KvError::Compacted { .. })) => Ok(None),
                 Err(failure) if failure.is_moved() && self.is_left_behind.load(Ordering::Relaxed) => Ok(None),
                 Err(AttemptFailure::Answered(KvError::Invalid(why))) if consistency == Consistency::Stale => {
@@ -468,11 +453,6 @@ impl OpenVersion {
                 Err(failure) => Err(failure),
             }
         })
-    }
-
-    /// Returns the bytes of a reply if they belong to this version.
-    fn own(&self, found: Option<GetReply>) -> Option<Bytes> {
-        found.filter(|found| found.revision == self.revision).map(|found| found.value)
     }
 }
 
@@ -493,34 +473,5 @@ impl Drop for OpenVersion {
                 .boxed(),
             );
         }
-    }
-}
-
-/// Makes a call of downloads, unless the node has refused one before: it counts each as a malformed request.
-async fn call_if_known(
-    connection: &NodeConnection<KvRpc>,
-    request: KvRequest,
-    until: Instant,
-) -> Result<KvResponse, AttemptFailure> {
-    if let Some(refusal) = connection.refusal_of_downloads.get() {
-        return Err(refusal.clone());
-    }
-    let called = connection.call(request, until).await;
-    called.inspect_err(|failure| {
-        if failure.is_unknown_call() {
-            connection.refusal_of_downloads.get_or_init(|| failure.clone());
-        }
-    })
-}
-
-/// Reads from a node of an earlier version, which keeps nothing between two calls.
-async fn read_once(
-    connection: &NodeConnection<KvRpc>,
-    request: GetRequest,
-    until: Instant,
-) -> Result<Option<GetReply>, AttemptFailure> {
-    match connection.call(KvRequest::Get { request }, until).await? {
-        KvResponse::Get(found) => Ok(found?),
-        _ => Err(mismatch(&connection.endpoint)),
     }
 }

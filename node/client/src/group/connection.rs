@@ -4,7 +4,7 @@ use std::{
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicU8, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -174,7 +174,7 @@ impl KnownCluster {
     /// Accepts only nodes of one cluster, and returns false for a node of another one. A node that does not belong
     /// to a cluster yet has the id 0, and is accepted.
     ///
-    /// A node that was not bootstrapped yet, or has an earlier version, does not tell the number of the bootstrap.
+    /// A node that was not bootstrapped yet does not tell the number of the bootstrap.
     /// Once any node has told the number, only nodes with this number, or without one, are accepted.
     pub(crate) fn admit(&mut self, theirs: BootstrapId) -> bool {
         if theirs.cluster_id == [0; 16] {
@@ -261,10 +261,7 @@ pub(crate) struct NodeConnection<R: Rpc> {
     /// Number of the node.
     pub(crate) node_id: u64,
     pub(crate) limits: Limits,
-    /// `None`: the node does not support sessions.
-    pub(crate) sessions: Option<Arc<SessionPool>>,
-    /// Answer of a node that does not know the calls of downloads.
-    pub(crate) refusal_of_downloads: OnceLock<AttemptFailure>,
+    pub(crate) sessions: Arc<SessionPool>,
 }
 
 impl<R: Rpc> NodeConnection<R> {
@@ -509,16 +506,12 @@ fn start_attempt<R: Rpc>(
         let (link, welcome) = Link::open(&options).await?;
         let cluster = admit(&welcome).map_err(ConnectFailure::Permanent)?;
         let Welcome { node_id, limits, sessions, .. } = welcome;
-        let sessions = sessions.map(|grant| SessionPool::new(grant, IN_FLIGHT_MAX));
-        let (endpoint, refusal_of_downloads) = (options.endpoint, OnceLock::new());
+        let sessions = SessionPool::new(sessions, IN_FLIGHT_MAX);
         let connection =
-            NodeConnection { link, cluster, endpoint, node_id, limits, sessions, refusal_of_downloads };
+            NodeConnection { link, cluster, endpoint: options.endpoint, node_id, limits, sessions };
         if cluster.has_ranges
             && let Some(request) = R::announcement(options.map_stamp)
-            && connection
-                .call(request, Instant::now() + options.timeout)
-                .await
-                .is_err_and(|failure| !failure.is_unknown_call())
+            && connection.call(request, Instant::now() + options.timeout).await.is_err()
         {
             return Err(ConnectFailure::Transient(format!(
                 "{}: no answer to the first call",
@@ -579,8 +572,7 @@ mod tests {
             endpoint: "node".into(),
             node_id: 1,
             limits: Limits::default(),
-            sessions: None,
-            refusal_of_downloads: OnceLock::new(),
+            sessions: SessionPool::new(Welcome::default().sessions, 1),
         };
         let answer = connection.call(KvRequest::Nodes {}, Instant::now() + Duration::from_secs(10)).await;
         assert!(matches!(answer, Err(AttemptFailure::NotSent(_))), "{answer:?}");

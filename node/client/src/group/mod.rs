@@ -331,7 +331,6 @@ fn learn(connection: Arc<NodeConnection<KvRpc>>, nodes: Nodes) -> BoxFuture<'sta
     Box::pin(async move {
         match connection.call(KvRequest::Nodes {}, Instant::now() + LEARN_DEADLINE).await {
             Ok(KvResponse::Nodes(Ok(addresses))) => nodes.set(&connection.endpoint, addresses),
-            // Nodes of the oldest supported version do not support this call.
             other => tracing::debug!(?other, "the nodes of the cluster are not known"),
         }
     })

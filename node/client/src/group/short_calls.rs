@@ -29,9 +29,6 @@ pub(crate) const SMALL_BYTES: u64 = 64 << 10;
 /// Number of reads that get requests of their own after a node could not answer many reads of a common request: the
 /// next values are probably also long, or not in memory.
 const SINGLE_READS: u32 = 64;
-/// The same after a node has refused a common request as unknown. It probably has the oldest supported
-/// version.
-const SINGLE_READS_OF_OLD_NODE: u32 = 1 << 20;
 /// Maximum number of writes in a common batch.
 const WRITES_MAX: usize = 128;
 
@@ -122,13 +119,7 @@ async fn read_together(
     };
     let mut answers = match read {
         Ok(answers) => answers,
-        Err(failure) if failure.may_concern_one_call() => {
-            if matches!(failure, AttemptFailure::Final(Error::Protocol { .. })) {
-                single_reads.store(SINGLE_READS_OF_OLD_NODE, Ordering::Relaxed);
-                return vec![Ok(ShortRead::NotRead); count];
-            }
-            vec![]
-        }
+        Err(failure) if failure.may_concern_one_call() => vec![],
         Err(failure) => return vec![Err(failure); count],
     };
     answers.resize(count, ShortRead::NotRead);
@@ -211,7 +202,7 @@ fn can_join(others: &[Write], own: &Write) -> bool {
         && bytes.sum::<u64>() <= SMALL_BYTES
         && first.runtime == own.runtime
         && is_similar(first.until, own.until)
-        // If the disk is nearly full, nodes accept only deletes. Older nodes accept no additions.
+        // If the disk is nearly full, nodes accept only deletes.
         && discriminant(&first.change) == discriminant(&own.change)
         // Reads of a past revision show the state after a whole batch. So two revisions of a key need two batches.
         && (matches!(own.change, KeyChange::Add { .. })

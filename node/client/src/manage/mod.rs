@@ -22,7 +22,7 @@ use crate::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 /// # Errors
 /// See [`BucketCalls::list`].
 pub async fn bucket_status(client: &Client, name: &str) -> Result<BucketStatus, Error> {
-    let listed = BucketCalls::new(client).list_in_full(Some(name)).await?.pop();
+    let listed = BucketCalls::new(client).list(Some(name)).await?.pop();
     Ok(listed.unwrap_or_else(|| BucketStatus {
         name: name.into(),
         settings: BucketSettings::default(),

@@ -149,7 +149,7 @@ impl<'a> BucketPlan<'a> {
         while let Some(found) = pages.try_next().await? {
             progress(found.read);
             all.read += found.read;
-            for aged in found.page.entries.into_iter().filter_map(|version| ages.add(version)) {
+            for aged in found.entries.into_iter().filter_map(|version| ages.add(version)) {
                 if !aged.version().facts.is_marker && aged.due_rule(rules.iter(), now).is_some() {
                     all.due += 1;
                     all.due_bytes += aged.version().stored.value_bytes;

@@ -138,7 +138,7 @@ async fn gaps_below(
 ) -> Result<Vec<String>, Error> {
     let calls = BucketCalls::new(client);
     if let Some((bucket, names)) = split_key(prefix) {
-        let settings = calls.list_in_full(Some(bucket)).await?.pop().map(|status| status.settings);
+        let settings = calls.list(Some(bucket)).await?.pop().map(|status| status.settings);
         return Ok(gaps(bucket, names, &settings.unwrap_or_default()));
     }
     let keys = if prefix.is_empty() { "all keys".into() } else { format!("the prefix {}", shown(prefix)) };
@@ -146,7 +146,7 @@ async fn gaps_below(
         "the user may write {keys}, but outside of buckets with --keep-versions, a put or a delete still destroys \
          the value"
     )];
-    for bucket in calls.list_in_full(None).await? {
+    for bucket in calls.list(None).await? {
         if bucket.name.as_bytes().starts_with(prefix) {
             warnings.extend(gaps(&bucket.name, b"", &bucket.settings));
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{TryStreamExt as _, future::BoxFuture};
 use kv_api::kv::{Expect, Item};
 
-use super::{Object, ObjectKey, object_of_part};
+use super::{Object, object_of_part};
 use crate::{Cause, Client, Error, PutOptions, Scan, client::NEWEST};
 
 /// Result of [`Client::convert_objects`].
@@ -15,12 +15,10 @@ use crate::{Cause, Client, Error, PutOptions, Scan, client::NEWEST};
 pub struct Conversion {
     /// Number of objects that are ordinary values now.
     pub converted: u64,
-    /// Number of parts that belong to no object: those of interrupted or running writes, and of replaced objects.
+    /// Number of parts that belong to no object: those of interrupted writes, and of replaced objects.
     pub unused_parts: u64,
     /// Length of these parts in bytes.
     pub unused_bytes: u64,
-    /// Reason why the cluster cannot join parts yet, so that objects stay as they are.
-    pub waits_for: Option<String>,
     /// Keys of objects that cannot be read, each with the reason.
     pub damaged: Vec<(Bytes, String)>,
 }
@@ -29,7 +27,7 @@ impl Client {
     /// Writes each object in a range of keys again, as one version of its key, and deletes its parts. The keys get new
     /// revisions. An object that is replaced meanwhile keeps its new value. After an interruption, call this again.
     ///
-    /// `delete_unused`: also deletes parts that belong to no object. A running write of an older client then fails.
+    /// `delete_unused`: also deletes parts that belong to no object.
     ///
     /// # Errors
     /// See [`Client::put_stream`].
@@ -83,8 +81,7 @@ impl ObjectConverter {
         let found = self.client.object_reader().look_up(key, NEWEST).await?;
         let version = found.as_ref().map_or(Expect::Absent, |(found, _)| Expect::Revision(found.revision));
         let object = found.and_then(|(_, object)| object);
-        let limits = self.client.limits_for(key).await?;
-        let mut unused = ObjectKey { client: &self.client, limits: &limits, key }.parts(|_| true).await?;
+        let mut unused = self.client.object_writer().parts_at(key).await?;
         unused.retain(|part| !object.as_ref().is_some_and(|object| object.has_part(&part.key)));
         let (parts, bytes) = (unused.len() as u64, unused.iter().map(|part| part.value_bytes).sum::<u64>());
         if self.delete_unused {
@@ -99,10 +96,6 @@ impl ObjectConverter {
     }
 
     async fn rewrite(&mut self, key: &Bytes, version: Expect, object: &Object) -> Result<(), Error> {
-        self.done.waits_for = self.client.unfinished_uploads().why_no_joins(key).await?;
-        if self.done.waits_for.is_some() {
-            return Ok(());
-        }
         let mut options = PutOptions::new().expect(version).length(object.bytes());
         options.is_last_try = true;
         let read_error = OnceLock::new();

@@ -1,12 +1,11 @@
 //! Objects: the form in which earlier versions store long values, in parts under several keys. The value at the key of
 //! the object itself is a short header, which describes the parts.
 //!
-//! The client reads and lists objects like other values. It writes them only while a node runs such a version.
+//! The client reads and lists objects like other values. It never writes one.
 //! [`Client::convert_objects`](crate::Client::convert_objects) makes them ordinary values.
 //!
-//! Invariant: if a header exists, all its parts exist. The batch that writes a header checks that each part
-//! still has the revision of its write, and deletes the parts of the previous object. A writer that dies, or
-//! collides with another one, leaves at worst parts without a header. These are ordinary keys, which
+//! Invariant: if a header exists, all its parts exist. A write that replaces a header deletes the parts afterwards.
+//! A writer that dies leaves at worst parts without a header. These are ordinary keys, which
 //! [`Client::convert_objects`](crate::Client::convert_objects) can delete.
 //!
 //! Any value may look like a header, and any key like that of a part. A value is a header only if it is valid, and if it
@@ -23,10 +22,9 @@ pub use crate::download::ValueStream;
 pub use convert::Conversion;
 pub(crate) use listing::Listing;
 pub use parts::{
-    BadHeader, ContentCrc, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, needs_parts, object_of_part,
-    part_key, part_prefix, upload_of_part, upload_prefix,
+    BadHeader, HEADER_BYTES, Header, PART_KEY_EXTRA_BYTES, Plan, object_of_part, part_key, part_prefix,
+    upload_of_part, upload_prefix,
 };
 pub(crate) use read::{ATTEMPTS, ObjectReader, StoredForm};
 pub use read::{Object, REPLACED};
 pub(crate) use write::ObjectWriter;
-pub use write::{ObjectKey, StoredPart};

@@ -26,10 +26,6 @@ const RESERVED: &[u8] = b"KVPARTS";
 /// Length of a header.
 pub const HEADER_BYTES: usize = 40;
 
-/// Preferred length of a part in a new [`Plan`]: long enough that the round trip does not matter, short
-/// enough that several parts are in flight at once. Parts are longer if there would be too many.
-const PART_BYTES: u64 = 16 << 20;
-
 /// Separator between the key of an object and the number of the upload, in the key of a part.
 const INFIX: &[u8] = b"\0part\0";
 
@@ -83,16 +79,6 @@ impl std::fmt::Display for BadHeader {
 }
 
 impl Plan {
-    /// Divides `total_bytes` into at most `parts_max` parts of at most `value_bytes_max` bytes. Returns
-    /// `None` if that is impossible.
-    pub fn new(total_bytes: u64, value_bytes_max: u32, parts_max: u32) -> Option<Self> {
-        let part_bytes_min = total_bytes.div_ceil(u64::from(parts_max.max(1)));
-        let part_bytes = PART_BYTES.max(part_bytes_min).min(u64::from(value_bytes_max));
-        let part_bytes = u32::try_from(part_bytes).ok().filter(|bytes| *bytes > 0)?;
-        let parts = u32::try_from(total_bytes.div_ceil(u64::from(part_bytes))).ok()?;
-        (parts <= parts_max).then_some(Self { total_bytes, part_bytes, parts })
-    }
-
     /// Returns the offset and the length of a part. The length is 0 for numbers after the last part.
     pub fn part(&self, number: u32) -> (u64, u32) {
         let part_bytes = u64::from(self.part_bytes);
@@ -188,11 +174,6 @@ impl Fields<'_> {
     }
 }
 
-/// Returns true if earlier versions store this content in parts, whatever its length.
-pub fn needs_parts(content: &[u8]) -> bool {
-    content.starts_with(RESERVED)
-}
-
 /// Returns the common prefix of the keys of all parts.
 pub fn part_prefix(object_key: &[u8]) -> Vec<u8> {
     [object_key, INFIX].concat()
@@ -231,22 +212,6 @@ pub fn upload_of_part(key: &[u8]) -> Option<u64> {
     u64::from_str_radix(std::str::from_utf8(upload).ok()?, 16).ok()
 }
 
-/// Combines the CRC-32 values of the pieces of a content, in order.
-#[derive(Default)]
-pub struct ContentCrc(crc32fast::Hasher);
-
-impl ContentCrc {
-    /// Adds the CRC-32 and the length of the next piece.
-    pub fn add(&mut self, crc: u32, length: u64) {
-        self.0.combine(&crc32fast::Hasher::new_with_initial_len(crc, length));
-    }
-
-    /// Returns the CRC-32 of all pieces together.
-    pub fn finish(self) -> u32 {
-        self.0.finalize()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,34 +224,20 @@ mod tests {
     #[test]
     fn a_plan_covers_the_content_without_gap_or_overlap() {
         for total in [1, 9, 10, 11, 100, 1000, (16 << 20) + 1, 999 << 20] {
-            for value_bytes_max in [1000, 64 << 20] {
-                let parts_max = 1 << 20;
-                let plan = Plan::new(total, value_bytes_max, parts_max).expect("fits");
+            for part_bytes in [1000, 64 << 20] {
+                let parts = u64::div_ceil(total, part_bytes.into()) as u32;
+                let plan = Plan { total_bytes: total, part_bytes, parts };
                 let mut end = 0;
                 for number in 0..plan.parts {
                     let (offset, length) = plan.part(number);
                     assert_eq!(offset, end);
-                    assert!(length > 0 && length <= value_bytes_max);
+                    assert!(length > 0 && length <= part_bytes);
                     end += u64::from(length);
                 }
                 assert_eq!(end, total);
                 assert_eq!(plan.part(plan.parts), (total, 0));
             }
         }
-    }
-
-    #[test]
-    fn parts_grow_if_there_would_be_too_many_but_not_above_the_value_limit() {
-        let parts_and_length = |total_bytes: u64, value_bytes_max: u32, parts_max: u32| {
-            Plan::new(total_bytes, value_bytes_max, parts_max).map(|plan| (plan.parts, plan.part_bytes))
-        };
-        assert_eq!(parts_and_length(160 << 20, 64 << 20, 100), Some((10, 16 << 20)));
-        assert_eq!(parts_and_length(160 << 20, 64 << 20, 5), Some((5, 32 << 20)));
-        assert_eq!(parts_and_length(160 << 20, 64 << 20, 2), None);
-        assert_eq!(parts_and_length(1, 0, 2), None);
-        assert_eq!(parts_and_length(1, 1, 0), None);
-        assert_eq!(parts_and_length(u64::MAX, u32::MAX, u32::MAX), None);
-        assert_eq!(Plan::new(0, 10, 5).map(|plan| plan.parts), Some(0));
     }
 
     #[test]
@@ -334,16 +285,5 @@ mod tests {
         assert_eq!(upload_of_part(b"dir/a\0part\x000000000000000ABC\x000000000007"), None);
         assert_eq!(upload_of_part(b"dir/a\0part\x000000000000000abc\x00000000000x"), None);
         assert_eq!(upload_of_part(&key[..key.len() - 1]), None);
-    }
-
-    #[test]
-    fn the_crc_of_pieces_is_the_crc_of_the_whole() {
-        let content: Vec<u8> = (0..10_000_u32).flat_map(u32::to_le_bytes).collect();
-        let mut crc = ContentCrc::default();
-        for piece in content.chunks(777) {
-            crc.add(crc32fast::hash(piece), piece.len() as u64);
-        }
-        assert_eq!(crc.finish(), crc32fast::hash(&content));
-        assert_eq!(ContentCrc::default().finish(), crc32fast::hash(b""));
     }
 }

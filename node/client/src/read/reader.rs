@@ -67,15 +67,6 @@ impl<'a> KeyReader<'a> {
         Ok(self.get_stored(key.clone(), NO_BYTES, NEWEST).await?.map(|found| found.revision))
     }
 
-    /// Reads what is stored at a key. Omits the bytes of a value that is long, or in object storage.
-    pub(crate) async fn get_if_short(self, key: &Bytes) -> Result<Option<Value>, Error> {
-        match self.read_short(vec![key.clone()]).await?.pop() {
-            Some(ShortRead::Found(reply)) => Ok(Some(self.value_of(reply))),
-            Some(ShortRead::Missing) => Ok(None),
-            _ => self.get_stored(key.clone(), NO_BYTES, NEWEST).await,
-        }
-    }
-
     /// Returns an answer for each key, with few requests.
     #[inline(never)]
     fn read_short(self, keys: Vec<Bytes>) -> BoxFuture<'a, Result<Vec<ShortRead>, Error>> {
@@ -136,10 +127,6 @@ impl<'a> KeyReader<'a> {
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
             request.gets.iter().try_for_each(|get| connection.limits.check_stored_key(&get.key))?;
-            // Nodes without sessions are older than this call.
-            if connection.sessions.is_none() {
-                return Ok(vec![ShortRead::NotRead; request.gets.len()]);
-            }
             match connection.call(KvRequest::GetMany { request: request.clone() }, until).await? {
                 KvResponse::GetMany(Err(error)) => Err(error.into()),
                 KvResponse::GetMany(Ok(answers)) if (1..=request.gets.len()).contains(&answers.len()) => {

@@ -261,11 +261,9 @@ fn fetch_map(
     Box::pin(async move {
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = group.connect(&endpoint, Size::Small, until).await?;
-            match connection.call(KvRequest::Map { known: known.clone() }, until).await {
-                Ok(KvResponse::Map(reply)) => Ok(reply?),
-                Ok(_) => Err(mismatch(&connection.endpoint)),
-                Err(failure) if failure.is_unknown_call() => Ok(None),
-                Err(failure) => Err(failure),
+            match connection.call(KvRequest::Map { known: known.clone() }, until).await? {
+                KvResponse::Map(reply) => Ok(reply?),
+                _ => Err(mismatch(&connection.endpoint)),
             }
         };
         group.run(&Route::Leader, Repeat::Read, until, attempt).await

@@ -160,7 +160,7 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    /// The stream ends after the first error: [`Error::Protocol`] from a node of an older version, or see [`Client::get`].
+    /// The stream ends after the first error: see [`Client::get`].
     pub fn browse(
         &self,
         browse: Browse,
@@ -177,7 +177,7 @@ impl Client {
     }
 }
 
-pub(crate) async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage, Error> {
+async fn list_page(client: &Client, request: &ListRequest) -> Result<ListedPage, Error> {
     let list =
         |limits: &Limits| limits.check_list(request).map(|()| KvRequest::List { request: request.clone() });
     // The node ends the page where its range ends.

@@ -142,7 +142,7 @@ impl Scan {
     }
 
     /// Returns at most this many bytes from the start of each value. The node neither reads nor sends the
-    /// rest. Nodes of the oldest supported version do not support this.
+    /// rest.
     #[must_use]
     pub fn value_bytes_max(self, bytes: u64) -> Self {
         Self { value_bytes_max: Some(bytes), ..self }

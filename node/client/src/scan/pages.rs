@@ -13,7 +13,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream, StreamExt},
 };
-use kv_api::kv::{Cursor, Item, KvRequest, KvResponse, PreviewRequest, ScanPage, ScanRequest};
+use kv_api::kv::{Cursor, Item, KvRequest, KvResponse, ScanPage, ScanRequest};
 use kv_api::{Cause, ranges::KeySpan};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -26,35 +26,6 @@ use super::Scan;
 
 /// Maximum time that a finished scan waits until its snapshot is released.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(1);
-
-/// Request for a page. Each variant is a call of the `Kv` service.
-#[derive(Clone)]
-enum PageRequest {
-    Scan(ScanRequest),
-    /// A scan with the first bytes of each value.
-    Preview(PreviewRequest),
-    /// A preview in descending order.
-    Reverse(PreviewRequest),
-}
-
-impl PageRequest {
-    fn scan(&mut self) -> &mut ScanRequest {
-        match self {
-            Self::Scan(scan) => scan,
-            Self::Preview(request) | Self::Reverse(request) => &mut request.scan,
-        }
-    }
-}
-
-impl From<PageRequest> for KvRequest {
-    fn from(request: PageRequest) -> Self {
-        match request {
-            PageRequest::Scan(request) => Self::Scan { request },
-            PageRequest::Preview(request) => Self::Preview { request },
-            PageRequest::Reverse(request) => Self::Reverse { request },
-        }
-    }
-}
 
 /// A page, and the node that sent it.
 type Fetched = Result<(ScanPage, PageSource), Error>;
@@ -189,19 +160,11 @@ impl Pages {
             to: self.scan.to.clone(),
             limit,
             keys_only: self.scan.keys_only,
+            value_bytes_max: self.scan.value_bytes_max,
+            is_reverse: self.scan.is_reverse,
             at_revision: self.scan.at_revision,
             cursor,
             ..ScanRequest::default()
-        };
-        let request = match (self.scan.is_reverse, self.scan.value_bytes_max) {
-            (false, None) => PageRequest::Scan(request),
-            (false, Some(value_bytes_max)) => {
-                PageRequest::Preview(PreviewRequest { scan: request, value_bytes_max })
-            }
-            (true, value_bytes_max) => {
-                let value_bytes_max = value_bytes_max.unwrap_or(u64::MAX);
-                PageRequest::Reverse(PreviewRequest { scan: request, value_bytes_max })
-            }
         };
         let client = self.client.clone();
         let node = self.snapshot.as_ref().map(|snapshot| snapshot.node.clone());
@@ -245,12 +208,15 @@ impl Drop for Pages {
 }
 
 /// Reads the first page of the first range that has keys of the request.
-async fn first_page(client: &Client, mut request: PageRequest) -> Fetched {
-    let (until, ScanRequest { from, to, at_revision, .. }) = (client.until(), request.scan().clone());
-    let (span, request) = (&KeySpan { from, to }, &request);
-    let sought = match request {
-        PageRequest::Reverse(_) if !span.is_empty() => Sought::Before(span.to.as_deref()),
-        _ => Sought::Key(&span.from),
+async fn first_page(client: &Client, request: ScanRequest) -> Fetched {
+    let until = client.until();
+    let at_revision = request.at_revision;
+    let span = &KeySpan { from: request.from.clone(), to: request.to.clone() };
+    let request = &request;
+    let sought = if request.is_reverse && !span.is_empty() {
+        Sought::Before(span.to.as_deref())
+    } else {
+        Sought::Key(&span.from)
     };
     let call = |owner: Arc<PlacedRange>| async move {
         // A revision is of one unit. A node checks that only if it sees all bounds, and has all these keys.
@@ -267,7 +233,7 @@ async fn first_page(client: &Client, mut request: PageRequest) -> Fetched {
 }
 
 /// Reads a page from the node that has its snapshot, even if the keys have moved.
-async fn later_page(client: &Client, request: PageRequest, node: PageSource) -> Fetched {
+async fn later_page(client: &Client, request: ScanRequest, node: PageSource) -> Fetched {
     let route = Route::Only(node.address.clone());
     match scan_page(client, &node.owner, route, request, &node.span, client.until()).await {
         Err(error) if error.is_moved() => Err(Error::SnapshotExpired),
@@ -281,19 +247,22 @@ fn scan_page<'a>(
     client: &'a Client,
     owner: &'a PlacedRange,
     route: Route,
-    mut request: PageRequest,
+    request: ScanRequest,
     span: &'a KeySpan,
     until: Instant,
 ) -> BoxFuture<'a, Result<(ScanPage, String), Error>> {
     Box::pin(async move {
-        let scan = request.scan();
-        (scan.from, scan.to, scan.consistency) = (span.from.clone(), span.to.clone(), client.consistency);
-        let scan = scan.clone();
+        let scan = ScanRequest {
+            from: span.from.clone(),
+            to: span.to.clone(),
+            consistency: client.consistency,
+            ..request
+        };
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = owner.connect(&endpoint, Size::Bulk, until).await?;
             connection.limits.check_scan(&scan)?;
-            let (KvResponse::Scan(page) | KvResponse::Preview(page) | KvResponse::Reverse(page)) =
-                connection.call(request.clone().into(), until).await?
+            let KvResponse::Scan(page) =
+                connection.call(KvRequest::Scan { request: scan.clone() }, until).await?
             else {
                 return Err(mismatch(&connection.endpoint));
             };

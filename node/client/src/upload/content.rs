@@ -205,29 +205,10 @@ impl<'a> ValueParts<'a> {
         Ok(part)
     }
 
-    /// Returns the usual length of a part.
-    pub(crate) fn part_bytes(&self) -> u32 {
-        self.lengths.usual() as u32
-    }
-
     /// Returns the whole content if it is shorter than a part.
     pub(crate) fn take_short(&mut self) -> Option<ValuePart> {
-        let (is_ended, part_bytes) = (self.is_ended, self.part_bytes() as usize);
+        let (is_ended, part_bytes) = (self.is_ended, self.lengths.usual() as usize);
         self.first.take_if(|first| is_ended && first.bytes.len() < part_bytes)
-    }
-
-    /// Gives all parts but the last the usual length, also the first one.
-    pub(crate) async fn make_even(&mut self) -> Result<(), Error> {
-        self.lengths.is_even = true;
-        let Some(mut first) = self.first.take() else { return Ok(()) };
-        let missing = self.part_bytes() as usize - first.bytes.len();
-        if missing > 0 && !first.is_last {
-            let ValuePart { bytes, is_last, reservation } = self.read(missing..=missing).await?;
-            let reservation = Box::new((first.reservation, reservation));
-            first = ValuePart { bytes: [first.bytes, bytes].concat().into(), is_last, reservation };
-        }
-        self.first = Some(first);
-        Ok(())
     }
 
     /// Returns all parts. None is empty.
@@ -270,33 +251,6 @@ mod tests {
             cut(vec![Ok("abcd"), Err("disk on fire")]).await,
             Err(Error::Content("disk on fire".into()))
         );
-    }
-
-    /// Returns the shortest parts that it may.
-    struct ShortParts<S>(StreamParts<S>);
-
-    impl<S: Stream<Item = Result<Bytes, String>> + Send> PartReader for ShortParts<S> {
-        async fn read_part(&mut self, bytes: RangeInclusive<usize>) -> Result<ValuePart, Error> {
-            self.0.read_part(0..=*bytes.start()).await
-        }
-    }
-
-    /// Catches: an object with parts of different lengths, which no client can read.
-    #[tokio::test]
-    async fn short_first_part_is_completed_for_an_object() {
-        let part_bytes = PART_BYTES as usize;
-        for (bytes, expected) in
-            [(300_000, vec![300_000]), (2 * part_bytes + 5, vec![part_bytes, part_bytes, 5])]
-        {
-            let reader = ShortParts(StreamParts::new(stream::iter([Ok(vec![7; bytes].into())])));
-            let mut parts =
-                ValueParts::begin(BoxedPartReader::new(reader), None, u32::MAX, false).await.unwrap();
-            assert!(parts.take_short().is_none());
-            parts.make_even().await.unwrap();
-            let lengths: Vec<_> =
-                parts.into_stream().map_ok(|part| part.bytes.len()).try_collect().await.unwrap();
-            assert_eq!(lengths, expected);
-        }
     }
 
     /// Catches: a long value that runs out of numbers, because its first parts were short; a part that ends within a chunk.

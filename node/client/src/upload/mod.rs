@@ -186,9 +186,7 @@ impl Client {
     /// [`put_stream`](Client::put_stream) with a time to live or a condition.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the condition does not hold; nothing remains then. [`Error::Failed`] for a value above
-    /// [`value_bytes_max`](crate::Limits) with one of these settings while a node runs an older version.
-    /// Otherwise see [`Client::put_stream`].
+    /// [`Error::Refused`] if the condition does not hold; nothing remains then. Otherwise see [`Client::put_stream`].
     pub async fn put_stream_with<F, E: Display>(
         &self,
         key: impl IntoBytes<F>,
@@ -264,7 +262,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Failed`] for a long value while a node runs an older version. Otherwise see [`Client::put_stream`].
+    /// See [`Client::put_stream`].
     pub async fn upload<F, E: Display>(
         &self,
         key: impl IntoBytes<F>,
@@ -275,7 +273,7 @@ impl Client {
             .await
     }
 
-    /// Returns the unfinished uploads of a range of keys, by key. A node that runs an older version has none.
+    /// Returns the unfinished uploads of a range of keys, by key.
     ///
     /// # Errors
     /// See [`Client::scan`].
@@ -283,13 +281,13 @@ impl Client {
         self.unfinished_uploads().list(range).await
     }
 
-    /// Returns false until all nodes can join parts. Long values are [objects](crate#objects) until then. The user needs
-    /// the right to write `key`.
+    /// Checks that the user may write a key. Changes nothing.
     ///
     /// # Errors
-    /// See [`Client::scan`].
-    pub async fn can_join_parts<F>(&self, key: impl IntoBytes<F>) -> Result<bool, Error> {
-        Ok(self.unfinished_uploads().why_no_joins(&key.into_bytes()).await?.is_none())
+    /// [`Error::Denied`], or see [`Client::scan`].
+    #[doc(hidden)]
+    pub async fn check_write_right(&self, key: &Bytes) -> Result<(), Error> {
+        self.unfinished_uploads().check_right(key).await
     }
 
     /// Deletes the parts of an unfinished upload. Its writer fails, if it has one.

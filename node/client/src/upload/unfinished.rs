@@ -13,7 +13,7 @@ use kv_api::{
     KvError,
     kv::{KvRequest, KvResponse},
     ranges::KeySpan,
-    uploads::{PARTS_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest},
+    uploads::{PARTS_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsRequest},
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -33,32 +33,11 @@ impl<'a> UnfinishedUploads<'a> {
     #[inline(never)]
     pub(super) fn list(self, range: Scan) -> BoxFuture<'a, Result<Vec<UnfinishedUpload>, Error>> {
         Box::pin(async move {
-            let take = |response| match response {
-                KvResponse::Uploads(Ok(UploadsReply::Listed(uploads))) => Some(Ok(uploads)),
-                KvResponse::Uploads(reply) => Some(reply.map(|_| Vec::new())),
-                _ => None,
-            };
-            let listed = self.uploads_in(
-                range.span(),
-                |request| KvRequest::Uploads { request },
-                take,
-                |upload| &upload.name,
-            );
-            let mut all = match listed.try_collect().await {
-                // The node does not know the call.
-                Err(Error::Protocol { .. }) => Vec::new(),
-                uploads => uploads?,
-            };
-            match Multipart::list(self.client, range)
-                .map_ok(|found| found.upload)
-                .try_collect::<Vec<_>>()
-                .await
-            {
-                // The node does not know the call.
-                Err(Error::Protocol { .. }) => {}
-                multiparts => all.extend(multiparts?),
-            }
-            all.sort_by(|a: &UnfinishedUpload, b| (&a.name.key, a.revision).cmp(&(&b.name.key, b.revision)));
+            let call = |request| KvRequest::Uploads { request };
+            let listed = self.uploads_in(range.span(), call, *reply_of!(Uploads), |upload| &upload.name);
+            let multiparts = Multipart::list(self.client, range).map_ok(|found| found.upload);
+            let mut all: Vec<UnfinishedUpload> = listed.chain(multiparts).try_collect().await?;
+            all.sort_by(|a, b| (&a.name.key, a.revision).cmp(&(&b.name.key, b.revision)));
             Ok(all)
         })
     }
@@ -117,12 +96,12 @@ impl<'a> UnfinishedUploads<'a> {
         }
     }
 
-    /// Returns why the cluster cannot join parts yet; `None` if it can.
-    pub(crate) async fn why_no_joins(self, key: &Bytes) -> Result<Option<String>, Error> {
+    /// Checks the right to write a key, which a list of its uploads needs.
+    pub(super) async fn check_right(self, key: &Bytes) -> Result<(), Error> {
         // The list is empty after the last possible upload, so the node reads no record, which may be in object storage.
         let after = Some(UploadName { key: key.clone(), number: u64::MAX });
         let request = UploadsRequest { after, ..uploads_of(key) };
-        Ok(if let UploadsReply::Off(why) = self.list_of_key(&request).await? { Some(why) } else { None })
+        self.list_of_key(&request).await.map(drop)
     }
 
     /// Lists the uploads of one key.
@@ -130,24 +109,10 @@ impl<'a> UnfinishedUploads<'a> {
     pub(super) fn list_of_key(
         self,
         request: &'a UploadsRequest,
-    ) -> BoxFuture<'a, Result<UploadsReply, Error>> {
+    ) -> BoxFuture<'a, Result<Vec<UnfinishedUpload>, Error>> {
         Box::pin(async move {
-            let take = reply_of!(Uploads);
-            match self
-                .call_leader(
-                    &request.from,
-                    Repeat::Read,
-                    || KvRequest::Uploads { request: request.clone() },
-                    take,
-                )
-                .await
-            {
-                // The node does not know the call.
-                Err(Error::Protocol { endpoint, .. }) => {
-                    Ok(UploadsReply::Off(format!("the node at {endpoint} runs an older version of kvnode")))
-                }
-                reply => reply,
-            }
+            let call = || KvRequest::Uploads { request: request.clone() };
+            self.call_leader(&request.from, Repeat::Read, call, reply_of!(Uploads)).await
         })
     }
 

@@ -6,20 +6,19 @@ use crate::{
     upload::part_sender::{PartFailure, PartSender, PartWindow, SentParts},
     write::{put, upload_is_gone},
 };
-use bytes::{Bytes, BytesMut};
-use futures::{Stream, TryStreamExt as _, future::BoxFuture};
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use kv_api::{
     KvError,
-    cause::texts,
     kv::{Expect, Revision},
     once::KeyChange,
     ranges::STILL_LOST,
     uploads::{
-        LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, UploadsReply, exclusive_number,
-        is_leased, is_resumable, leased_number,
+        LEASE_PART, PARTS_MAX, UnfinishedUpload, UploadName, UploadTicket, exclusive_number, is_leased,
+        is_resumable, leased_number,
     },
 };
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{Content, LeasedUpload, PutOptions, Upload, unfinished::uploads_of};
@@ -32,12 +31,10 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Result of the first step of an upload.
-enum Started<'r> {
+enum Started {
     /// The content is shorter than a part.
     Short(ValuePart),
     Stored(SentParts),
-    /// The cluster cannot join parts, for this reason.
-    Unsupported(String, ValueParts<'r>),
 }
 
 /// The upload of one value.
@@ -72,7 +69,7 @@ impl<'a> ValueUpload<'a> {
         attributes: Bytes,
     ) -> BoxFuture<'b, Result<Revision, Error>> {
         Box::pin(async move {
-            let PutOptions { ttl, expect, length, .. } = self.options;
+            let PutOptions { ttl, expect, .. } = self.options;
             let key = &self.key;
             let mut batch = Batch::new();
             // A wrong time to live or attribute must not cost a whole upload.
@@ -101,27 +98,6 @@ impl<'a> ValueUpload<'a> {
                 }
                 Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
                 Started::Stored(parts) => (Content::Parts(parts), None),
-                Started::Unsupported(why, parts) => {
-                    let bytes_max = self.client.limits_for(key).await?.value_bytes_max.into();
-                    let part_bytes = parts.part_bytes();
-                    if (ttl, expect) == (Ttl::Never, None)
-                        && attributes.is_empty()
-                        && length.is_none_or(|length| length > bytes_max)
-                    {
-                        return Box::pin(self.client.object_writer().put_object(
-                            key,
-                            parts.into_stream(),
-                            part_bytes,
-                        ))
-                        .await;
-                    }
-                    let Some(value) = Box::pin(one_value(parts.into_stream(), bytes_max)).await? else {
-                        return Err(Error::failed(format!(
-                            "a time to live or a condition works only for values of up to {bytes_max} bytes: {why}"
-                        )));
-                    };
-                    (Content::Short(value), None)
-                }
             };
             let batch = batch
                 .put_upload(Upload { key: key.clone(), content: content.clone() }, ttl)
@@ -147,7 +123,6 @@ impl<'a> ValueUpload<'a> {
             let content = match self.start(reader).await? {
                 Started::Short(part) => Content::Short(part.bytes),
                 Started::Stored(parts) => Content::Parts(parts),
-                Started::Unsupported(why, _) => return Err(Error::failed(why)),
             };
             Ok(Upload { key: self.key.clone(), content })
         })
@@ -181,13 +156,12 @@ impl<'a> ValueUpload<'a> {
             let (content, _reservation) = match self.start(reader).await? {
                 Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
                 Started::Stored(parts) => (Content::Parts(parts), None),
-                Started::Unsupported(why, _) => return Err(Error::Failed(texts::without_feature(&why))),
             };
             Ok(LeasedUpload { upload: Upload { key: self.key.clone(), content }, _reservation })
         })
     }
 
-    async fn start<'r>(&self, reader: BoxedPartReader<'r>) -> Result<Started<'r>, Error> {
+    async fn start(&self, reader: BoxedPartReader<'_>) -> Result<Started, Error> {
         let bytes_max = self.client.limits_for(&self.key).await?.value_bytes_max;
         let mut parts =
             ValueParts::begin(reader, self.options.length, bytes_max, self.window.is_none()).await?;
@@ -199,7 +173,7 @@ impl<'a> ValueUpload<'a> {
     }
 
     /// Begins or continues an upload, and sends the parts that it lacks.
-    async fn start_long<'r>(&self, mut parts: ValueParts<'r>) -> Result<Started<'r>, Error> {
+    async fn start_long(&self, parts: ValueParts<'_>) -> Result<Started, Error> {
         let key = &self.key;
         // A condition that is false now must not cost a whole upload.
         if let Some(expect) = self.options.expect {
@@ -221,25 +195,8 @@ impl<'a> ValueUpload<'a> {
             (None, None) => self.client.inner.random(),
         };
         let name = UploadName { key: key.clone(), number };
-        let ticket = match self
-            .client
-            .commit(Batch::new().with(KeyChange::BeginUpload { name: name.clone() }))
-            .await
-        {
-            Ok(token) => UploadTicket { name, token },
-            // Nodes of older versions refuse the write, or cannot decode it.
-            Err(error @ (Error::Failed(_) | Error::Protocol { .. } | Error::Unknown(_))) => {
-                let Ok(Some(why)) = self.client.unfinished_uploads().why_no_joins(key).await else {
-                    return Err(error);
-                };
-                parts.make_even().await?;
-                return Ok(match parts.take_short() {
-                    Some(whole) => Started::Short(whole),
-                    None => Started::Unsupported(why, parts),
-                });
-            }
-            Err(error) => return Err(before_join(error)),
-        };
+        let begin = Batch::new().with(KeyChange::BeginUpload { name: name.clone() });
+        let ticket = UploadTicket { name, token: self.client.commit(begin).await.map_err(before_join)? };
         let known = if idle.is_some() {
             self.client.unfinished_uploads().stored_parts(&ticket.name).await?
         } else {
@@ -302,12 +259,12 @@ impl<'a> ValueUpload<'a> {
             .client
             .with_deadline(self.client.deadline.map_or(LOOKUP_TIME_MAX, |own| own.min(LOOKUP_TIME_MAX)));
         match client.unfinished_uploads().list_of_key(&uploads_of(&self.key)).await {
-            Ok(UploadsReply::Listed(uploads)) => Ok(uploads
+            Ok(uploads) => Ok(uploads
                 .into_iter()
                 .filter(|upload| upload.parts > 0 && is_resumable(upload.name.number))
                 .max_by_key(|upload| upload.revision)),
             // A new upload needs none of the earlier ones.
-            Ok(UploadsReply::Off(_)) | Err(Error::Deadline { .. } | Error::Unreachable { .. }) => Ok(None),
+            Err(Error::Deadline { .. } | Error::Unreachable { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -321,19 +278,4 @@ pub(crate) fn before_join(error: Error) -> Error {
         }
         other => other,
     }
-}
-
-/// Returns all parts as one value; `None` if they have more than `bytes_max` bytes.
-async fn one_value(
-    parts: impl Stream<Item = Result<ValuePart, Error>>,
-    bytes_max: u64,
-) -> Result<Option<Bytes>, Error> {
-    let (mut parts, mut value) = (pin!(parts), BytesMut::new());
-    while let Some(part) = parts.try_next().await? {
-        if (value.len() + part.bytes.len()) as u64 > bytes_max {
-            return Ok(None);
-        }
-        value.extend_from_slice(&part.bytes);
-    }
-    Ok(Some(value.freeze()))
 }

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// A [`Watch`](crate::Watch) with the kind, version and time of each change, and with the changes of old versions. The stream
-/// ends after the first error, which is [`Error::Protocol`] if a node is too old. A dropped `next()` loses nothing.
+/// ends after the first error. A dropped `next()` loses nothing.
 #[must_use = "a watch returns its changes only when it is polled"]
 pub struct DetailedWatch {
     pub(super) range: Scan,

@@ -15,15 +15,11 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use kv_api::{
-    KvError,
     cause::texts,
     kv::{Consistency, KvRequest, KvResponse, Revision},
     members::BootstrapId,
     ranges::{GroupId, KeySpan},
-    watch::{
-        Change, FeedChange, FeedPage, KeysPage, WATCHED_VALUE_BYTES_MAX, WatchPage, WatchPosition,
-        WatchRequest,
-    },
+    watch::{Change, FeedChange, FeedPage, KeysPage, WATCHED_VALUE_BYTES_MAX, WatchPosition, WatchRequest},
 };
 use tokio::time::Instant;
 
@@ -31,7 +27,6 @@ use crate::{
     Client, Error, Scan,
     error::{AttemptFailure, mismatch},
     group::call::{GroupCall, reply_of},
-    group::connection::{KvRpc, NodeConnection},
     group::endpoints::{Endpoint, Route, Size},
     group::in_background,
     group::retry::{Repeat, SILENCE_MAX},
@@ -60,7 +55,7 @@ pub(crate) struct ChangeFeed {
     pub(crate) after: Option<Revision>,
     /// Identity of the store.
     pub(crate) cluster: Option<BootstrapId>,
-    /// True if it asks for kinds, times and old versions, which older nodes do not have.
+    /// True if it also asks for the changes of old versions.
     is_detailed: bool,
 }
 
@@ -155,7 +150,7 @@ impl ChangeFeed {
 
     /// Returns true if the group has owned all keys of the feed since its position, or if their changes are lost anyway.
     pub(crate) async fn is_after_arrival(&self) -> Result<bool, Error> {
-        match self.clone().with_details(true).next_detailed_page(Duration::ZERO).await {
+        match self.clone().with_details(true).next_page(Duration::ZERO).await {
             Err(Error::Compacted { .. }) => Ok(true),
             Err(error) if error.is_moved() => Ok(false),
             page => Ok(!page?.has_handover),
@@ -200,17 +195,13 @@ impl ChangeFeed {
             wait_ms: 0,
             value_bytes_max,
             consistency: self.client.consistency,
+            has_old_versions: self.is_detailed,
         })
-    }
-
-    /// [`ChangeFeed::next_detailed_page`] without the details.
-    pub(crate) async fn next_page(&mut self, wait: Duration) -> Result<WatchPage, Error> {
-        self.next_detailed_page(wait).await.map(WatchPage::from)
     }
 
     /// Returns the next page, after `wait` if nothing changes. [`WAIT`] may become [`LONG_WAIT`].
     #[inline(never)]
-    pub(crate) fn next_detailed_page(&mut self, wait: Duration) -> BoxFuture<'_, Result<FeedPage, Error>> {
+    pub(crate) fn next_page(&mut self, wait: Duration) -> BoxFuture<'_, Result<FeedPage, Error>> {
         Box::pin(async move {
             let group = Arc::clone(&self.group);
             let short_wait = (wait == WAIT).then(|| group.short_waits.try_acquire());
@@ -312,7 +303,10 @@ impl ChangeFeed {
                 let wait_ms = wait_end.saturating_duration_since(Instant::now()).as_millis() as u32;
                 let request =
                     WatchRequest { wait_ms: if is_foreign { 0 } else { wait_ms }, ..request.clone() };
-                let page = self.call(&connection, request, until).await?;
+                let KvResponse::Watch(page) = connection.call(KvRequest::Watch { request }, until).await?
+                else {
+                    return Err(mismatch(&connection.endpoint));
+                };
                 match page.map_err(AttemptFailure::from) {
                     // Without a map, only this answer shows that the node may be of another group of the same store.
                     Err(failure) if failure.is_moved() && !self.group.is_from_map() => Err(failure),
@@ -326,26 +320,6 @@ impl ChangeFeed {
                 .run_within(route, Repeat::Read, wait_end.min(Instant::now() + WAIT)..until, attempt)
                 .await
         })
-    }
-
-    async fn call(
-        &self,
-        connection: &NodeConnection<KvRpc>,
-        request: WatchRequest,
-        until: Instant,
-    ) -> Result<Result<FeedPage, KvError>, AttemptFailure> {
-        let request =
-            if self.is_detailed { KvRequest::Changes { request } } else { KvRequest::Watch { request } };
-        match connection.call(request, until).await {
-            Ok(KvResponse::Changes(page)) if self.is_detailed => Ok(page),
-            Ok(KvResponse::Watch(page)) if !self.is_detailed => Ok(page.map(FeedPage::from)),
-            Ok(_) => Err(mismatch(&connection.endpoint)),
-            Err(failure) if self.is_detailed && failure.is_unknown_call() => {
-                let what = "the node is too old for feeds and notifications, so upgrade it".into();
-                Err(AttemptFailure::Final(Error::Protocol { endpoint: connection.endpoint.clone(), what }))
-            }
-            Err(failure) => Err(failure),
-        }
     }
 
     /// Lists the keys from `from` on, as of the position or later.

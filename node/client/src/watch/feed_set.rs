@@ -97,7 +97,7 @@ impl WatchedPart {
             }
             self.feed.placed()
         } else {
-            match self.feed.next_detailed_page(self.served_since.map_or(Duration::ZERO, |_| wait)).await {
+            match self.feed.next_page(self.served_since.map_or(Duration::ZERO, |_| wait)).await {
                 Ok(page) => {
                     self.pause = Some(pause_after(page.changes.len(), page.through >= page.newest));
                     self.search = None;

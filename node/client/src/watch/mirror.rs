@@ -22,7 +22,7 @@ use futures::{
 };
 use kv_api::{
     kv::Revision,
-    watch::{Change, WatchPage, WatchPosition},
+    watch::{Change, FeedChange, FeedPage, WatchPosition},
 };
 use tokio::time::sleep;
 
@@ -98,13 +98,13 @@ struct MirroredRange {
     /// Revision of the last such page.
     current: Option<Revision>,
     by_expiry: BTreeSet<(u32, Bytes)>,
-    /// [`WatchPage::log_clock`] of the last page.
+    /// [`FeedPage::log_clock`] of the last page.
     log_clock: u32,
 }
 
 enum RangeStep {
     /// The next changes, or all keys if the range was not listed.
-    Page(Box<ChangeFeed>, WatchPage),
+    Page(Box<ChangeFeed>, FeedPage),
     /// The group lacks some keys. The client has waited for a newer map.
     Moved(GroupSearch),
 }
@@ -230,7 +230,7 @@ impl MirroredRange {
 }
 
 /// Returns the last change of each key, in order of the keys, as of the revision `least` or later; `None`: the newest one.
-async fn list(feed: &mut ChangeFeed, least: Option<Revision>) -> Result<WatchPage, Error> {
+async fn list(feed: &mut ChangeFeed, least: Option<Revision>) -> Result<FeedPage, Error> {
     feed.after = None;
     let mut revision = match least {
         Some(revision) => revision,
@@ -252,13 +252,13 @@ async fn list(feed: &mut ChangeFeed, least: Option<Revision>) -> Result<WatchPag
         // Also between the pages, because a long listing could outlast the changes that the nodes keep.
         while page.through < revision {
             page = feed.next_page(PAGE_INTERVAL).await?;
-            keep(std::mem::take(&mut page.changes));
+            keep(page.changes.drain(..).map(|it| it.change).collect());
         }
         if from.is_none() {
             break;
         }
     }
-    Ok(WatchPage { changes: newest.into_values().collect(), ..page })
+    Ok(FeedPage { changes: newest.into_values().map(FeedChange::from).collect(), ..page })
 }
 
 /// What a mirror has reported, and is about to report.
@@ -275,7 +275,7 @@ struct MirrorState {
 }
 
 impl MirrorState {
-    fn add(&mut self, range: &mut MirroredRange, page: WatchPage) {
+    fn add(&mut self, range: &mut MirroredRange, page: FeedPage) {
         let delete = |key: &Bytes| Change { key: key.clone(), revision: page.through, put: None };
         if !std::mem::replace(&mut range.is_listed, true) {
             let span = range.feed.span();
@@ -285,10 +285,10 @@ impl MirrorState {
                 .map(|(key, _)| key)
                 .take_while(|key| span.contains(key));
             let gone =
-                known.filter(|key| page.changes.binary_search_by_key(key, |change| &change.key).is_err());
+                known.filter(|key| page.changes.binary_search_by_key(key, |it| &it.change.key).is_err());
             gone.map(delete).collect::<Vec<_>>().into_iter().for_each(|change| self.change(range, change));
         }
-        page.changes.into_iter().for_each(|change| self.change(range, change));
+        page.changes.into_iter().for_each(|it| self.change(range, it.change));
         (self.has_begun, range.log_clock, range.is_current) =
             (true, page.log_clock, page.through == page.newest);
         // Otherwise a key may have got a new time to live in the next page.

@@ -130,8 +130,7 @@ impl Batch {
     /// Adds a put of the long value that the version `id` of the key has. Both versions then share the parts; the attributes
     /// are not copied. Needs the role admin.
     ///
-    /// The commit fails with [`Cause::NoSuchVersion`](crate::Cause) if the version is missing, or is not stored in parts, and
-    /// with [`Cause::FeatureOff`](crate::Cause) while a member lacks the feature `shared-parts`.
+    /// The commit fails with [`Cause::NoSuchVersion`](crate::Cause) if the version is missing, or is not stored in parts.
     #[doc(hidden)]
     #[must_use]
     pub fn put_parts_of(self, key: Bytes, id: u64) -> Self {

@@ -97,8 +97,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the value is not an integer, or the sum overflows. [`Error::Failed`] while a node runs an older
-    /// version. Otherwise see [`Client::put`].
+    /// [`Error::Invalid`] if the value is not an integer, or the sum overflows. Otherwise see [`Client::put`].
     pub async fn add(&self, key: impl AsRef<[u8]>, summand: i64) -> Result<i64, Error> {
         let (_, sums) = self.commit_with_sums(Batch::new().add(key, summand)).await?;
         sums.first().copied().ok_or_else(|| Error::Unknown("the answer to an addition has no sum".into()))

@@ -5,7 +5,6 @@
 //! | done, refused | this is the result |
 //! | none, or "outcome unknown" | repeat it. This attempt stays *open*: it may still take effect |
 //! | the session is dead | without an open attempt, repeat it in a new session; else [`Error::Unknown`] |
-//! | the node has no sessions | without an open attempt, send it without a session; else [`Error::Unknown`] |
 //! | an error that ends the call | with an open attempt, ask for its answer first |
 //! | the node says that the keys have moved | without an open attempt, make a new write in their group; else repeat it |
 //! | the log has refused it, because the keys have moved | make a new write in their group: no attempt can take effect |
@@ -37,9 +36,6 @@ use crate::{
     write::sessions::SessionLease,
 };
 
-/// Reason why a node has issued no sessions.
-const OLD_NODE: &str = "a node runs an older version of kvnode";
-
 /// Result of a write.
 #[derive(Clone, Debug)]
 pub(crate) struct Answered {
@@ -63,8 +59,8 @@ impl Answered {
 /// End of the attempts with a session.
 enum Ending {
     Answered(Answered),
-    /// No further attempt can have this session, for this reason.
-    NoSession(String),
+    /// The session has expired beside an open attempt, or the batch has no space for one.
+    NoSession,
     /// The group lacks the keys, and no attempt can take effect in it.
     Moved,
     /// A keep rule has refused an earlier attempt in the log. All other attempts have the same outcome.
@@ -177,21 +173,11 @@ impl ClientInner {
         &self,
         write: &AtomicWrite,
         is_open: bool,
-        why: &str,
         until: Instant,
     ) -> Result<WriteReply, Error> {
         let may_repeat = |request: &WriteRequest| self.retry_unknown_writes && !request.is_conditional();
-        let request = match write.to_plain() {
-            Some(request) if !is_open || may_repeat(&request) => request,
-            _ if is_open => return Err(Error::unknown(format!("the write got no answer, and {why}"))),
-            _ if write.changes.iter().any(|change| matches!(change, KeyChange::Describe { .. })) => {
-                return Err(Error::Failed(texts::without_feature(why)));
-            }
-            _ => {
-                return Err(Error::failed(format!(
-                    "additions, uploads and scans in transactions need a session, but {why}"
-                )));
-            }
+        let Some(request) = write.to_plain().filter(|request| !is_open || may_repeat(request)) else {
+            return Err(Error::Unknown("the write got no answer, and its session has expired".into()));
         };
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = self.connect(&endpoint, Size::of(request.payload_bytes()), until).await?;
@@ -210,10 +196,6 @@ impl ClientInner {
         let attempt = async |endpoint: Arc<Endpoint>| {
             let connection = self.connect(&endpoint, Size::of(write.payload_bytes()), until).await?;
             connection.limits.check_atomic_write(write)?;
-            if connection.sessions.is_none() {
-                let why = format!("conditions without changes cannot be verified: {OLD_NODE}");
-                return Err(AttemptFailure::Final(Error::failed(why)));
-            }
             match connection.call(KvRequest::Verify { write: write.clone() }, until).await? {
                 KvResponse::Verify(reply) => if_owned(reply?),
                 _ => Err(mismatch(&connection.endpoint)),
@@ -231,11 +213,11 @@ impl OnceCall<'_> {
         // The session is an operation of the log entry, too.
         let ending = if write.ops_count() < u64::from(BATCH_OPS_MAX) {
             client.run(&Route::Leader, Repeat::WriteAgain, until, |endpoint| self.attempt(endpoint)).await?
-        } else if write.needs_session() {
+        } else if write.to_plain().is_none() {
             let (max, actual) = (u64::from(BATCH_OPS_MAX) - 1, write.ops_count());
             return Err(Error::TooLarge { limit: Limit::BatchOps, max, actual });
         } else {
-            Ending::NoSession(format!("the batch has more than {} operations", BATCH_OPS_MAX - 1))
+            Ending::NoSession
         };
         let answered = match ending {
             Ending::Answered(answered) => answered,
@@ -244,12 +226,12 @@ impl OnceCall<'_> {
                 self.state.lock().session = None;
                 return Err(Error::moved());
             }
-            Ending::NoSession(why) => {
+            Ending::NoSession => {
                 // Attempts without a session are not counted, so one counts as open all the time.
                 let plain = Attempts { open: 1, ..Attempts::default() };
                 let is_open = std::mem::replace(&mut *self.state.lock(), plain).open > 0;
                 // In a box, because it is rare, and would double the size of this future.
-                Answered::plain(Box::pin(client.write_plain(write, is_open, &why, until)).await?)
+                Answered::plain(Box::pin(client.write_plain(write, is_open, until)).await?)
             }
         };
         client.record_write();
@@ -270,27 +252,21 @@ impl OnceCall<'_> {
     }
 
     /// Ends the attempts with a session, unless the answer to another attempt may soon tell whether it took effect.
-    fn give_up_session(&self, state: &mut Attempts, why: String) -> Result<Ending, AttemptFailure> {
+    fn give_up_session(&self, state: &mut Attempts) -> Result<Ending, AttemptFailure> {
         if state.awaited > 0 {
             let now = Instant::now();
             if now < *state.awaited_until.get_or_insert(now + time_for_attempt(self.until, SILENCE_MAX)) {
                 return Err(AttemptFailure::Again("another node has not yet answered the same write"));
             }
         }
-        Ok(Ending::NoSession(why))
+        Ok(Ending::NoSession)
     }
 
     async fn attempt(&self, endpoint: Arc<Endpoint>) -> Result<Ending, AttemptFailure> {
         let connection = self.client.connect(&endpoint, self.size, self.until).await?;
         connection.limits.check_atomic_write(self.write)?;
-        let Some(pool) = &connection.sessions else {
-            return self.give_up_session(&mut self.state.lock(), OLD_NODE.into());
-        };
+        let pool = &connection.sessions;
         if self.state.lock().needs_session() {
-            // A write that needs a session asks again, because the last member may just have been upgraded.
-            if let Some(why) = pool.why_off().filter(|_| self.write.to_plain().is_some()) {
-                return Ok(Ending::NoSession(why));
-            }
             let taken = timeout_at(self.until, pool.take(self.client.numbers_by_clock)).await;
             let lease = taken.ok().flatten().ok_or(AttemptFailure::Late { sent: false })?;
             self.state.lock().session.get_or_insert(lease);
@@ -309,10 +285,6 @@ impl OnceCall<'_> {
             OnceReply::Refused { op, current } => {
                 done(WriteReply::Refused { check: op, current }, Vec::new())
             }
-            OnceReply::Off(why) => {
-                pool.switch_off(why.clone());
-                self.give_up_session(&mut self.state.lock(), why)
-            }
             OnceReply::Overtaken => {
                 Err(AttemptFailure::Final(Error::Unknown("a copy of this client uses its session".into())))
             }
@@ -324,7 +296,7 @@ impl OnceCall<'_> {
                     return Err(expired());
                 }
                 if state.open > 0 {
-                    return self.give_up_session(&mut state, "its session has expired".into());
+                    return self.give_up_session(&mut state);
                 }
                 state.session.take().into_iter().for_each(SessionLease::discard);
                 Err(expired())
@@ -382,12 +354,16 @@ impl OnceCall<'_> {
             let id = state.session.as_ref().filter(|_| !state.has_left).ok_or_else(expired)?.id;
             state.open += 1;
             state.awaited += 1;
-            OnceRequest { id, is_repeated: state.open > 1, write: self.write.clone(), turn: self.turn }
+            let is_independent = self.is_each && connection.knows_ranges();
+            OnceRequest {
+                id,
+                is_repeated: state.open > 1,
+                write: self.write.clone(),
+                turn: self.turn,
+                is_independent,
+            }
         };
-        let request = match self.is_each && connection.knows_ranges() {
-            true => KvRequest::WriteEach { request },
-            false => KvRequest::WriteOnce { request },
-        };
+        let request = KvRequest::WriteOnce { request };
         let call = |until| connection.call(request, until);
         let answer = match self.write.changes[..] {
             // In a box, because each short write would copy its state.
@@ -395,9 +371,7 @@ impl OnceCall<'_> {
             _ => call(self.until).await,
         };
         let answer = match answer {
-            Ok(KvResponse::WriteOnce(reply) | KvResponse::WriteEach(reply)) => {
-                reply.map_err(AttemptFailure::from)
-            }
+            Ok(KvResponse::WriteOnce(reply)) => reply.map_err(AttemptFailure::from),
             Ok(_) => Err(mismatch(&connection.endpoint)),
             Err(failure) => Err(failure),
         };

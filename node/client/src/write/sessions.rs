@@ -12,8 +12,6 @@ use tokio::{
     time::Instant,
 };
 
-/// Time for which writes go without sessions after the node has said that they are off.
-const OFF_TIME: Duration = Duration::from_secs(1);
 /// Time without a write after which a session may have expired: half of the time for which nodes keep it.
 const STALE_TIME: Duration = Duration::from_secs(1_800);
 /// Start of the id of a session that was issued without a log time.
@@ -33,8 +31,6 @@ struct PoolState {
     made: u16,
     /// Last write of each session that is not in use, and when it began. The last used session comes last.
     free: Vec<(WriteId, Instant)>,
-    /// Time at which the node said that sessions are off, and its reason.
-    off: Option<(Instant, String)>,
 }
 
 /// A session in use by one write. Returns to its pool when it is dropped.
@@ -50,7 +46,7 @@ pub(crate) struct SessionLease {
 
 impl SessionPool {
     pub(crate) fn new(grant: SessionGrant, sessions_max: usize) -> Arc<Self> {
-        let state = PoolState { grant, granted_at: Instant::now(), made: 0, free: Vec::new(), off: None };
+        let state = PoolState { grant, granted_at: Instant::now(), made: 0, free: Vec::new() };
         Arc::new(Self { permits: Arc::new(Semaphore::new(sessions_max)), state: Mutex::new(state) })
     }
 
@@ -73,19 +69,7 @@ impl SessionPool {
 
     /// Replaces the free sessions, after one has expired.
     pub(crate) fn renew(&self, grant: SessionGrant) {
-        *self.state.lock() =
-            PoolState { grant, granted_at: Instant::now(), made: 0, free: Vec::new(), off: None };
-    }
-
-    pub(crate) fn switch_off(&self, why: String) {
-        self.state.lock().off = Some((Instant::now(), why));
-    }
-
-    /// Returns the reason if the node has said lately that sessions are off.
-    pub(crate) fn why_off(&self) -> Option<String> {
-        let off = &mut self.state.lock().off;
-        off.take_if(|(at, _)| at.elapsed() > OFF_TIME);
-        off.as_ref().map(|(_, why)| why.clone())
+        *self.state.lock() = PoolState { grant, granted_at: Instant::now(), made: 0, free: Vec::new() };
     }
 }
 

@@ -70,11 +70,6 @@ impl<'a> Conflicts<'a> {
         Ok(None)
     }
 
-    /// Returns true if the leader may have reserved the keys. Any other write than `submit` would wait behind that.
-    pub(crate) fn has_turn(&self) -> bool {
-        self.turn.is_some()
-    }
-
     /// Refusals end a transaction after the deadline of the client.
     pub(crate) fn of_transaction(client: &'a Client) -> Self {
         Self { until: Some(client.until()), ..Self::new(client) }

@@ -3,14 +3,13 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::{
-    buckets::AclMark,
     kv::{Revision, WriteReply},
     once::{AtomicWrite, Condition, KeyChange},
 };
 
 use crate::{
-    Batch, CasOutcome, Client, Error, IntoBytes, Ttl, Value, client::NEWEST, group::short_calls::SMALL_BYTES,
-    object::Object, write::put, write::transaction::Conflicts,
+    CasOutcome, Cause, Client, Error, IntoBytes, Ttl, Value, client::NEWEST, write::put,
+    write::transaction::Conflicts,
 };
 
 impl Client {
@@ -53,7 +52,7 @@ impl Client {
     }
 
     /// Gives a key a new time to live: a [`Duration`](std::time::Duration), or [`Ttl::Never`]. Returns the new revision;
-    /// `None` if the key does not exist. Reads the value and writes it again, because its record contains the expiry.
+    /// `None` if the key does not exist. The node writes the value again, because its record contains the expiry.
     /// The attributes and the ACL stay. The parts of a long value from [`put_stream`](Client::put_stream) are not read, and stay where they are.
     ///
     /// # Errors
@@ -63,7 +62,7 @@ impl Client {
     }
 
     /// Touches a joined value, and optionally replaces its encoded attributes. Returns `None` if the value no longer has this
-    /// revision, or is of another kind. Without attributes, a node of this version may also touch those.
+    /// revision, or is of another kind. Without attributes, the node also touches those.
     ///
     /// # Errors
     /// See [`Client::put`].
@@ -140,47 +139,22 @@ impl<'a> KeyUpdate<'a> {
     #[inline(never)]
     fn touch(mut self, ttl: Ttl) -> BoxFuture<'a, Result<Option<Revision>, Error>> {
         Box::pin(async move {
-            let raw = self.client.linearizable().raw();
-            let short_bytes =
-                SMALL_BYTES.min(self.client.limits_for(&self.key).await?.value_bytes_max.into());
-            // A joined value needs no byte, and its first part may be in object storage.
-            while let Some(head) = raw.reader().get_if_short(&self.key).await? {
-                if head.value_bytes > short_bytes {
-                    match self.touch_parts(head.revision, ttl, None).await? {
-                        Some(revision) => return Ok(Some(revision)),
-                        None if raw.reader().revision_of(&self.key).await? != Some(head.revision) => continue,
-                        None => {}
-                    }
-                }
-                let is_whole = head.bytes.len() as u64 == head.value_bytes;
-                let Some(found) = (if is_whole { Some(head) } else { raw.get(self.key.clone()).await? })
-                else {
-                    break;
-                };
-                if Object::behind(&raw, &self.key, NEWEST, &found).await?.is_some() {
+            let client = self.client.linearizable();
+            let mut missed = None;
+            while let Some((found, object)) = client.object_reader().look_up(&self.key, NEWEST).await? {
+                if object.is_some() {
                     let why = "an earlier version has stored the value in parts: run `kvadmin compact` to give it a time to live";
                     return Err(Error::Invalid(why.into()));
                 }
-                // A put would cause an event. An older node refuses this touch.
-                if found.value_bytes <= short_bytes
-                    && !self.conflicts.has_turn()
-                    && let Some(revision) = self.touch_parts(found.revision, ttl, None).await?
-                {
-                    return Ok(Some(revision));
-                }
-                // If these belong to a newer version, the write is refused.
-                let attributes =
-                    raw.stored_info(self.key.clone()).await?.map(|info| info.attributes).unwrap_or_default();
-                // Only a node may copy an ACL.
-                let write = if AclMark::of(&attributes).is_some() {
-                    touching(&self.key, found.revision, ttl)
-                } else {
-                    Batch(replacement(&self.key, Some(&found), found.bytes.clone(), ttl))
-                        .described(attributes)
-                        .0
-                };
-                if let Some(revision) = self.conflicts.submit(&write).await? {
-                    return Ok(Some(revision));
+                match self.conflicts.submit(&touching(&self.key, found.revision, ttl)).await {
+                    Ok(None) => {}
+                    // A leader cannot copy a version that it has not applied. It has, once the log has refused the touch.
+                    Err(error)
+                        if error.cause() == Some(Cause::UploadEnded) && missed != Some(found.revision) =>
+                    {
+                        missed = Some(found.revision);
+                    }
+                    touched => return touched,
                 }
             }
             Ok(None)
@@ -195,9 +169,6 @@ impl<'a> KeyUpdate<'a> {
         attributes: Option<Bytes>,
     ) -> BoxFuture<'_, Result<Option<Revision>, Error>> {
         Box::pin(async move {
-            if !self.client.can_join_parts(self.key.clone()).await? {
-                return Ok(None);
-            }
             let mut write = touching(&self.key, revision, ttl);
             write.changes.extend(
                 attributes.map(|attributes| KeyChange::Describe { key: self.key.clone(), attributes }),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use kv_api::KvError;
 use kv_api::members::MemberChange;
-use kv_client::{Batch, Client, Error, Expect, Limit, Scan};
+use kv_client::{Batch, Error, Expect, Limit, Scan};
 use kv_testkit::wait;
 use tokio::task::JoinHandle;
 
@@ -40,58 +40,40 @@ async fn a_read_survives_a_restart() {
     assert_eq!(node.fake.count("get"), 2, "one request before the restart, one after it");
 }
 
+/// Catches: a write that fails at a restart, although its session makes another attempt safe.
 #[tokio::test]
-async fn a_write_fails_at_a_restart_and_may_have_happened() {
-    let writes: [fn(&Client) -> futures::future::BoxFuture<'static, Error>; 3] = [
-        |client| {
-            let client = client.clone();
-            Box::pin(async move { client.put("wait", "value").await.unwrap_err() })
-        },
-        |client| {
-            let client = client.clone();
-            Box::pin(async move { client.delete("wait").await.unwrap_err() })
-        },
-        |client| {
-            let client = client.clone();
-            Box::pin(async move { client.compare_and_set("wait", Expect::Absent, "v").await.unwrap_err() })
-        },
-    ];
-    for write in writes {
-        let node = Node::start(Fake::default()).await;
-        let call = write(&node.client());
-        let (call, fake, address) = kill_during(node, call).await;
-        let node = restart(fake, &address).await;
-        let error = call.await.unwrap();
-        assert!(error.may_have_happened() && matches!(error, Error::Unknown(_)), "{error:?}");
-        assert_eq!(node.fake.count("write"), 1);
-    }
+async fn a_write_survives_a_restart() {
+    let node = Node::start(Fake::default()).await;
+    let client = node.client();
+    let batch = Batch::new().check("wait", Expect::Absent).put("wait", "value");
+    let (call, fake, address) = kill_during(node, async move { client.commit(batch).await }).await;
+    let node = restart(fake, &address).await;
+    assert_eq!((call.await.unwrap(), node.fake.count("write")), (Ok(1), 2));
 }
 
+/// Catches: a second attempt without a session that the caller has not allowed, or that has conditions.
 #[tokio::test]
-async fn a_write_without_conditions_is_repeated_if_the_caller_allows_it() {
-    let node = Node::start(Fake::default()).await;
-    let client = builder([&node.address]).retry_unknown_writes(true).build().unwrap();
-    let call = {
-        let client = client.clone();
-        async move { client.put("wait", "value").await }
-    };
-    let (call, fake, address) = kill_during(node, call).await;
-    let node = restart(fake, &address).await;
-    call.await.unwrap().unwrap();
-    assert_eq!(node.fake.count("write"), 2);
-
-    let node = Node::start(Fake::default()).await;
-    let client = builder([&node.address]).retry_unknown_writes(true).build().unwrap();
-    let batch = Batch::new().check("other", Expect::Absent).put("wait", "value");
-    let (call, fake, address) = kill_during(node, async move { client.write(batch).await }).await;
-    let _node = restart(fake, &address).await;
-    assert!(call.await.unwrap().unwrap_err().may_have_happened());
+async fn the_longest_batch_is_repeated_only_without_conditions_and_if_the_caller_allows_it() {
+    let put = Batch::new().put("wait", "value");
+    for (is_allowed, first_two, attempts) in [
+        (false, put.clone().delete("other"), 1),
+        (true, put.clone().delete("other"), 2),
+        (true, put.clone().check("other", Expect::Absent), 1),
+    ] {
+        let node = Node::start(Fake::default()).await;
+        let client = builder([&node.address]).retry_unknown_writes(is_allowed).build().unwrap();
+        let batch = (2..u16::MAX).fold(first_two, |batch, key| batch.delete(key.to_be_bytes()));
+        let (call, fake, address) = kill_during(node, async move { client.commit(batch).await }).await;
+        let node = restart(fake, &address).await;
+        assert_eq!(matches!(call.await.unwrap(), Err(Error::Unknown(_))), attempts == 1);
+        assert_eq!(node.fake.count("plain"), attempts);
+    }
 }
 
 #[tokio::test]
 async fn after_an_unknown_attempt_each_error_says_that_the_write_may_have_happened() {
     let node = Node::start(Fake::default()).await;
-    let client = builder([&node.address]).retry_unknown_writes(true).build().unwrap();
+    let client = node.client();
     node.fake.fail_next([KvError::Unknown("lost leadership".into()), KvError::Invalid("what?".into())]);
     let error = client.put("k", "v").await.unwrap_err();
     assert!(error.may_have_happened(), "{error:?}");
@@ -258,9 +240,10 @@ async fn after_a_call_without_an_answer_another_node_is_asked() {
     other.fake.fail_next([KvError::NotLeader { leader: Some((1, one.address.clone())) }]);
     client.put("k", "v").await.unwrap();
     // `one` does not answer this write, so the next one goes to the other node.
-    client.put("wait", "v").await.unwrap_err();
+    other.fake.0.gate.close();
+    _ = client.put("wait", "v").await;
     client.put("k", "v").await.unwrap();
-    assert_eq!((one.fake.count("write"), other.fake.count("write")), (2, 2));
+    assert_eq!((one.fake.count("write"), other.fake.count("write k")), (2, 2));
 }
 
 /// Catches: advice to check the address of a node that runs, but has no majority and so does not answer reads.
@@ -349,20 +332,6 @@ async fn error_after_the_first_batch_says_that_keys_are_deleted() {
         let keys = (0..keys).map(|key| Ok(key.to_string().into())).chain([Err(denied.clone())]);
         let error = node.client().delete_keys(futures::stream::iter(keys)).await.unwrap_err();
         assert_eq!(error.may_have_happened(), has_happened, "{error}");
-    }
-}
-
-/// Catches: a repeated write of an object whose last answer hides that the first attempt may have taken effect.
-#[tokio::test]
-async fn repeated_write_of_an_object_remembers_an_unknown_outcome() {
-    let node = Node::start(Fake::default()).await;
-    let (client, key) = (node.client(), "k".into());
-    let object = kv_client::object::ObjectKey { client: &client, limits: &node.fake.0.limits, key: &key };
-    for second_answer in [None, Some(KvError::Failed("full disk".into()))] {
-        node.fake.fail_next([KvError::Unknown("no answer".into())].into_iter().chain(second_answer));
-        let batch = Batch::new().check("part", Expect::Revision(1)).put("k", "header");
-        let replaced = object.replace(batch, vec![]).await;
-        assert!(replaced.as_ref().is_err_and(Error::may_have_happened), "{replaced:?}");
     }
 }
 

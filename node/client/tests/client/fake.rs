@@ -7,7 +7,7 @@ use std::{
 };
 
 use kv_api::report;
-use kv_api::watch::{Change, WatchPage, WatchRequest};
+use kv_api::watch::{Change, FeedChange, FeedPage, WatchRequest};
 use kv_api::{
     KvError, Limits,
     admin::*,
@@ -20,7 +20,7 @@ use kv_api::{
     transport::Welcome,
 };
 use kv_client::{Builder, Client};
-use kv_fake::{FakeKeys, FakeServer, FakeService};
+use kv_fake::{FakeKeys, FakeServer, FakeService, FakeSessions};
 use tokio::{
     net::{TcpListener, TcpSocket},
     sync::{Notify, Semaphore},
@@ -48,9 +48,9 @@ pub struct Shared {
     pub cluster: Mutex<BootstrapId>,
     /// Addresses that the fake returns as those of the cluster's nodes.
     pub nodes: Mutex<Vec<String>>,
-    /// Session ids for new connections; `None`: the fake acts like a node without sessions.
+    /// Session ids for new connections; `None`: each one gets others.
     pub grant: Mutex<Option<SessionGrant>>,
-    /// Answers to the next calls of `write_once` and `find_write`, in order. Further writes are done.
+    /// Answers to the next calls of `write_once` and `find_write`, in order. Further writes change the keys.
     pub once_replies: Mutex<VecDeque<Result<Option<OnceReply>, KvError>>>,
     /// All requests of `write_once`.
     pub once_requests: Mutex<Vec<OnceRequest>>,
@@ -67,7 +67,7 @@ impl Default for Fake {
 impl Fake {
     pub fn with(limits: Limits, cluster_id: [u8; 16]) -> Self {
         Self(Arc::new(Shared {
-            keys: Mutex::new(FakeKeys { page_items_max: Some(3), cannot_join: true, ..FakeKeys::default() }),
+            keys: Mutex::new(FakeKeys { page_items_max: Some(3), ..FakeKeys::default() }),
             nodes: Mutex::default(),
             grant: Mutex::default(),
             once_replies: Mutex::default(),
@@ -112,9 +112,15 @@ impl Fake {
     }
 
     async fn write_once(&self, request: &OnceRequest) -> Result<OnceReply, KvError> {
-        self.begin("once", request.write.changes.first().unwrap().key()).await?;
+        self.begin("write", request.write.changes.first().unwrap().key()).await?;
         self.0.once_requests.lock().unwrap().push(request.clone());
-        Ok(self.next_once_reply()?.unwrap_or(OnceReply::Done { revision: 100, sums: vec![] }))
+        if let Some(reply) = self.next_once_reply()? {
+            return Ok(reply);
+        }
+        match self.keys().answer(KvRequest::WriteOnce { request: request.clone() }) {
+            Some(KvResponse::WriteOnce(reply)) => reply,
+            _ => panic!("the fake does not know {request:?}"),
+        }
     }
 
     fn next_once_reply(&self) -> Result<Option<OnceReply>, KvError> {
@@ -122,7 +128,7 @@ impl Fake {
     }
 
     /// Returns a change without a value for each newer key. Never waits.
-    async fn watch(&self, request: &WatchRequest) -> Result<WatchPage, KvError> {
+    async fn watch(&self, request: &WatchRequest) -> Result<FeedPage, KvError> {
         let span = KeySpan { from: request.from.clone(), to: request.to.clone() };
         self.begin("watch", span.to_string().as_bytes()).await?;
         let keys = self.keys();
@@ -133,14 +139,19 @@ impl Fake {
         let newest = changes.last().map(|last| last.revision).max(request.after).unwrap_or(0);
         changes
             .retain(|change| span.contains(&change.key) && change.revision > request.after.unwrap_or(newest));
-        Ok(WatchPage { changes, through: newest, newest, ..WatchPage::default() })
+        Ok(FeedPage {
+            changes: changes.into_iter().map(FeedChange::from).collect(),
+            through: newest,
+            newest,
+            ..FeedPage::default()
+        })
     }
 }
 
 impl FakeService for Fake {
     fn welcome(&self) -> Welcome {
         let BootstrapId { cluster_id, number } = *self.0.cluster.lock().unwrap();
-        let sessions = *self.0.grant.lock().unwrap();
+        let sessions = self.0.grant.lock().unwrap().unwrap_or_else(FakeSessions::grant);
         Welcome {
             cluster_id,
             node_id: 1,
@@ -166,25 +177,18 @@ impl FakeService for Fake {
                 ("multi_get", first_key(request), |error| Response::GetMany(Err(error)))
             }
             Request::Scan { request } => ("scan", start(request), |error| Response::Scan(Err(error))),
-            Request::Preview { request } => {
-                ("scan", start(&request.scan), |error| Response::Preview(Err(error)))
-            }
-            Request::Reverse { request } => {
-                ("scan", start(&request.scan), |error| Response::Reverse(Err(error)))
-            }
             Request::Release { snapshot } => {
                 ("release", snapshot.to_string().into(), |error| Response::Release(Err(error)))
             }
             Request::Write { request } => {
                 let key = request.ops.first().map(|op| op.key().clone()).unwrap_or_default();
-                ("write", key, |error| Response::Write(Err(error)))
+                ("plain", key, |error| Response::Write(Err(error)))
             }
             Request::WriteOnce { request } => {
+                if request.is_independent {
+                    self.0.log.lock().unwrap().push("each".into());
+                }
                 return Some(Response::WriteOnce(self.write_once(request).await));
-            }
-            Request::WriteEach { request } => {
-                self.0.log.lock().unwrap().push("each".into());
-                return Some(Response::WriteEach(self.write_once(request).await));
             }
             Request::FindWrite { .. } => {
                 return Some(Response::FindWrite(

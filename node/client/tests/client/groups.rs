@@ -17,6 +17,7 @@ use crate::fake::{Fake, Node};
 async fn group(identity: u8) -> Node {
     let fake = Fake::with(Limits::default(), [identity; 16]);
     *fake.0.grant.lock().unwrap() = Some(SessionGrant { issued: 7, random: [identity; 8] });
+    fake.keys().revision = 99;
     Node::start(fake).await
 }
 
@@ -46,7 +47,7 @@ async fn map_is_fetched_only_after_a_refusal() {
     let (first, second) = two_groups().await;
     let client = first.client();
     client.commit_each(Batch::new().delete("a").delete("c")).await.unwrap();
-    assert_eq!(*first.fake.0.log.lock().unwrap(), ["once a"]);
+    assert_eq!(*first.fake.0.log.lock().unwrap(), ["write a"]);
     first.fake.fail_next([moved()]);
     client.put("b", "v").await.unwrap();
     let request = second.fake.0.once_requests.lock().unwrap().pop().unwrap();
@@ -65,8 +66,8 @@ async fn open_write_leaves_only_after_the_refusal_of_the_log() {
         let (first, second) = two_groups().await;
         let replies = [Err(KvError::Unknown("lost".into())), Err(moved()), Ok(None), Ok(Some(last))];
         first.fake.0.once_replies.lock().unwrap().extend(replies);
-        assert_eq!((first.client().put("b", "v").await.unwrap(), second.fake.count("once")), expected);
-        assert_eq!(first.fake.count("once"), 3);
+        assert_eq!((first.client().put("b", "v").await.unwrap(), second.fake.count("write")), expected);
+        assert_eq!(first.fake.count("write"), 3);
     }
 }
 
@@ -85,11 +86,11 @@ async fn only_calls_without_an_open_attempt_leave_a_dead_group() {
         second.fake.0.arrived.notified().await;
         second.kill().await;
         share_map(&[&first], 3);
-        tokio::join!(client.get("b"), client.put("b", "v"))
+        tokio::join!(client.get("bb"), client.put("b", "v"))
     });
     let (open, later) = tokio::join!(hasty.put("wait", "v"), removing);
     assert!(open.unwrap_err().may_have_happened());
-    assert_eq!((later, first.fake.count("once")), ((Ok(None), Ok(100)), 1));
+    assert_eq!((later, first.fake.count("write")), ((Ok(None), Ok(100)), 1));
 }
 
 /// Catches: a write that waits for its answer at the former addresses of its group.
@@ -100,7 +101,7 @@ async fn open_write_finds_its_group_at_new_addresses() {
     first.fake.fail_next([moved()]);
     second.fake.fail_next(vec![KvError::Unknown("lost".into()); 1_000]);
     let relocating = async {
-        wait().until(async || second.fake.count("once"), |calls| *calls > 0).await;
+        wait().until(async || second.fake.count("write"), |calls| *calls > 0).await;
         second.kill().await;
         share_map(&[&first, &relocated], 2);
     };

@@ -1,11 +1,10 @@
-//! Values of any length on nodes that cannot join parts, and calls on many keys.
+//! Long values in the form of earlier versions, and calls on many keys.
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, channel::mpsc, stream};
-use kv_api::{KvError, Limits};
+use futures::{TryStreamExt, stream};
+use kv_api::{KvError, Limits, once::OnceReply};
 use kv_client::object::{Header, Plan, part_key};
-use kv_client::{CasOutcome, Client, Error, Expect, Scan};
-use kv_testkit::wait;
+use kv_client::{CasOutcome, Client, Error, Expect, Scan, Ttl};
 
 use crate::fake::*;
 
@@ -33,22 +32,47 @@ async fn read(client: &Client, key: &str) -> Vec<u8> {
     bytes.concat()
 }
 
+/// Stores a content as an object with parts of 1,000 bytes.
+fn put_object(node: &Node, key: &'static str, content: &[u8]) {
+    let mut keys = node.fake.keys();
+    let mut plan = Plan { total_bytes: content.len() as u64, part_bytes: 1000, parts: 0 };
+    for part in content.chunks(1000) {
+        keys.put(part_key(key.as_bytes(), 7, plan.parts).into(), Bytes::copy_from_slice(part));
+        plan.parts += 1;
+    }
+    keys.put(key.into(), Header { upload: 7, plan, content_crc: crc32fast::hash(content) }.encode().into());
+}
+
+/// Catches: parts that outlast their object.
 #[tokio::test]
-async fn value_of_any_length_is_one_object() {
+async fn object_is_replaced_and_deleted_with_its_parts() {
     let node = Node::start(small_values()).await;
     let client = node.client();
-    // The last two contents are each shorter than the one before, so their writes must delete old parts.
-    for length in [0, 1, 999, 1000, 1001, 3500, 2000, 5] {
+    for length in [0, 999, 1000, 2001] {
+        put_object(&node, "file", &content(3500));
+        assert_eq!(read(&client, "file").await, content(3500));
         client.put_stream("file", pieces(&content(length))).await.unwrap();
         assert_eq!(read(&client, "file").await, content(length), "{length} bytes");
-        let keys = node.fake.keys().map.len();
-        // Short values are stored as they are, longer ones as a header and parts of 1,000 bytes.
-        assert_eq!(keys, if length < 1000 { 1 } else { 1 + length.div_ceil(1000) }, "{length} bytes");
+        assert_eq!(node.fake.keys().map.len(), 1, "{length} bytes");
     }
-    client.put_stream("file", pieces(&content(3500))).await.unwrap();
+    put_object(&node, "file", &content(3500));
     client.delete_object("file").await.unwrap();
     assert!(node.fake.keys().map.is_empty());
-    assert!(client.get_stream("file").await.unwrap().is_none());
+}
+
+/// Catches: a header that expires and leaves its parts; a touch that fails because the leader was behind; one that never ends.
+#[tokio::test]
+async fn touch_refuses_an_object_and_is_repeated_once_if_the_leader_misses_the_version() {
+    let node = Node::start(small_values()).await;
+    let client = node.client();
+    put_object(&node, "object", &content(3500));
+    assert!(matches!(client.touch("object", Ttl::Never).await, Err(Error::Invalid(_))));
+    let revision = client.put("k", "v").await.unwrap();
+    let missed = || Ok(Some(OnceReply::Refused { op: 1, current: None }));
+    node.fake.0.once_replies.lock().unwrap().push_back(missed());
+    assert_eq!(client.touch("k", Ttl::Never).await, Ok(Some(revision + 1)));
+    node.fake.0.once_replies.lock().unwrap().extend([missed(), missed()]);
+    assert!(!client.touch("k", Ttl::Never).await.unwrap_err().may_have_happened());
 }
 
 /// Catches: a read that returns the header of an object instead of its content.
@@ -57,7 +81,7 @@ async fn reads_of_one_key_join_its_parts() {
     let node = Node::start(small_values()).await;
     let client = node.client();
     let long = content(3500);
-    client.put_stream("long", pieces(&long)).await.unwrap();
+    put_object(&node, "long", &long);
     for (offset, length) in [(0, 10), (900, 1000), (3400, 1000), (5000, 1), (7, 0)] {
         let found = client.get_range("long", offset, length).await.unwrap().unwrap();
         let from = (offset as usize).min(3500);
@@ -68,78 +92,20 @@ async fn reads_of_one_key_join_its_parts() {
     assert!(matches!(&refused, Error::Invalid(why) if why.contains("get_stream")), "{refused}");
 }
 
+/// Catches: a key that cannot be deleted, because a table with the keys after it is damaged.
 #[tokio::test]
-async fn interrupted_write_changes_nothing() {
-    let node = Node::start(small_values()).await;
-    let client = node.client();
-    client.put_stream("file", pieces(&content(1500))).await.unwrap();
-    let new = content(9000);
-    let broken = pieces(&new[..4300]).chain(stream::iter([Err("cable cut".to_owned())]));
-    assert_eq!(client.put_stream("file", broken).await, Err(Error::Content("cable cut".into())));
-    assert_eq!(read(&client, "file").await, content(1500));
-
-    client.put_stream("file", pieces(&new)).await.unwrap();
-    assert_eq!(read(&client, "file").await, new);
-    // The new object has a header and nine parts.
-    assert_eq!(node.fake.keys().map.len(), 10);
-}
-
-#[tokio::test]
-async fn interrupted_write_is_replaced_by_another_content() {
-    let node = Node::start(small_values()).await;
-    let client = node.client();
-    let broken = pieces(&content(4300)).chain(stream::iter([Err("cable cut".to_owned())]));
-    client.put_stream("file", broken).await.unwrap_err();
-    // The new content is equal at first, then different, and it is shorter.
-    let mut other = content(2800);
-    other[2500] ^= 1;
-    client.put_stream("file", pieces(&other)).await.unwrap();
-    assert_eq!(read(&client, "file").await, other);
-    // The new object has a header and three parts.
-    assert_eq!(node.fake.keys().map.len(), 4, "no part of the interrupted write is left");
-    client.delete_object("file").await.unwrap();
-    assert!(node.fake.keys().map.is_empty(), "no part is left");
-}
-
-/// Catches: a write that completes an object whose first parts another writer has deleted.
-#[tokio::test]
-async fn writers_of_one_key_never_mix_their_parts() {
-    let node = Node::start(small_values()).await;
-    let (slow, fast) = (node.client(), node.client());
-    let (sender, slow_content) = mpsc::unbounded();
-    let send = |bytes: &[u8]| sender.unbounded_send(Ok::<_, String>(Bytes::copy_from_slice(bytes))).unwrap();
-    let (slow_value, mut fast_value) = (content(5000), content(5000));
-    // The values differ only in the last part.
-    fast_value[4500] ^= 1;
-    send(&slow_value[..3000]);
-    let writing = tokio::spawn(async move { slow.put_stream("file", slow_content).await });
-    // Until the slow writer has stored two parts.
-    wait().until(async || node.fake.keys().map.len(), |keys| *keys >= 2).await;
-    fast.put_stream("file", pieces(&fast_value)).await.unwrap();
-    send(&slow_value[3000..]);
-    drop(sender);
-    let ended = writing.await.unwrap();
-    let expected = if ended.is_ok() { slow_value } else { fast_value };
-    assert_eq!(read(&fast, "file").await, expected, "{ended:?}");
-}
-
-/// Catches: a deletion that is repeated, and deletes what another client has written since.
-#[tokio::test]
-async fn deletion_of_unknown_outcome_is_not_repeated() {
+async fn failed_search_for_parts_does_not_prevent_a_deletion() {
     let node = Node::start(Fake::default()).await;
-    let client = node.client();
-    client.limits().await.unwrap();
-    // The search for parts comes first, and its failure does not prevent the deletion.
-    node.fake.fail_next([KvError::Corrupt("a table".into()), KvError::Unknown("no answer".into())]);
-    assert!(client.delete_object("file").await.unwrap_err().may_have_happened());
-    assert_eq!(node.fake.count("write"), 1);
+    node.fake.fail_next([KvError::Corrupt("a table".into())]);
+    node.client().delete_object("file").await.unwrap();
+    assert_eq!((node.fake.count("scan"), node.fake.count("write")), (1, 1));
 }
 
 #[tokio::test]
 async fn damaged_and_missing_parts_are_noticed() {
     let node = Node::start(small_values()).await;
     let client = node.client();
-    client.put_stream("file", pieces(&content(3500))).await.unwrap();
+    put_object(&node, "file", &content(3500));
     // The keys in order are the header, part 0, part 1, ...
     let part = node.fake.keys().map.keys().nth(2).unwrap().clone();
     let read_error = async || {
@@ -190,7 +156,7 @@ async fn changes_can_depend_on_revision_or_value() {
 async fn an_object_is_listed_as_one_item() {
     let node = Node::start(small_values()).await;
     let client = node.client();
-    client.put_stream("b", pieces(&content(3500))).await.unwrap();
+    put_object(&node, "b", &content(3500));
     for key in ["a", "c", "d"] {
         client.put(&key, "x").await.unwrap();
     }

@@ -91,18 +91,17 @@ async fn session_without_a_log_time_is_replaced_before_the_write_is_sent() {
     assert_eq!(attempts(&node), [(id(NEW_GRANT, 1), false), (id(NEW_GRANT, 1), true)]);
 }
 
-/// Catches: a write that is sent with and without a session, and takes effect twice.
+/// Catches: a write that is sent with and without a session although its caller has not allowed that, and takes effect twice.
 #[tokio::test]
-async fn write_goes_without_a_session_only_if_no_attempt_is_open() {
-    let off = || Ok(Some(OnceReply::Off("node 3 is old".into())));
-    let node = node([lost(), off()]).await;
+async fn write_outlasts_its_session_only_if_the_caller_allows_it() {
+    let dead = || Ok(Some(OnceReply::Dead(NEW_GRANT)));
+    let node = node([lost(), dead(), lost(), dead(), lost(), dead()]).await;
     assert!(matches!(node.client().put("k", "v").await, Err(Error::Unknown(_))));
-    assert_eq!(node.fake.count("write"), 0);
-    node.fake.0.once_replies.lock().unwrap().extend([off(), off()]);
-    node.client().put("k", "v").await.unwrap();
-    assert_eq!(node.fake.count("write"), 1);
-    let error = node.client().add("k", 1).await.unwrap_err();
-    assert!(matches!(&error, Error::Failed(why) if why.contains("node 3 is old")), "{error}");
+    let repeating = builder([&node.address]).retry_unknown_writes(true).build().unwrap();
+    assert!(matches!(repeating.add("k", 1).await, Err(Error::Unknown(_))));
+    assert_eq!(node.fake.count("plain"), 0);
+    repeating.put("k", "v").await.unwrap();
+    assert_eq!(node.fake.count("plain"), 1);
 }
 
 /// Catches: "outcome unknown" because a second node cannot use the session, just before the first one answers.
@@ -114,7 +113,7 @@ async fn write_waits_for_a_late_answer_before_it_gives_up_its_session() {
         other.fake.0.gate.close();
         let client = builder([&slow.address, &other.address]).build().unwrap();
         let answer_late = async {
-            while !is_answered || other.fake.count("once") < 2 {
+            while !is_answered || other.fake.count("write") < 2 {
                 other.fake.0.arrived.notified().await;
             }
             slow.fake.0.gate.close();
@@ -128,10 +127,10 @@ async fn write_waits_for_a_late_answer_before_it_gives_up_its_session() {
             matches!((&result, is_answered), (Ok(5), true) | (Err(Error::Unknown(_)), false)),
             "{result:?}"
         );
-        assert_eq!(slow.fake.count("write") + other.fake.count("write"), 0);
+        assert_eq!(slow.fake.count("plain") + other.fake.count("plain"), 0);
     };
-    let off = || OnceReply::Off("node 3 is silent".into());
-    tokio::join!(check(off(), true), check(OnceReply::Dead(NEW_GRANT), true), check(off(), false));
+    let dead = || OnceReply::Dead(NEW_GRANT);
+    tokio::join!(check(dead(), true), check(dead(), false));
 }
 
 #[tokio::test]
@@ -167,9 +166,9 @@ async fn long_value_is_not_sent_again_if_it_has_arrived() {
     let node = node([lost(), done(5), lost(), Ok(None), done(6)]).await;
     let client = node.client();
     assert_eq!(client.put("k", vec![0; 64 << 10]).await, Ok(5));
-    assert_eq!((node.fake.count("once"), node.fake.count("find")), (1, 1));
+    assert_eq!((node.fake.count("write"), node.fake.count("find")), (1, 1));
     assert_eq!(client.put("k", vec![0; 64 << 10]).await, Ok(6));
-    assert_eq!((node.fake.count("once"), node.fake.count("find")), (3, 2));
+    assert_eq!((node.fake.count("write"), node.fake.count("find")), (3, 2));
 }
 
 /// Catches: a common batch that is split after an attempt without an answer, so that its writes take effect twice.
@@ -188,7 +187,7 @@ async fn common_batch_is_repeated_as_a_whole_and_split_only_without_effect() {
     // From here on, the client expects calls at the same time.
     write(vec![]).await;
     assert_eq!(write(vec![lost(), done(5)]).await, (vec![Ok(5), Ok(6), Ok(7)], vec![3, 3]));
-    assert_eq!(write(vec![invalid()]).await, (vec![Ok(100); 3], vec![3, 1, 1, 1]));
+    assert_eq!(write(vec![invalid()]).await, (vec![Ok(4), Ok(5), Ok(6)], vec![3, 1, 1, 1]));
     let (results, sizes) = write(vec![lost(), invalid()]).await;
     assert!(results.iter().all(|result| matches!(result, Err(Error::Unknown(_)))), "{results:?}");
     assert_eq!(sizes, [3, 3]);
@@ -201,7 +200,7 @@ async fn longest_batch_has_no_place_for_a_session() {
     node.client().commit(batch(65_534)).await.unwrap();
     node.client().commit(batch(65_535)).await.unwrap();
     assert_eq!(node.client().commit(Batch::new()).await, Ok(0));
-    assert_eq!((node.fake.count("once"), node.fake.count("write")), (1, 1));
+    assert_eq!((node.fake.count("write"), node.fake.count("plain")), (1, 1));
 }
 
 /// Catches: a session that stays in use after its caller has left; a number that is used twice.

@@ -8,7 +8,7 @@ use kv_api::{
     transport::codec::{Encode, EncodeError},
     transport::{ListenOptions, ServeOptions, Service, Welcome, listen, preamble::greet, serve},
 };
-use kv_client::{DetailedWatch, Error, Scan};
+use kv_client::Error;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -129,14 +129,13 @@ async fn bootstrapped(number: u64) -> Node {
 /// named.
 #[tokio::test]
 async fn another_cluster_with_the_same_list_is_refused() {
-    let (ours, theirs, earlier_version) =
-        (bootstrapped(5).await, bootstrapped(6).await, bootstrapped(0).await);
+    let (ours, theirs, unnumbered) = (bootstrapped(5).await, bootstrapped(6).await, bootstrapped(0).await);
     let client = builder([&ours.address]).build().unwrap();
     client.put("k", "v").await.unwrap();
     let flush = async |node: &Node| client.admin().on(&node.address).flush().await;
     let foreign = Error::ForeignCluster { endpoint: theirs.address.clone() };
     assert_eq!(flush(&theirs).await, Err(foreign.clone()));
-    flush(&earlier_version).await.unwrap();
+    flush(&unnumbered).await.unwrap();
     assert_eq!(flush(&theirs).await, Err(foreign), "a node without a number does not change the known one");
     assert_eq!(theirs.fake.count("flush"), 0);
 }
@@ -234,15 +233,6 @@ async fn a_frame_above_the_limit_ends_only_its_own_connection() {
     assert_eq!(raw.read(&mut [0; 10]).await.unwrap(), 0, "closed");
     client.put("k", "v").await.unwrap();
     assert_eq!(node.server.connections(), 2, "the client still uses its first connection");
-}
-
-/// Catches: a feed that falls back to the older call, and so takes new tags for a put.
-#[tokio::test]
-async fn detailed_watch_names_a_node_that_is_too_old() {
-    let node = Node::start(Fake::default()).await;
-    let error = DetailedWatch::new(&node.client(), Scan::all(), None).store_position().await.unwrap_err();
-    assert!(matches!(&error, Error::Protocol { what, .. } if what.contains("too old")), "{error:?}");
-    node.client().watch(Scan::all(), None).position().await.unwrap();
 }
 
 #[test]

@@ -131,8 +131,9 @@ impl BodyWriter {
             }
             _ => return Ok(()),
         };
-        // Only a user with the right to write learns the figures. The limits do not hold for objects, nor in other groups.
-        if !client.can_join_parts(key).await? || !client.is_in_home_group(key) {
+        // Only a user with the right to write learns the figures. The limits do not hold in other groups.
+        client.check_write_right(key).await?;
+        if !client.is_in_home_group(key) {
             return Ok(());
         }
         if let StoreBodyError::NoSpace { free, .. } = refusal {

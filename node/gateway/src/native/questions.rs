@@ -121,7 +121,7 @@ impl Asker<'_> {
             }
             split => split.map(|(name, _)| name),
         };
-        let buckets = BucketCalls::new(self.client).list_in_full(name).await?;
+        let buckets = BucketCalls::new(self.client).list(name).await?;
         Ok(
             json!({ "buckets": Value::from_iter(buckets.iter().map(|bucket| settings_of(bucket, self.sender, self.s3))) }),
         )

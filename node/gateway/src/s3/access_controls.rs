@@ -1,7 +1,7 @@
 //! The ownership controls of a bucket, and its block of public access.
 
 use kv_api::buckets::{BucketChange, BucketExtras, ObjectOwnership, PublicAccessBlock, PublicPolicy};
-use kv_client::{BucketCalls, Cause, Error};
+use kv_client::{BucketCalls, Error};
 
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
@@ -106,11 +106,10 @@ pub(super) async fn put_block(call: &S3Call, document: &[u8]) -> Result<(), S3Er
 }
 
 /// Stores a setting that has the same effect as none, so that tools can read it back. What it asks for holds anyway, so it is
-/// no error if the user may not store it, or the cluster cannot.
+/// no error if the user may not store it, or if the limits of settings refuse it.
 pub(super) async fn spell_out_default(call: &S3Call, change: BucketChange) -> Result<(), S3Error> {
     match BucketCalls::new(&call.client).change(&call.request.bucket, &change.into()).await {
-        Ok(()) | Err(Error::Denied(_) | Error::Invalid(_) | Error::Protocol { .. }) => Ok(()),
-        Err(error) if error.cause() == Some(Cause::FeatureOff) => Ok(()),
+        Ok(()) | Err(Error::Denied(_) | Error::Invalid(_)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }

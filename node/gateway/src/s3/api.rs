@@ -246,8 +246,8 @@ pub(super) async fn ask_for_versioning(
     key: &Bytes,
 ) -> Option<Result<Option<Versioning>, KvError>> {
     match VersionCalls::new(client).versioning(key).await {
-        // An older node lacks the call. Without the right to the key, the request itself is denied.
-        Err(Error::Protocol { .. } | Error::Denied(_)) => None,
+        // Without the right to the key, the request itself is denied.
+        Err(Error::Denied(_)) => None,
         answer => Some(answer.map_err(|error| KvError::unavailable(error.to_string()))),
     }
 }

@@ -270,12 +270,7 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
         Ok(()) => {
             // After the marker, so that a bucket which has just got an object keeps them. If this fails, the bucket still exists.
             if settings.is_some() || has_versioning {
-                // Older nodes know only the reset.
-                settings::change(
-                    call,
-                    if has_versioning { BucketChange::Delete } else { BucketChange::Reset },
-                )
-                .await?;
+                settings::change(call, BucketChange::Delete).await?;
             }
             if has_rules {
                 rules::store(call, Vec::new()).await?;

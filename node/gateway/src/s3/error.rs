@@ -235,19 +235,13 @@ impl From<Error> for S3Error {
             (_, Some(Cause::FeatureOff | Cause::GroupDetached | Cause::KeysLost)) => {
                 S3Code::ServiceUnavailable
             }
-            (Error::Protocol { endpoint, .. }, _) => {
-                let why = format!(
-                    "this part of S3 is not available yet: the node at {endpoint} runs an older version of kvnode"
-                );
-                return S3Code::ServiceUnavailable.because(why);
-            }
             (Error::Refused { .. }, _) => S3Code::PreconditionFailed,
             (Error::Denied(_), _) => S3Code::AccessDenied,
             (Error::TooLarge { limit: Limit::Key, .. }, _) => S3Code::KeyTooLongError,
             (Error::TooLarge { .. }, _) => S3Code::EntityTooLarge,
             (Error::Invalid(_), _) => S3Code::InvalidArgument,
             (Error::Content(_), _) => S3Code::IncompleteBody,
-            (Error::Failed(_) | Error::Corrupt(_), _) => S3Code::InternalError,
+            (Error::Failed(_) | Error::Corrupt(_) | Error::Protocol { .. }, _) => S3Code::InternalError,
             _ => S3Code::SlowDown,
         };
         match error {

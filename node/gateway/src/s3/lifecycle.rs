@@ -3,7 +3,7 @@
 use axum::http::HeaderName;
 use axum::response::Response;
 use kv_api::buckets::{BucketChange, BucketSettings, DAY_SECONDS, Expiration, LifecycleRule, ObjectFilter};
-use kv_client::{Cause, Error};
+use kv_client::Error;
 
 use super::call::S3Call;
 use super::conditions::{parse_iso_time, parse_time};
@@ -28,9 +28,8 @@ pub(super) async fn put(call: &S3Call, document: &[u8]) -> Result<Response, S3Er
     if let Some(encoded) = spelling.encode() {
         match settings::try_change(call, vec![rules.clone(), BucketChange::LifecycleSpelling(encoded)]).await
         {
-            // During an upgrade, the rules do without their spelling. An older leader takes the change for invalid.
+            // The rules do without a spelling that is too long. If they are invalid themselves, the second change says so.
             Err(Error::Invalid(_)) => {}
-            Err(error) if error.cause() == Some(Cause::FeatureOff) => {}
             changed => return Ok(changed.map(|()| with_minimum_size(Response::default(), &spelling))?),
         }
     }

@@ -1,8 +1,7 @@
 //! Markers and tokens of lists. Usually they have the name of the last entry.
 //!
 //! A page that ends early also names the position up to which it has searched: `NAME<tab>[kvnode:POSITION]`. A name cannot do
-//! that, because a name within a folder skips the folder. An older node takes the whole text for a name directly after `NAME`.
-//! So it searches again. It leaves out only names that continue `NAME` with a control character.
+//! that, because a name within a folder skips the folder.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;

@@ -191,7 +191,7 @@ pub(super) async fn delete(call: &S3Call, setting: BucketSetting) -> Result<Resp
         BucketSetting::Cors => Some(BucketChange::Cors(Vec::new())),
         BucketSetting::Lifecycle => Some(BucketChange::Lifecycle(Vec::new())),
         BucketSetting::Tagging => Some(BucketChange::Tags(Default::default())),
-        // Only if there is one, because older nodes do not know these changes.
+        // Only if there is one, because a change needs more rights.
         BucketSetting::Ownership => {
             access_controls::newest(call).await?.ownership.map(|_| BucketChange::Ownership(None))
         }

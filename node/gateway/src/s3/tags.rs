@@ -90,7 +90,7 @@ pub(super) fn tagging_document(tags: &Tags) -> XmlWriter {
     xml
 }
 
-/// Returns once objects may have these tags. Older nodes would show another ETag for such an object.
+/// Returns once objects may have these tags. A group refuses them until it has the head of the settings.
 pub(super) async fn allow(call: &S3Call, tags: &Tags) -> Result<(), S3Error> {
     if tags.is_empty() || call.api.host().recent_buckets().is_prepared() {
         return Ok(());

@@ -65,7 +65,7 @@ pub(super) async fn list_object_versions(call: &S3Call) -> Result<Response, S3Er
     }
     let mut position = budget.rest().filter(|_| !is_full).cloned();
     let is_truncated = is_full || position.is_some();
-    // Within the last key, the id alone names the position. An older node would skip the rest of this key otherwise.
+    // Within the last key, the id alone names the position.
     if let Some(within) = position.take_if(|it| it.from == request.key_of(&last_name)) {
         last_id = within.below;
     }

@@ -102,11 +102,9 @@ macro_rules! replies {
     };
 }
 
-replies!(KvResponse, kind_of_error: Get Write Scan Preview Release Nodes Reverse MultiGet WriteOnce FindWrite Verify
-    GetMany Uploads Parts EndUpload Watch WatchedKeys Open Piece Close List Receipts Multiparts Read Map WriteEach
-    Locate Buckets ChangeBucket PrepareBuckets Retag OwnUser Versions OpenVersion KeptUsage
-    FilteredVersions ExpirySums BucketSizes RetentionLimits Changes
-    Feeds AddFeed RemoveFeed AdvanceFeed SetNotifications BucketExtras);
+replies!(KvResponse, kind_of_error: Get Write Scan Release Nodes MultiGet WriteOnce FindWrite Verify GetMany Uploads Parts
+    EndUpload Watch WatchedKeys Piece Close List Receipts Multiparts Read Map Locate Buckets ChangeBucket PrepareBuckets
+    Retag OwnUser Versions OpenVersion KeptUsage ExpirySums BucketSizes Feeds AddFeed RemoveFeed AdvanceFeed SetNotifications);
 replies!(AdminResponse, kind_of_error:
     ClusterStatus Segments Verify TransferLeader Flush GcStatus GcRun GcPause Stats Compact Checkpoint
     VerifyTables ClusterHealth TrustClock Members ChangeMembers
@@ -206,15 +204,7 @@ impl Requests {
             writes: self.writes.load(Relaxed),
             received_bytes: self.kv.received_bytes.load(Relaxed),
             sent_bytes: self.kv.sent_bytes.load(Relaxed),
-            read_micros: micros(&[
-                "Kv.get",
-                "Kv.multi_get",
-                "Kv.get_many",
-                "Kv.scan",
-                "Kv.preview",
-                "Kv.reverse",
-                "Kv.list",
-            ]),
+            read_micros: micros(&["Kv.get", "Kv.multi_get", "Kv.get_many", "Kv.scan", "Kv.list"]),
             write_micros: micros(&["Kv.write"]),
         }
     }
@@ -244,14 +234,12 @@ impl ServiceRequests {
 
     /// Counts the value or the items of a reply that passes no connection.
     pub(crate) fn count_response(&self, response: &KvResponse) {
-        use KvResponse::{Get, Piece, Preview, Read, Reverse, Scan};
+        use KvResponse::{Get, Piece, Read, Scan};
         let bytes = match response {
             Get(Ok(Some(found))) | Piece(Ok(Some(found))) => found.value.len() as u64,
             Read(Ok(Some(opened))) => opened.found.value.len() as u64,
             KvResponse::List(Ok(page)) => page.entries.iter().map(|entry| entry.page_bytes()).sum(),
-            Scan(Ok(page)) | Preview(Ok(page)) | Reverse(Ok(page)) => {
-                page.items.iter().map(|item| item.page_bytes()).sum()
-            }
+            Scan(Ok(page)) => page.items.iter().map(|item| item.page_bytes()).sum(),
             _ => 0,
         };
         self.sent_bytes.fetch_add(bytes, Relaxed);
@@ -268,11 +256,17 @@ impl ServiceRequests {
 impl Call {
     /// Records the start of a request.
     pub fn begin(service: &Arc<ServiceRequests>, context: &Context, request: &impl RequestName) -> Self {
-        let name = match request.name() {
-            // One label for all writes and one for all gets, whichever version the client has.
-            "Kv.write_once" => "Kv.write",
-            "Kv.open" | "Kv.read" => "Kv.get",
-            name => name,
+        Self::of_method(service, request.name(), Some(context.deadline))
+    }
+
+    /// Records the start of a request about keys. All writes have one label, and so have all gets.
+    pub fn begin_kv(service: &Arc<ServiceRequests>, context: &Context, request: &KvRequest) -> Self {
+        let name = match request {
+            KvRequest::WriteOnce { .. } => "Kv.write",
+            KvRequest::Read { .. } => "Kv.get",
+            // Feeds and notifications count apart from watchers.
+            KvRequest::Watch { request } if request.has_old_versions => "Kv.changes",
+            other => other.name(),
         };
         Self::of_method(service, name, Some(context.deadline))
     }

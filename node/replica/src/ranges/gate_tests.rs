@@ -65,6 +65,7 @@ async fn watcher_ahead_of_the_node_keeps_its_position_through_a_shift() {
         wait_ms: 0,
         value_bytes_max: None,
         consistency: Consistency::Stale,
+        has_old_versions: false,
     };
     let catch_up = async |request: WatchRequest| {
         let shift = |record: &mut GroupRecord, _: &GroupState| {

@@ -19,15 +19,6 @@ const PAGE_BYTES_MAX: u64 = 4 << 20;
 /// Number of changes after which a reader of the list lets writes continue.
 pub(super) const EXAMINED_MAX: usize = 1024;
 
-/// Changes that a call asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ChangeScope {
-    /// Those that a get shows.
-    Keys,
-    /// Also those of old versions.
-    Versions,
-}
-
 /// First changes of a range after a sequence number.
 #[derive(Clone, Default)]
 pub(super) struct FoundChanges {
@@ -46,19 +37,18 @@ impl FoundChanges {
     pub(super) async fn read(
         call: &ClientCall,
         request: &WatchRequest,
-        scope: ChangeScope,
         after: Seq,
         newest: Seq,
     ) -> Result<Self, KvError> {
         let mut found = Self { through: newest.max(after), ..Self::default() };
-        let listed = visit_recent(&call.store, after, &mut found.collector(request, scope, after, newest));
+        let listed = visit_recent(&call.store, after, &mut found.collector(request, after, newest));
         if !matches!(listed, Err(StoreError::Compacted { .. })) {
             return listed.map(|()| found).map_err(|error| to_wire(&error));
         }
         let request = request.clone();
         let reading = call.read(Threads::Page, move |node, _| {
             let mut found = Self { is_from_file: true, ..found.clone() };
-            let end = visit_logged(&node.store, after, &mut found.collector(&request, scope, after, newest))?;
+            let end = visit_logged(&node.store, after, &mut found.collector(&request, after, newest))?;
             found.through = found.through.min(end);
             // Otherwise each reply that waits for its client could keep a whole file in memory.
             for change in &mut found.changes {
@@ -73,7 +63,6 @@ impl FoundChanges {
     fn collector(
         &mut self,
         request: &WatchRequest,
-        scope: ChangeScope,
         after: Seq,
         newest: Seq,
     ) -> impl FnMut(&StoredChange, ChangeFacts) -> bool {
@@ -86,7 +75,7 @@ impl FoundChanges {
                 change.revision >> 16 != std::mem::replace(&mut previous, change.revision) >> 16;
             let is_wanted = change.key >= request.from
                 && request.to.as_ref().is_none_or(|to| change.key < to)
-                && (scope == ChangeScope::Versions || !facts.is_old_version);
+                && (request.has_old_versions || !facts.is_old_version);
             let delays_writes = !self.is_from_file && examined >= EXAMINED_MAX;
             let is_full = begins_write && (bytes >= PAGE_BYTES || delays_writes);
             bytes += if is_wanted { page_bytes(change, request.value_bytes_max) } else { 0 };

@@ -8,27 +8,22 @@ use kv_api::buckets::{BucketSize, ExpirySums, ListedBucket};
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::feeds::{AdvanceReply, ConsumerId, FeedProgress, FeedQuery, ListedFeed, WebhookRules};
 use kv_api::kv::{
-    ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, PreviewRequest, Revision, ScanPage,
-    ScanRequest, ShortRead, WriteReply, WriteRequest,
+    ByteRange, Consistency, GetReply, GetRequest, Kv, MultiGetRequest, Revision, ScanPage, ScanRequest,
+    ShortRead, WriteReply, WriteRequest,
 };
 use kv_api::limits::MULTI_GET_MAX;
 use kv_api::listing::{ListRequest, ListedPage};
 use kv_api::multipart::{OpenMultipart, ReceiptsPage};
 use kv_api::once::{AtomicWrite, OnceReply, OnceRequest, WriteId};
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MapReply, MapStamp};
-use kv_api::uploads::{PartSummary, UploadName, UploadsReply, UploadsRequest};
+use kv_api::uploads::{PartSummary, UnfinishedUpload, UploadName, UploadsRequest};
 use kv_api::users::OwnUser;
-use kv_api::versions::{
-    FilteredVersionsPage, KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionSubset,
-    VersionsRequest,
-};
-use kv_api::watch::{FeedPage, KeysPage, WatchPage, WatchRequest};
-use kv_lsm::ScanOrder;
+use kv_api::versions::{KeptUsagePage, ObjectVersionsPage, OpenedVersion, VersionChoice, VersionsRequest};
+use kv_api::watch::{FeedPage, KeysPage, WatchRequest};
 use tarpc::context::Context;
 
 use super::buckets::{changes, replacements};
 use super::call::ClientCall;
-use super::change_pages::ChangeScope;
 use super::hidden_keys::check_keys;
 use super::lost_keys;
 use super::scans::scan;
@@ -56,14 +51,11 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn write_once(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        writing::write_once(self.0.into(), request, WriteScope::Unit).await
-    }
-
-    async fn write_each(self, _: Context, request: OnceRequest) -> Result<OnceReply, KvError> {
-        if !request.write.conditions.is_empty() {
+        if request.is_independent && !request.write.conditions.is_empty() {
             return Err(KvError::Invalid("independent changes cannot have conditions".into()));
         }
-        writing::write_once(self.0.into(), request, WriteScope::Group).await
+        let scope = if request.is_independent { WriteScope::Group } else { WriteScope::Unit };
+        writing::write_once(self.0.into(), request, scope).await
     }
 
     async fn map(self, _: Context, known: MapStamp) -> Result<Option<MapReply>, KvError> {
@@ -101,16 +93,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn scan(self, _: Context, request: ScanRequest) -> Result<ScanPage, KvError> {
-        let value_bytes_max = u64::MAX;
-        scan(&self.0.into(), request, value_bytes_max, ScanOrder::Ascending).await
-    }
-
-    async fn preview(self, _: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
-        scan(&self.0.into(), request.scan, request.value_bytes_max, ScanOrder::Ascending).await
-    }
-
-    async fn reverse(self, _: Context, request: PreviewRequest) -> Result<ScanPage, KvError> {
-        scan(&self.0.into(), request.scan, request.value_bytes_max, ScanOrder::Descending).await
+        scan(&self.0.into(), request).await
     }
 
     async fn release(self, _: Context, snapshot: u64) -> Result<(), KvError> {
@@ -145,7 +128,7 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     // These calls are rare. Their futures are in boxes, because the future of each call is as large as the largest one.
-    async fn uploads(self, _: Context, request: UploadsRequest) -> Result<UploadsReply, KvError> {
+    async fn uploads(self, _: Context, request: UploadsRequest) -> Result<Vec<UnfinishedUpload>, KvError> {
         Box::pin(uploads::list(&self.0.into(), request)).await
     }
 
@@ -157,12 +140,8 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(uploads::end_named(&self.0.into(), name)).await
     }
 
-    async fn watch(self, _: Context, request: WatchRequest) -> Result<WatchPage, KvError> {
-        Box::pin(watch::answer(&self.0.into(), request, ChangeScope::Keys)).await.map(WatchPage::from)
-    }
-
-    async fn changes(self, _: Context, request: WatchRequest) -> Result<FeedPage, KvError> {
-        Box::pin(watch::answer(&self.0.into(), request, ChangeScope::Versions)).await
+    async fn watch(self, _: Context, request: WatchRequest) -> Result<FeedPage, KvError> {
+        Box::pin(watch::answer(&self.0.into(), request)).await
     }
 
     async fn watched_keys(self, _: Context, request: WatchRequest) -> Result<KeysPage, KvError> {
@@ -170,10 +149,6 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         watch::check(&call, &request)?;
         call.barrier(request.consistency).await?;
         Box::pin(watch::keys(&call, request)).await
-    }
-
-    async fn open(self, context: Context, request: OpenRequest) -> Result<Option<GetReply>, KvError> {
-        Ok(self.read(context, request).await?.map(|opened| opened.found))
     }
 
     async fn read(self, _: Context, request: OpenRequest) -> Result<Option<OpenReply>, KvError> {
@@ -222,18 +197,6 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(changes::list(&self.0.into(), name)).await
     }
 
-    async fn retention_limits(
-        self,
-        _: Context,
-        name: Option<String>,
-    ) -> Result<Vec<(String, kv_api::buckets::RetentionLimit)>, KvError> {
-        Box::pin(changes::retention_limits(&self.0.into(), name)).await
-    }
-
-    async fn bucket_extras(self, _: Context, name: Option<String>) -> Result<Vec<(String, Bytes)>, KvError> {
-        Box::pin(changes::extras(&self.0.into(), name)).await
-    }
-
     async fn change_bucket(self, _: Context, name: String, change: Bytes) -> Result<(), KvError> {
         Box::pin(changes::change(self.0.into(), name, &change)).await
     }
@@ -242,8 +205,8 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(changes::prepare(&self.0.into())).await
     }
 
-    async fn retag(self, _: Context, key: Bytes, tags: Bytes) -> Result<bool, KvError> {
-        Box::pin(writing::retag(self.0.into(), key, &tags)).await
+    async fn retag(self, _: Context, key: Bytes, edit: Bytes) -> Result<bool, KvError> {
+        Box::pin(writing::retag(self.0.into(), key, &edit)).await
     }
 
     async fn own_user(self, _: Context) -> Result<Option<OwnUser>, KvError> {
@@ -251,7 +214,12 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
     }
 
     async fn versions(self, _: Context, request: VersionsRequest) -> Result<ObjectVersionsPage, KvError> {
-        Ok(Box::pin(list_versions(&self.0.into(), request, None)).await?.page)
+        let call = self.0.into();
+        call.limits.check_list(&request.list)?;
+        call.barrier(request.list.consistency).await?;
+        Box::pin(replacements::page_by_wall_clock(&call, request))
+            .await
+            .inspect(|_| call.requests.count_reads(1))
     }
 
     async fn open_version(
@@ -274,15 +242,6 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         call.limits.check_list(&request)?;
         call.barrier(request.consistency).await?;
         Box::pin(versions::usage_page(&call, request, cursor)).await
-    }
-
-    async fn filtered_versions(
-        self,
-        _: Context,
-        request: VersionsRequest,
-        filter: VersionSubset,
-    ) -> Result<FilteredVersionsPage, KvError> {
-        Box::pin(list_versions(&self.0.into(), request, Some(filter))).await
     }
 
     async fn expiry_sums(
@@ -346,16 +305,6 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         let call: ClientCall = self.0.into();
         Box::pin(call.buckets.uses.sizes(&call, prefixes)).await
     }
-}
-
-async fn list_versions(
-    call: &ClientCall,
-    request: VersionsRequest,
-    filter: Option<VersionSubset>,
-) -> Result<FilteredVersionsPage, KvError> {
-    call.limits.check_list(&request.list)?;
-    call.barrier(request.list.consistency).await?;
-    replacements::page_by_wall_clock(call, request, filter).await.inspect(|_| call.requests.count_reads(1))
 }
 
 /// Checks a get, and returns once this node can answer it.

@@ -202,5 +202,5 @@ fn answer_kv(
     // In a box: the future has some KiB, which each function around the handler would copy.
     let handle =
         move |call, request| tarpc::server::Serve::serve(KvService(call).serve(), context, request).boxed();
-    Call::begin(requests, &context, &request).answer(guard.clone().run(request, handle))
+    Call::begin_kv(requests, &context, &request).answer(guard.clone().run(request, handle))
 }

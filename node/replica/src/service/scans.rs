@@ -116,25 +116,20 @@ impl OpenScans {
 
 /// Returns the range that is still to be read. The cursor replaces the start of an ascending scan, and the
 /// end of a descending one.
-pub(super) fn remaining_range(request: &ScanRequest, order: ScanOrder) -> ScanRange {
+pub(super) fn remaining_range(request: &ScanRequest) -> ScanRange {
     let ScanRequest { mut from, mut to, cursor, .. } = request.clone();
-    match (cursor, order) {
-        (Some(cursor), ScanOrder::Ascending) => from = cursor.from,
-        (Some(cursor), ScanOrder::Descending) => to = Some(cursor.from),
-        (None, _) => {}
+    match cursor {
+        Some(cursor) if request.is_reverse => to = Some(cursor.from),
+        Some(cursor) => from = cursor.from,
+        None => {}
     }
     ScanRange { from, to }
 }
 
 /// Returns keys and values until the page is full.
-pub(super) async fn scan(
-    call: &ClientCall,
-    request: ScanRequest,
-    value_bytes_max: u64,
-    order: ScanOrder,
-) -> Result<ScanPage, KvError> {
+pub(super) async fn scan(call: &ClientCall, request: ScanRequest) -> Result<ScanPage, KvError> {
     call.limits.check_scan(&request)?;
-    let ScanRange { from, to } = remaining_range(&request, order);
+    let ScanRange { from, to } = remaining_range(&request);
     let span = KeySpan { from, to };
     let snapshot = match &request.cursor {
         Some(cursor) => call.scans.get(cursor.snapshot, &call.memory)?,
@@ -144,6 +139,8 @@ pub(super) async fn scan(
         return Err(KvError::Invalid("a page of a scan must be within the range of its first page".into()));
     }
     let scan_number = request.cursor.as_ref().map(|cursor| cursor.snapshot);
+    let order = if request.is_reverse { ScanOrder::Descending } else { ScanOrder::Ascending };
+    let value_bytes_max = request.value_bytes_max.unwrap_or(u64::MAX);
     let scanned = snapshot.clone();
     let read = move |shared: &Shared, attempt: &Attempt| {
         Page { request: &request, order, value_bytes_max, attempt, items: Vec::new(), bytes: 0 }
@@ -186,7 +183,7 @@ impl Page<'_> {
             read_ahead = Some(shared.store.read_ahead(items, self.value_bytes_max));
         }
         let mut versions_left = page_versions(shared);
-        let mut scan = snapshot.scan_in(remaining_range(self.request, self.order), self.order)?;
+        let mut scan = snapshot.scan_in(remaining_range(self.request), self.order)?;
         loop {
             let found = match scan.next_within(&mut versions_left) {
                 Ok(ScanStep::Item(found)) => found,
@@ -274,7 +271,7 @@ impl Page<'_> {
         bytes_max: u64,
     ) -> Result<Vec<ScanItem>, StoreError> {
         let (mut items, mut bytes, mut versions_left) = (Vec::new(), 0, PAGE_VERSIONS_MAX);
-        let mut scan = snapshot.scan_in(remaining_range(self.request, self.order), self.order)?;
+        let mut scan = snapshot.scan_in(remaining_range(self.request), self.order)?;
         while items.len() < items_max
             && let Ok(ScanStep::Item(item)) = scan.next_within(&mut versions_left)
         {

@@ -223,13 +223,12 @@ impl Shared {
     pub fn welcome(&self) -> Welcome {
         let BootstrapId { cluster_id, number } = self.raft.settled_cluster();
         let founding_number = if planted_bug::is("welcome without the bootstrap") { 0 } else { number };
-        let (limits, sessions) = (self.limits.clone(), Some(self.raft.offer_sessions()));
         Welcome {
             cluster_id,
             node_id: self.raft.id(),
-            limits,
+            limits: self.limits.clone(),
             founding_number,
-            sessions,
+            sessions: self.raft.offer_sessions(),
             cluster_version: self.raft.cluster_version().of_program(),
         }
     }

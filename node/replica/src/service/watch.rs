@@ -28,7 +28,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::call::ClientCall;
-use super::change_pages::{ChangeScope, EXAMINED_MAX, FoundChanges, PAGE_BYTES, page_bytes, wanted_bytes};
+use super::change_pages::{EXAMINED_MAX, FoundChanges, PAGE_BYTES, page_bytes, wanted_bytes};
 use super::shared::Shared;
 use crate::metrics::Metrics;
 use crate::raft::RaftNode;
@@ -42,16 +42,12 @@ const UNIT_BYTES: usize = 512;
 const PREFIX_BYTES_MAX: usize = 64;
 
 /// Returns the next changes of a range.
-pub(super) async fn answer(
-    call: &ClientCall,
-    request: WatchRequest,
-    scope: ChangeScope,
-) -> Result<FeedPage, KvError> {
+pub(super) async fn answer(call: &ClientCall, request: WatchRequest) -> Result<FeedPage, KvError> {
     check(call, &request)?;
     if !planted_bug::is("watch without a barrier") {
         call.barrier(request.consistency).await?;
     }
-    let page = call.ranges.gate().watch(call.has_map, request, |request| changes(call, request, scope)).await;
+    let page = call.ranges.gate().watch(call.has_map, request, |request| changes(call, request)).await;
     if let Err(KvError::Compacted { .. }) = page {
         call.watchers.gaps.fetch_add(1, Ordering::Relaxed);
     }
@@ -59,7 +55,7 @@ pub(super) async fn answer(
 }
 
 /// Waits for the next changes. Request and page have sequence numbers for revisions.
-async fn changes(call: &ClientCall, request: WatchRequest, scope: ChangeScope) -> Result<FeedPage, KvError> {
+async fn changes(call: &ClientCall, request: WatchRequest) -> Result<FeedPage, KvError> {
     let range = ScanRange { from: request.from.clone(), to: request.to.clone() };
     let wait = Duration::from_millis(request.wait_ms.into());
     let mut timer = pin!(sleep_until(Instant::now() + wait));
@@ -82,7 +78,7 @@ async fn changes(call: &ClientCall, request: WatchRequest, scope: ChangeScope) -
         if call.raft.system_changes() != system_changes {
             return Ok(page(Vec::new(), through, None));
         }
-        let found = FoundChanges::read(call, &request, scope, through, newest).await?;
+        let found = FoundChanges::read(call, &request, through, newest).await?;
         let through = found.through;
         // A hole in the next file must not cost the client its progress through this one.
         if !found.changes.is_empty() || !may_wait || found.is_from_file {

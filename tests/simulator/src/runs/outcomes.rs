@@ -341,12 +341,7 @@ impl Caller<'_> {
                 let upload = client.upload(key, long_value()).await?;
                 client.commit(Batch::new().put_upload(upload, Ttl::Never)).await?;
             }
-            Call::ConvertObjects => {
-                if let Some(why) = client.convert_objects(Scan::prefix(prefix), true).await?.waits_for {
-                    note!("the conversion waits: {why}");
-                    return Ok(Claim::Unknown);
-                }
-            }
+            Call::ConvertObjects => _ = client.convert_objects(Scan::prefix(prefix), true).await?,
             Call::TakeLock => drop(Lock::acquire(client, key, DAY).await?),
             Call::CommitWithLock => _ = Lock::acquire(client, aside, DAY).await?.commit(put).await?,
             Call::PushJob => WorkQueue::new(client, prefix).push("job").await?,

@@ -12,7 +12,7 @@ use kv_api::downloads::{OpenRequest, PIECE_BYTES_MAX};
 use kv_api::feeds::{FeedProgress, FeedQuery, FeedState, NotificationRule, WebhookRules};
 use kv_api::kv::{
     ByteRange, Check, Consistency, Cursor, Expect, GetRequest, KvRequest, KvResponse, MultiGetRequest,
-    PreviewRequest, ScanRequest, WriteOp, WriteRequest,
+    ScanRequest, WriteOp, WriteRequest,
 };
 use kv_api::listing::ListRequest;
 use kv_api::members::MemberChange;
@@ -68,14 +68,11 @@ impl AnyCall for KvRequest {
             let key = p.key();
             p.upload_of(key)
         };
-        let preview = |p: &mut _| PreviewRequest { scan: scan(p), value_bytes_max: p.small(40).into() };
         match p.below(68) {
             0..4 => Self::Get { request: get(p) },
             4 => Self::MultiGet { request: MultiGetRequest { gets: p.list(get) } },
             5 => Self::GetMany { request: MultiGetRequest { gets: p.list(get) } },
-            6 => Self::Scan { request: scan(p) },
-            7 => Self::Preview { request: preview(p) },
-            8 => Self::Reverse { request: preview(p) },
+            6..9 => Self::Scan { request: scan(p) },
             9 => Self::Release { snapshot: p.mostly(p.cursor.snapshot) },
             10 => Self::Nodes {},
             11 => Self::FindWrite { id: p.write_id() },
@@ -89,16 +86,11 @@ impl AnyCall for KvRequest {
             }
             14 => Self::Parts { name: upload(p), first: p.small(3) },
             15 => Self::EndUpload { name: upload(p) },
-            16 if p.one_in(2) => Self::Changes { request: watch(p, may_wait) },
             16 => Self::Watch { request: watch(p, may_wait) },
             17 => Self::WatchedKeys { request: watch(p, may_wait) },
             18..21 => {
                 let checks = p.rarely(3, |p| p.list(|p| check(p, None))).unwrap_or_default();
                 Self::Write { request: WriteRequest { checks, ops: p.list(write_op) } }
-            }
-            21 => {
-                let (get, download) = (get(p), p.small(2).into());
-                Self::Open { request: OpenRequest { get, download, whole_bytes_max: p.small(3) } }
             }
             22 => {
                 let GetRequest { key, range, .. } = get(p);
@@ -106,7 +98,7 @@ impl AnyCall for KvRequest {
                 Self::Piece { key, download: p.small(2).into(), range }
             }
             23 => Self::Close { key: p.key(), download: p.small(4).into() },
-            24 => {
+            21 | 24 => {
                 let (get, download) = (get(p), p.small(2).into());
                 Self::Read { request: OpenRequest { get, download, whole_bytes_max: p.small(3) } }
             }
@@ -131,10 +123,8 @@ impl AnyCall for KvRequest {
             }
             28 => Self::Map { known: MapStamp::default() },
             29 => Self::Locate { span: span(p), after: p.revision() },
-            30 | 31 => Self::WriteEach { request: once(p) },
-            32 if p.one_in(2) => Self::RetentionLimits { name: p.rarely(2, |_| "v".into()) },
-            32 if p.one_in(2) => Self::BucketExtras { name: p.rarely(2, |_| "k".into()) },
-            32 => Self::Buckets { name: p.rarely(2, |_| "k".into()) },
+            30 | 31 => Self::WriteOnce { request: OnceRequest { is_independent: true, ..once(p) } },
+            32 => Self::Buckets { name: p.rarely(2, |p| p.pick(&["k", "v"]).into()) },
             33 => {
                 let changes = [
                     BucketChange::Lifecycle(vec![LifecycleRule::expiring("", p.small(3))]),
@@ -152,7 +142,7 @@ impl AnyCall for KvRequest {
             35 => {
                 let tags = LabelEdit::Tags([("k".into(), p.small(3).to_string())].into());
                 let valid = p.pick(&[&tags, &tags, &LabelEdit::PublicRead, &LabelEdit::Private]).encode();
-                Self::Retag { key: p.key(), tags: p.rarely(4, ArgumentPools::value).unwrap_or(valid) }
+                Self::Retag { key: p.key(), edit: p.rarely(4, ArgumentPools::value).unwrap_or(valid) }
             }
             36 => Self::OwnUser {},
             37..45 => super::versions::request(p),
@@ -207,7 +197,7 @@ impl AnyCall for KvRequest {
                 p.revisions.extend(feeds.iter().map(|feed| (feed.name.clone().into(), feed.revision)));
             }
             KvResponse::WriteOnce(Ok(OnceReply::Dead(grant))) => p.grant = *grant,
-            KvResponse::Scan(Ok(page)) | KvResponse::Preview(Ok(page)) | KvResponse::Reverse(Ok(page)) => {
+            KvResponse::Scan(Ok(page)) => {
                 page.next.iter().for_each(|cursor| p.cursor = cursor.clone());
             }
             _ => {}
@@ -279,6 +269,8 @@ fn scan(p: &mut ArgumentPools) -> ScanRequest {
         to,
         limit: p.small(12),
         keys_only: p.one_in(3),
+        value_bytes_max: p.rarely(2, |p| p.small(40).into()),
+        is_reverse: p.one_in(3),
         consistency: consistency(p),
         cursor,
         at_revision,
@@ -290,7 +282,15 @@ fn watch(p: &mut ArgumentPools, may_wait: bool) -> WatchRequest {
     let wait_ms =
         if may_wait { WAIT_MS_MAX } else { p.pick(&[0, 0, 0, 1, 1, 20, WAIT_MS_MAX + 1, u32::MAX]) };
     let (after, value_bytes_max) = (p.rarely(2, ArgumentPools::revision), p.rarely(2, |p| p.small(100)));
-    WatchRequest { from, to, after, wait_ms, value_bytes_max, consistency: consistency(p) }
+    WatchRequest {
+        from,
+        to,
+        after,
+        wait_ms,
+        value_bytes_max,
+        consistency: consistency(p),
+        has_old_versions: p.one_in(2),
+    }
 }
 
 fn check(p: &mut ArgumentPools, key: Option<Bytes>) -> Check {
@@ -378,7 +378,15 @@ pub fn single_change(p: &mut ArgumentPools) -> KvRequest {
     let uploading: Vec<_> = p.uploads.keys().cloned().collect();
     let key = (!uploading.is_empty()).then(|| p.pick(&uploading));
     let write = AtomicWrite { conditions: Vec::new(), changes: vec![change(p, key.as_ref())] };
-    KvRequest::WriteOnce { request: OnceRequest { id: p.write_id(), is_repeated: false, write, turn: None } }
+    KvRequest::WriteOnce {
+        request: OnceRequest {
+            id: p.write_id(),
+            is_repeated: false,
+            write,
+            turn: None,
+            is_independent: false,
+        },
+    }
 }
 
 fn once(p: &mut ArgumentPools) -> OnceRequest {
@@ -402,7 +410,7 @@ fn once(p: &mut ArgumentPools) -> OnceRequest {
         conditions.push(Condition::Key(check(p, Some(keeping.key().clone()))));
     }
     let (write, turn) = (AtomicWrite { conditions, changes }, p.rarely(100, |p| p.small(2).into()));
-    OnceRequest { id: p.write_id(), is_repeated: p.one_in(10), write, turn }
+    OnceRequest { id: p.write_id(), is_repeated: p.one_in(10), write, turn, is_independent: false }
 }
 
 impl AnyCall for AdminRequest {

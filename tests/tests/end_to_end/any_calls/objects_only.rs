@@ -66,7 +66,7 @@ async fn no_request_of_an_objects_only_user_destroys_a_version() {
     let kv = open(&TcpDialer, &node.listen, Service::KV, Some(token.clone())).await;
     let admin = open(&TcpDialer, &node.listen, Service::ADMIN, Some(token)).await;
     let settings = async || {
-        let listed = BucketCalls::new(&client).list_in_full(None).await.unwrap();
+        let listed = BucketCalls::new(&client).list(None).await.unwrap();
         Vec::from_iter(listed.into_iter().map(|bucket| bucket.settings))
     };
     let first_settings = settings().await;

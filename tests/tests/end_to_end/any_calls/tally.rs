@@ -52,9 +52,7 @@ pub fn outcome_of(response: &impl Debug) -> String {
     match words(&start_of(response, 40)).collect::<Vec<_>>()[..] {
         // Only a collection of some file shows that GC works.
         ["GcRun", "Ok", "[]", ..] => "NoGarbage".into(),
-        [_, "Err", name, ..] | [_, "Ok", name @ ("Refused" | "Dead" | "Overtaken" | "Off"), ..] => {
-            name.into()
-        }
+        [_, "Err", name, ..] | [_, "Ok", name @ ("Refused" | "Dead" | "Overtaken"), ..] => name.into(),
         _ => "Ok".into(),
     }
 }

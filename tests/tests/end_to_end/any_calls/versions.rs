@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::buckets::{
-    BucketChange, BucketEdit, BucketSettings, DefaultRetention, LifecycleRule, ObjectLabels, RetentionLimit,
+    BucketChange, BucketEdit, BucketSettings, DefaultRetention, LabelEdit, LifecycleRule, RetentionLimit,
     RetentionPeriod,
 };
 use kv_api::downloads::OpenRequest;
@@ -30,17 +30,15 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
         }
         1 | 2 => {
             let below = p.rarely(2, |p| id(p, &key));
+            let filters = [VersionSubset::WithHistory, VersionSubset::ChangedAfter(time(p))];
             let request = VersionsRequest {
+                filter: p.rarely(2, |p| p.pick(&filters)),
                 list: list(p, key),
                 below,
                 to: p.rarely(4, self::key),
                 at: p.rarely(3, time),
             };
-            match p.below(4) {
-                0 => KvRequest::FilteredVersions { request, filter: VersionSubset::WithHistory },
-                1 => KvRequest::FilteredVersions { request, filter: VersionSubset::ChangedAfter(time(p)) },
-                _ => KvRequest::Versions { request },
-            }
+            KvRequest::Versions { request }
         }
         3 if p.one_in(2) => {
             let lifecycle = vec![LifecycleRule::expiring("", p.pick(&[0, 1, u32::MAX]))];
@@ -70,7 +68,13 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
             let changes = (0..p.pick(&[1, 1, 2, 4])).flat_map(|_| changes(p, key.clone())).collect();
             let write = AtomicWrite { conditions: Vec::new(), changes };
             KvRequest::WriteOnce {
-                request: OnceRequest { id: p.write_id(), is_repeated: false, write, turn: None },
+                request: OnceRequest {
+                    id: p.write_id(),
+                    is_repeated: false,
+                    write,
+                    turn: None,
+                    is_independent: false,
+                },
             }
         }
     }
@@ -128,7 +132,7 @@ fn changes(p: &mut ArgumentPools, key: Bytes) -> Vec<KeyChange> {
         2 => edit(VersionEdit::Retain { retention, bypasses_governance: p.one_in(2) }),
         3 => edit(VersionEdit::Hold(lock.has_legal_hold)),
         4 => {
-            let valid = ObjectLabels::encode_tags(&[("k".into(), "v".into())].into());
+            let valid = LabelEdit::Tags([("k".into(), "v".into())].into()).encode();
             edit(VersionEdit::Retag(p.rarely(4, ArgumentPools::value).unwrap_or(valid)))
         }
         5 => vec![first, stamp(VersionTerms::Locked(lock))],

@@ -11,13 +11,13 @@ crate::hot_methods!(KvRequest, KvResponse, {
     4 => Verify(write),
     5 => MultiGet(request),
     6 => GetMany(request),
-    7 => Preview(request),
+    7 => Scan(request),
     8 => Read(request),
     9 => Piece(key, download, range),
     10 => OpenVersion(request, choice),
     11 => List(request),
-    12 => FilteredVersions(request, filter),
-    13 => Changes(request),
+    12 => Versions(request),
+    13 => Watch(request),
     14 => WatchedKeys(request),
 });
 

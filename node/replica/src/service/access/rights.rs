@@ -5,10 +5,10 @@ use kv_api::KvError;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::buckets::prefix_of;
 use kv_api::feeds::FeedQuery;
-use kv_api::kv::{GetRequest, KvRequest, KvResponse, ScanRequest, WriteOp, WriteRequest};
+use kv_api::kv::{GetRequest, KvRequest, KvResponse, WriteOp, WriteRequest};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_api::users::{User, UserRole};
-use kv_lsm::{ScanOrder, ScanRange};
+use kv_lsm::ScanRange;
 use tarpc::RequestName;
 
 use super::stopping::Continues;
@@ -75,7 +75,6 @@ impl Effect for KvRequest {
             self,
             Self::Write { .. }
                 | Self::WriteOnce { .. }
-                | Self::WriteEach { .. }
                 | Self::FindWrite { .. }
                 | Self::EndUpload { .. }
                 | Self::ChangeBucket { .. }
@@ -158,11 +157,9 @@ methods! {
     "Kv", KvRequest => KvResponse {
         Get { request } needs Read, Keys::One(&request.key), "the key";
         Write { request } needs Write, Keys::Batch(request), "all keys of the batch, conditions included";
-        Scan { request } needs Read, range(request, ScanOrder::Ascending), "the range";
-        Preview { request } needs Read, range(&request.scan, ScanOrder::Ascending), "the range";
+        Scan { request } needs Read, Keys::Range(remaining_range(request)), "the range";
         Release { } needs Read, Keys::None, "";
         Nodes { } needs Read, Keys::None, "";
-        Reverse { request } needs Read, range(&request.scan, ScanOrder::Descending), "the range";
         MultiGet { request } needs Read, Keys::Several(&request.gets), "all keys";
         WriteOnce { request } needs Write, Keys::Atomic(&request.write), "all keys and ranges of the write";
         FindWrite { } needs Write, Keys::None, "";
@@ -173,7 +170,6 @@ methods! {
         EndUpload { name } needs Write, Keys::One(&name.key), "the key";
         Watch { request } needs Read, between(&request.from, &request.to), "the range";
         WatchedKeys { request } needs Read, between(&request.from, &request.to), "the range";
-        Open { request } needs Read, Keys::One(&request.get.key), "the key";
         Piece { key } needs Read, Keys::One(key), "the key";
         Close { key } needs Read, Keys::One(key), "the key";
         List { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
@@ -181,7 +177,6 @@ methods! {
         Multiparts { request } needs Write, between(&request.from, &request.to), "the range";
         Read { request } needs Read, Keys::One(&request.get.key), "the key";
         Map { } needs Read, Keys::None, "";
-        WriteEach { request } needs Write, Keys::Atomic(&request.write), "all keys";
         Locate { span } needs Read, between(&span.from, &span.to), "the range";
         Buckets { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
         ChangeBucket { name } needs Write, bucket(name), "the bucket";
@@ -191,17 +186,13 @@ methods! {
         Versions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
         OpenVersion { request } needs Read, Keys::One(&request.get.key), "the key";
         KeptUsage { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
-        FilteredVersions { request } needs Read, Keys::Range(ScanRange::prefix(&request.list.prefix)), "the range";
         ExpirySums { request } needs Read, Keys::Range(ScanRange::prefix(&request.prefix)), "the range";
         BucketSizes { prefixes } needs Read, Keys::Prefixes(prefixes), "the buckets";
-        RetentionLimits { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
-        Changes { request } needs Read, between(&request.from, &request.to), "the range";
         Feeds { query } needs Read, if let FeedQuery::OfBucket(name) = query { bucket(name) } else { Keys::None }, "the bucket, if it names one";
         AddFeed { prefix } needs Admin, Keys::Range(ScanRange::prefix(prefix)), "the range";
         RemoveFeed { } needs Admin, Keys::None, "";
         AdvanceFeed { } needs Read, Keys::None, "";
         SetNotifications { bucket } needs Write, self::bucket(bucket), "the bucket";
-        BucketExtras { name } needs Read, name.as_deref().map_or(Keys::All, bucket), "the bucket, or all keys";
     }
 }
 
@@ -254,10 +245,6 @@ methods! {
         Reclaim { } needs Admin, Keys::All, "all keys";
         VotersAt { } needs Admin, Keys::All, "all keys";
     }
-}
-
-fn range(request: &ScanRequest, order: ScanOrder) -> Keys<'_> {
-    Keys::Range(remaining_range(request, order))
 }
 
 fn bucket(name: &str) -> Keys<'static> {

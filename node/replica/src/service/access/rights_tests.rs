@@ -1,6 +1,6 @@
 //! Tests of the rights that each request needs.
 
-use kv_api::kv::{Check, Cursor, Expect, PreviewRequest};
+use kv_api::kv::{Check, Cursor, Expect, ScanRequest};
 use kv_api::members::MemberChange;
 use kv_api::ranges::{KeySpan, RangeCommand};
 use kv_api::users::{SecretKey, Token};
@@ -111,13 +111,10 @@ fn scans_stay_within_one_prefix() {
         ("a/", None, Some("a/5"), false, true),
     ] {
         let request = scan(from, to, cursor);
-        let preview = || PreviewRequest { scan: request.clone(), value_bytes_max: 1 };
-        let found = [
-            may(&ann, &KvRequest::Scan { request: request.clone() }),
-            may(&ann, &KvRequest::Preview { request: preview() }),
-            may(&ann, &KvRequest::Reverse { request: preview() }),
-        ];
-        assert_eq!(found, [forwards, forwards, backwards], "{request:?}");
+        let found = [false, true].map(|is_reverse| {
+            may(&ann, &KvRequest::Scan { request: ScanRequest { is_reverse, ..request.clone() } })
+        });
+        assert_eq!(found, [forwards, backwards], "{request:?}");
     }
     // No key follows those with the prefix ff, so the range needs no end.
     let last = Keys::Range(ScanRange { from: Bytes::from_static(b"\xff\x01"), to: None });

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kv_api::KvError;
 use kv_api::admin::AdminRequest;
-use kv_api::kv::{KvRequest, ScanRequest};
+use kv_api::kv::KvRequest;
 use kv_api::users::UserRole;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -43,12 +43,7 @@ pub(crate) trait Continues {
 
 impl Continues for KvRequest {
     fn end(&self) -> Option<KvError> {
-        let continues = |scan: &ScanRequest| scan.cursor.is_some();
-        let continues = match self {
-            Self::Scan { request } => continues(request),
-            Self::Preview { request } | Self::Reverse { request } => continues(&request.scan),
-            _ => false,
-        };
+        let continues = matches!(self, Self::Scan { request } if request.cursor.is_some());
         continues.then_some(KvError::SnapshotExpired)
     }
 
@@ -57,7 +52,7 @@ impl Continues for KvRequest {
             Self::Piece { key, download, .. } | Self::Close { key, download } => {
                 Some((key.clone(), *download))
             }
-            Self::Open { request } | Self::Read { request } | Self::OpenVersion { request, .. } => {
+            Self::Read { request } | Self::OpenVersion { request, .. } => {
                 Some((request.get.key.clone(), request.download))
             }
             _ => None,
@@ -65,7 +60,7 @@ impl Continues for KvRequest {
     }
 
     fn waits(&self) -> bool {
-        matches!(self, Self::Watch { request } | Self::Changes { request } if request.wait_ms > 0)
+        matches!(self, Self::Watch { request } if request.wait_ms > 0)
     }
 }
 

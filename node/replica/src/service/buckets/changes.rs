@@ -1,13 +1,13 @@
 //! Lists and changes settings, on the leader of the first group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::audit::AuditTopic;
 use kv_api::buckets::{
-    BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicGrant, PublicPolicy, RetentionLimit,
-    check_name,
+    BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicGrant, PublicPolicy, check_name,
 };
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
@@ -39,7 +39,12 @@ pub(in crate::service) async fn list(
     let table = leading(call).await?;
     let records = table.stored().settings();
     let wanted = records.filter(|(bucket, _)| name.as_ref().is_none_or(|name| name == *bucket));
-    let bytes: usize = wanted.clone().map(|(bucket, record)| bucket.len() + record.len()).sum();
+    let extras = BTreeMap::from_iter(table.stored().extras());
+    let extras_of = |bucket: &str| extras.get(bucket).copied();
+    let bytes_of = |(bucket, record): (&String, &Bytes)| {
+        bucket.len() + record.len() + extras_of(bucket).map_or(0, Bytes::len)
+    };
+    let bytes: usize = wanted.clone().map(bytes_of).sum();
     call.memory.reserve(bytes as u64 + FRAME_BYTES_EXTRA).await;
     let has_quota = |name: &&str| table.get(name).is_some_and(|settings| settings.quota_bytes.is_some());
     let limited = wanted.clone().map(|(name, _)| name.as_str()).filter(has_quota).collect();
@@ -47,31 +52,11 @@ pub(in crate::service) async fn list(
     let listed = |(name, settings): (&String, &Bytes)| ListedBucket {
         name: name.clone(),
         settings: settings.clone(),
+        retention_max: table.get(name).and_then(|settings| settings.retention_max),
+        extras: extras_of(name).cloned(),
         used_bytes: call.buckets.quotas.used_bytes(name),
     };
     Ok(wanted.map(listed).collect())
-}
-
-pub(in crate::service) async fn retention_limits(
-    call: &ClientCall,
-    name: Option<String>,
-) -> Result<Vec<(String, RetentionLimit)>, KvError> {
-    let table = leading(call).await?;
-    let limits = table.stored().retention_limits();
-    let wanted = limits.filter(|(bucket, _)| name.as_deref().is_none_or(|name| name == *bucket));
-    Ok(wanted.map(|(bucket, limit)| (bucket.to_owned(), limit)).collect())
-}
-
-pub(in crate::service) async fn extras(
-    call: &ClientCall,
-    name: Option<String>,
-) -> Result<Vec<(String, Bytes)>, KvError> {
-    let table = leading(call).await?;
-    let wanted =
-        table.stored().extras().filter(|(bucket, _)| name.as_deref().is_none_or(|name| name == *bucket));
-    let bytes: usize = wanted.clone().map(|(bucket, record)| bucket.len() + record.len()).sum();
-    call.memory.reserve(bytes as u64 + FRAME_BYTES_EXTRA).await;
-    Ok(wanted.map(|(bucket, record)| (bucket.to_owned(), record.clone())).collect())
 }
 
 pub(in crate::service) async fn prepare(call: &ClientCall) -> Result<(), KvError> {

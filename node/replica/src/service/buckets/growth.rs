@@ -50,9 +50,9 @@ impl BucketWrite {
             }
             KeyChange::PutPart { value, .. } => (QuotaBytes { values: value.len() as u64, keys: 0 }, false),
             KeyChange::Delete { .. } if self.has_versions => (version(0), true),
-            // The first byte is the number of tags, so their removal adds nothing.
-            KeyChange::EditVersion { edit: VersionEdit::Retag(tags), .. } => {
-                (QuotaBytes { values: 0, keys: tags.len().saturating_sub(1) as u64 }, false)
+            // The first two bytes are the kind of the edit and the number of tags, so a removal of all tags adds nothing.
+            KeyChange::EditVersion { edit: VersionEdit::Retag(edit), .. } => {
+                (QuotaBytes { values: 0, keys: edit.len().saturating_sub(2) as u64 }, false)
             }
             _ => return,
         };

@@ -51,9 +51,9 @@ pub(super) async fn history_page(
     let Some(list) = own_request(call, prefix, from.clone()) else {
         return Ok(ObjectVersionsPage::default());
     };
-    let request =
-        VersionsRequest { below: below.filter(|_| list.from == from), list, ..VersionsRequest::default() };
-    Ok(page_by_log_time(call, request, Some(VersionSubset::WithHistory)).await?.page)
+    let below = below.filter(|_| list.from == from);
+    let filter = Some(VersionSubset::WithHistory);
+    page_by_log_time(call, VersionsRequest { list, below, filter, ..VersionsRequest::default() }).await
 }
 
 /// First key of an interval, and the last upload that was read of its keys.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::versions::{FilteredVersionsPage, ObjectVersion, VersionSubset, VersionsRequest};
+use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionsRequest};
 use kv_lsm::Store;
 use kv_vlog::{Entry, LogTime};
 
@@ -37,17 +37,16 @@ pub(in crate::service) async fn record_leap(call: &ClientCall) -> Result<(), KvE
 pub(super) async fn page_by_log_time(
     call: &ClientCall,
     request: VersionsRequest,
-    filter: Option<VersionSubset>,
-) -> Result<FilteredVersionsPage, KvError> {
-    let mut found = versions::page(call, request, filter).await?;
+) -> Result<ObjectVersionsPage, KvError> {
+    let mut found = versions::page(call, request).await?;
     let read = |store: &Arc<Store>| {
         let Some(item) = store.find(&Bytes::from_static(LEAP_KEY))? else { return Ok(None) };
         Ok(store.read(&item, None)?.value.first_chunk().copied().map(LogTime::from_be_bytes))
     };
-    if found.page.entries.iter().any(|version| version.facts.replaced_at.is_some())
+    if found.entries.iter().any(|version| version.facts.replaced_at.is_some())
         && let Some(leap_end) = call.read_store(read).await?
     {
-        postdate(&mut found.page.entries, leap_end);
+        postdate(&mut found.entries, leap_end);
     }
     Ok(found)
 }
@@ -56,11 +55,10 @@ pub(super) async fn page_by_log_time(
 pub(in crate::service) async fn page_by_wall_clock(
     call: &ClientCall,
     request: VersionsRequest,
-    filter: Option<VersionSubset>,
-) -> Result<FilteredVersionsPage, KvError> {
-    let mut found = page_by_log_time(call, request, filter).await?;
+) -> Result<ObjectVersionsPage, KvError> {
+    let mut found = page_by_log_time(call, request).await?;
     let clock = call.raft.core().time();
-    for time in found.page.entries.iter_mut().filter_map(|version| version.facts.replaced_at.as_mut()) {
+    for time in found.entries.iter_mut().filter_map(|version| version.facts.replaced_at.as_mut()) {
         *time = clock.to_wall_clock(*time).try_into().unwrap_or(u32::MAX);
     }
     Ok(found)

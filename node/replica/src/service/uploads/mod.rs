@@ -18,7 +18,7 @@ use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::ranges::KeySpan;
-use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsReply, UploadsRequest};
+use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsRequest};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vfs::is_bad_sector;
 use kv_vlog::{LogTime, Op, UploadId};
@@ -118,10 +118,13 @@ fn each_upload(
 }
 
 /// Returns the next uploads of a range of keys. Only the leader answers.
-pub(super) async fn list(call: &ClientCall, request: UploadsRequest) -> Result<UploadsReply, KvError> {
+pub(super) async fn list(
+    call: &ClientCall,
+    request: UploadsRequest,
+) -> Result<Vec<UnfinishedUpload>, KvError> {
     let now = call.raft.log_time().await?;
     let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;
-    Ok(UploadsReply::Listed(listed.into_iter().map(|found| found.upload).collect()))
+    Ok(listed.into_iter().map(|found| found.upload).collect())
 }
 
 /// Returns the next multipart uploads of a range of keys.

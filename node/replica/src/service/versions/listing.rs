@@ -4,9 +4,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::ObjectLabels;
 use kv_api::ranges::KeySpan;
-use kv_api::versions::{
-    FilteredVersionsPage, ObjectVersion, ObjectVersionsPage, VersionSubset, VersionsRequest,
-};
+use kv_api::versions::{ObjectVersion, ObjectVersionsPage, VersionSubset, VersionsRequest};
 use kv_lsm::keeping::{ScannedVersion, VersionScan, VersionStep};
 use kv_lsm::{ScanItem, ScanRange, StoreError};
 
@@ -24,16 +22,15 @@ const FACTS_BYTES: u64 = 40;
 pub(in crate::service) async fn page(
     call: &ClientCall,
     request: VersionsRequest,
-    filter: Option<VersionSubset>,
-) -> Result<FilteredVersionsPage, KvError> {
+) -> Result<ObjectVersionsPage, KvError> {
     let Some(span) = admit(call, &request.list, request.to.clone()).await? else {
-        return Ok(FilteredVersionsPage::default());
+        return Ok(ObjectVersionsPage::default());
     };
     if let Some(time) = request.at {
         let keys = KeySpan::prefix(&request.list.prefix);
         check_moment(call, &KeySpan { to: request.to.clone().or(keys.to), ..keys }, time).await?;
     }
-    call.read(Threads::Page, move |shared, _| fill(shared, &request, filter, &span)).await
+    call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await
 }
 
 /// A version without a write time is older than all times.
@@ -44,9 +41,9 @@ pub(super) fn is_written_after(item: &ScanItem, time: u64) -> bool {
 fn fill(
     shared: &Shared,
     request: &VersionsRequest,
-    filter: Option<VersionSubset>,
     span: &KeySpan,
-) -> Result<FilteredVersionsPage, StoreError> {
+) -> Result<ObjectVersionsPage, StoreError> {
+    let filter = request.filter;
     let snapshot = shared.store.snapshot();
     let own = own_start(shared, &snapshot, span)?;
     let below = request.below.filter(|_| own.from == request.list.from);
@@ -95,5 +92,5 @@ fn fill(
             None => {}
         }
     };
-    Ok(FilteredVersionsPage { page: ObjectVersionsPage { entries, next }, read })
+    Ok(ObjectVersionsPage { entries, next, read })
 }

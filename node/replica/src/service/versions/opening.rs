@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::BucketSettings;
 use kv_api::cause::texts;
-use kv_api::downloads::OpenRequest;
+use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::GetReply;
 use kv_api::ranges::KeySpan;
 use kv_api::versions::{OpenedVersion, VersionChoice, VersionFacts};
@@ -67,7 +67,8 @@ async fn versioning_of(call: &ClientCall, key: &[u8]) -> Result<Option<OpenedVer
     };
     let value = BucketSettings { versioning: Some(versioning), ..BucketSettings::default() }.encode();
     let found = GetReply { value_bytes: value.len() as u64, value, revision: 0, expires_at: None };
-    Ok(Some(OpenedVersion { opened: found.into(), facts: VersionFacts::default(), is_current: false }))
+    let opened = OpenReply { found, written_at: None, attributes: Bytes::new() };
+    Ok(Some(OpenedVersion { opened, facts: VersionFacts::default(), is_current: false }))
 }
 
 /// Returns a state in which this group serves the key.

@@ -149,7 +149,7 @@ pub(super) async fn write_once(
     request: OnceRequest,
     scope: WriteScope,
 ) -> Result<OnceReply, KvError> {
-    let OnceRequest { id, is_repeated, mut write, turn } = request;
+    let OnceRequest { id, is_repeated, mut write, turn, .. } = request;
     check_write(&call.limits, &write)?;
     // The session is an operation of the entry, too.
     if write.ops_count() >= u64::from(BATCH_OPS_MAX) {

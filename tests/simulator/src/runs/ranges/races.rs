@@ -89,10 +89,10 @@ impl<'a> MoveRaces<'a> {
             let new = KvClient::new(Default::default(), ClientTransport::new(io, u32::MAX));
             tokio::spawn(new.dispatch);
             _ = new.client.map(context(PATIENCE), MapStamp::default()).await.expect("an answer");
-            let id = *id
-                .get_or_insert(WriteId { session: welcome.sessions.expect("a grant").session(0), number: 1 });
+            let id = *id.get_or_insert(WriteId { session: welcome.sessions.session(0), number: 1 });
             let changes = vec![KeyChange::Delete { key: COUNTER.into() }];
             let request = OnceRequest {
+                is_independent: false,
                 id,
                 is_repeated,
                 write: AtomicWrite { conditions: Vec::new(), changes },

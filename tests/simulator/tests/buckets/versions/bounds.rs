@@ -175,7 +175,7 @@ fn node_sends_only_what_a_command_needs() {
         let filtered = async |filter| {
             let pages = VersionCalls::new(&client).pages(BrowseVersions::prefix("shop/m/").filter(filter));
             let pages: Vec<_> = pages.try_collect().await.unwrap();
-            let versions = pages.iter().flat_map(|found| &found.page.entries);
+            let versions = pages.iter().flat_map(|found| &found.entries);
             let names =
                 versions.map(|version| String::from_utf8_lossy(&version.stored.key[7..]).into_owned());
             (Vec::from_iter(names).join(" "), pages.iter().map(|found| found.read).sum::<u64>())

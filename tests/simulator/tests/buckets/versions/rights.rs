@@ -36,7 +36,7 @@ fn client_with(world: &World, cluster: &SimulatedCluster, token: &str) -> Client
 }
 
 async fn settings(client: &Client) -> BucketSettings {
-    BucketCalls::new(client).list_in_full(Some("shop")).await.unwrap().remove(0).settings
+    BucketCalls::new(client).list(Some("shop")).await.unwrap().remove(0).settings
 }
 
 fn retention_xml(date: &str) -> String {
