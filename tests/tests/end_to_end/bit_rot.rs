@@ -229,7 +229,7 @@ async fn leader_with_damage_sends_entries_and_snapshots() {
     cluster.make_leader(leader).await;
     block_in_place(|| cluster.launch(away));
     wait_applied(&cluster).await;
-    // A damaged group may have further entries, such as one that switches a feature on.
+    // A damaged group may have further entries, such as that of the cluster version.
     assert!(repairs(&cluster.nodes[&leader], "entry") >= 3);
 
     block_in_place(|| cluster.nodes[&leader].kvadmin(["flush"])).expect_code(0);

@@ -82,9 +82,9 @@ async fn statistics_match_the_contents_and_the_disk() {
     assert_eq!((number_at(&read, "/value_cache/hits"), number_at(&read, "/value_cache/misses")), (1, 1));
 
     let report = node.kvadmin(["-o", "json", "compact", "--prefix", "key"]).json_with_code(0);
-    assert_eq!(number_at(&report, "/after/entries"), KEYS as u64 + 2);
+    assert_eq!(number_at(&report, "/after/entries"), KEYS as u64 + 3);
     // The compaction has moved all keys to the last level.
-    assert_eq!(number_at(&stats(&node), "/levels/6/entries"), KEYS as u64 + 2);
+    assert_eq!(number_at(&stats(&node), "/levels/6/entries"), KEYS as u64 + 3);
     let text = node.kvadmin(["stats"]).expect_code(0);
     assert!(text.contains("space amplification") && text.contains("TOMBSTONES"), "{text}");
     let verified = node.kvadmin(["-o", "json", "verify"]).json_with_code(0);
@@ -93,7 +93,7 @@ async fn statistics_match_the_contents_and_the_disk() {
     // The metrics have the same figures, some seconds later.
     let lines = [
         format!("\nkvnode_user_bytes_total {user_bytes}\n"),
-        format!("\nkvnode_level_entries{{level=\"6\"}} {}\n", KEYS + 2),
+        format!("\nkvnode_level_entries{{level=\"6\"}} {}\n", KEYS + 3),
     ];
     let text = wait()
         .within(Duration::from_secs(60))

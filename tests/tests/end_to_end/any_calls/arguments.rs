@@ -24,7 +24,7 @@ const ODD_KEYS: [&[u8]; 9] = [
     b"\0kv/",
     b"\0kv/other",
     b"\0kv/feature/sessions",
-    b"\0kv/feature/checksum",
+    b"\0kv/feature/cluster-version",
     b"\0kv/user/app",
     b"\0kv/part/",
     b"\0kv/part0",

@@ -45,7 +45,7 @@ use kv_tests::calls::{PATIENCE, ask, open};
 
 /// Maximum number of calls in a round.
 const ROUND_CALLS_MAX: u64 = 40_000;
-/// Key of the uploads that switch their features on.
+/// Key of the first uploads.
 const UPLOADED: &str = "first";
 /// Calls of each run, in eighths of its round, and true if the learner takes part. It makes a write twice as expensive.
 const RUNS: [(u64, bool); 4] = [(3, false), (3, false), (1, true), (1, true)];
@@ -289,7 +289,6 @@ async fn round(search: &SharedSearch, dir: &Path, cluster: &Cluster, calls: u64)
             calm_run(search, prepare(dir, cluster, 1)).await;
         }
         let node = start(search, prepare(dir, cluster, 1));
-        // The first calls also switch features on, which a member that does not run would prevent.
         node.client().add("runs", 1).await.unwrap();
         if run == 1 {
             let content = futures::stream::iter([Ok::<_, std::io::Error>("part".into())]);

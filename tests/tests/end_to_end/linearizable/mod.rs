@@ -43,7 +43,7 @@ async fn every_answer_fits_one_order_of_all_calls() {
     let mut rng = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = start_cluster_with_short_log(dir.path());
-    // Makes the bucket, and switches the features on that S3 needs.
+    // Makes the bucket.
     let marker = kv_client::Batch::new()
         .put("keys/", "")
         .attributes(&kv_client::Attributes::new().with_metadata("a", "b"));
