@@ -23,6 +23,7 @@
 //!   feature, so its log has the orders that fe6043cd writes.
 
 mod buckets;
+mod full_disk;
 mod interrupted;
 mod list;
 mod objects;
@@ -41,9 +42,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use kv_api::transport::CLUSTER_VERSION;
 use kv_client::{Client, Scan};
 use kv_lsm::{Db, ScanRange};
-use kv_tests::{Cluster, IDS, Launch, files, kvadmin};
+use kv_tests::{Cluster, IDS, Launch, Node, files, kvadmin, wait};
 use rustix::fs::{CWD, FlockOperation, Mode, OFlags, flock, openat};
 use tempfile::TempDir;
 
@@ -97,11 +99,21 @@ async fn write_node(client: &Client, list: &mut List) {
             list.put(key.as_bytes(), Entry::new(&value, revision, None));
         }
     }
+    delete_keys(client, list).await;
+}
+
+async fn delete_keys(client: &Client, list: &mut List) {
     for key in list.existing(DELETED) {
         assert!(client.get(key).await.unwrap().is_some(), "{key:?}");
         client.delete(key).await.unwrap();
         list.delete(key);
     }
+}
+
+/// Waits until the group of this node has the cluster version of today's programs.
+fn wait_for_cluster_version(node: &Node) {
+    let sample = format!("\nkvnode_cluster_version {CLUSTER_VERSION}\n");
+    wait().block_until(|| node.http_get("/metrics").1, |metrics| metrics.contains(&sample));
 }
 
 /// Makes the node at this address flush, compact and collect its data. Then checks that nothing is damaged.
@@ -128,6 +140,7 @@ async fn use_data(data: &Path, mut list: List) {
     trust_clock_after_long_pause(&client).await;
     read_node(&client).await.assert_is(&list.at(now()), "opened");
     write_node(&client, &mut list).await;
+    wait_for_cluster_version(&node);
     maintain_and_verify(&client, &node.listen).await;
     read_node(&client).await.assert_is(&list.at(now()), "written and compacted");
     let ended = node.terminate();
@@ -221,6 +234,7 @@ async fn three_nodes(mut nodes: Cluster, mut list: List) {
     send_log_time(&client).await;
     read_node(&client).await.assert_is(&list.at(now()), "opened");
     write_node(&client, &mut list).await;
+    nodes.nodes.values().for_each(wait_for_cluster_version);
     for address in nodes.addresses.values() {
         // Each node returns all acknowledged writes, also the node that lacked the end of the log.
         let one = Client::builder().endpoints([address]).build().unwrap();
