@@ -6,6 +6,7 @@
 #[expect(dead_code, reason = "libFuzzer changes the inputs")]
 #[path = "../../tests/decoders/decoder.rs"]
 mod decoder;
+#[expect(dead_code, reason = "examples are only for the recorded messages")]
 #[path = "../../tests/decoders/generate.rs"]
 mod generate;
 #[path = "../../tests/decoders/messages.rs"]

@@ -14,8 +14,8 @@ use super::peak;
 const INPUT_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of changed inputs that are kept for further changes.
 const KEPT_MAX: usize = 1_000;
-/// Bytes at which encodings change: varints, lengths, variants.
-const EDGES: [u8; 6] = [0, 1, 2, 0x7f, 0x80, 0xff];
+/// Bytes at which encodings change: varints, lengths, variants; in CBOR also long and open lists, maps, tags and null.
+const EDGES: [u8; 14] = [0, 1, 2, 0x7f, 0x80, 0xff, 0x5b, 0x9a, 0x9f, 0xa0, 0xa1, 0xbf, 0xc2, 0xf6];
 
 /// Value of `head_bytes` for inputs that have no head before the message.
 pub const NO_HEAD: Option<usize> = None;

@@ -13,12 +13,21 @@ use serde::forward_to_deserialize_any;
 const ATTEMPTS_MAX: usize = 100;
 
 /// Generator of random messages.
-pub struct Generator(StdRng);
+pub struct Generator {
+    rng: StdRng,
+    /// True for short messages that show each field: no option is empty, each list has one item, and texts are numbers.
+    makes_examples: bool,
+}
 
 impl Generator {
     /// Returns a generator. Equal seeds give equal messages.
     pub fn new(seed: u64) -> Self {
-        Self(StdRng::seed_from_u64(seed))
+        Self { rng: StdRng::seed_from_u64(seed), makes_examples: false }
+    }
+
+    /// Returns a generator of short messages that show each field.
+    pub fn of_examples(seed: u64) -> Self {
+        Self { makes_examples: true, ..Self::new(seed) }
     }
 
     /// Returns a message with random variants, lengths and numbers.
@@ -28,18 +37,29 @@ impl Generator {
 
     /// Returns a number of random size, so that short encodings are as frequent as long ones.
     fn number(&mut self) -> u64 {
-        self.0.random::<u64>() >> self.0.random_range(0..64)
+        self.rng.random::<u64>() >> self.rng.random_range(0..64)
+    }
+
+    fn list_length(&mut self) -> usize {
+        if self.makes_examples { 1 } else { self.rng.random_range(0..4) }
     }
 
     fn text(&mut self) -> String {
-        (0..self.0.random_range(0..20)).map(|_| self.0.random_range(' '..='~')).collect()
+        if self.makes_examples {
+            // Long enough for a password.
+            return self.rng.random_range(10_000_000..100_000_000).to_string();
+        }
+        (0..self.rng.random_range(0..20)).map(|_| self.rng.random_range(' '..='~')).collect()
     }
 
     /// Returns bytes. Some are so long that a message has them as an attachment, after its other
     /// fields.
     fn bytes(&mut self) -> Vec<u8> {
-        let length = if self.0.random_ratio(1, 16) { 4_090..4_110 } else { 0..20 };
-        vec![self.0.random(); self.0.random_range(length)]
+        if self.makes_examples {
+            return vec![self.rng.random()];
+        }
+        let length = if self.rng.random_ratio(1, 16) { 4_090..4_110 } else { 0..20 };
+        vec![self.rng.random(); self.rng.random_range(length)]
     }
 
     fn items<'de, V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value, Error> {
@@ -62,6 +82,7 @@ impl<'de> Deserializer<'de> for &mut Generator {
         deserialize_u8 visit_u8 u8;
         deserialize_u16 visit_u16 u16;
         deserialize_u32 visit_u32 u32;
+        deserialize_u128 visit_u128 u128;
         deserialize_i8 visit_i8 i8;
         deserialize_i16 visit_i16 i16;
         deserialize_i32 visit_i32 i32;
@@ -81,7 +102,7 @@ impl<'de> Deserializer<'de> for &mut Generator {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_bool(self.0.random())
+        visitor.visit_bool(self.rng.random())
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -101,7 +122,7 @@ impl<'de> Deserializer<'de> for &mut Generator {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.0.random() { visitor.visit_some(self) } else { visitor.visit_none() }
+        if self.makes_examples || self.rng.random() { visitor.visit_some(self) } else { visitor.visit_none() }
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -125,7 +146,7 @@ impl<'de> Deserializer<'de> for &mut Generator {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let count = self.0.random_range(0..4);
+        let count = self.list_length();
         self.items(count, visitor)
     }
 
@@ -152,7 +173,7 @@ impl<'de> Deserializer<'de> for &mut Generator {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let left = self.0.random_range(0..4);
+        let left = self.list_length();
         visitor.visit_map(Items { generator: self, left })
     }
 
@@ -162,7 +183,9 @@ impl<'de> Deserializer<'de> for &mut Generator {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let variant = self.0.random_range(0..variants.len());
+        // No program sends this last variant. It stands for those of later versions.
+        let sent = variants.strip_suffix(&["Other"]).unwrap_or(variants);
+        let variant = self.rng.random_range(0..sent.len());
         visitor.visit_enum(Variant { generator: self, number: variant as u32 })
     }
 

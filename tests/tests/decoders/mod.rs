@@ -7,17 +7,21 @@
 //! - the memory stays within `memory_max`;
 //! - a decoded message that is encoded and decoded again is the same.
 //!
-//! `tests/fuzz/targets/frames.rs` uses the other files of this folder, too.
+//! `tests/fuzz/targets/frames.rs` uses the same decoders.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod decoder;
 mod generate;
 mod messages;
+mod recorded;
 mod streams;
 mod versions;
 
 use std::thread;
 
+use kv_api::admin::AdminResponse;
+use kv_api::kv::KvRequest;
+use kv_api::transport::codec::Decode as _;
 use kv_proof::allocator::{Counting, peak};
 use kv_tests::{number_from_env, seed};
 use rand::rngs::StdRng;
@@ -54,4 +58,39 @@ fn invalid_bytes_cause_an_error_and_no_harm() {
             scope.spawn(move || fuzz(rng, inputs.div_ceil(THREADS)));
         }
     });
+}
+
+/// Catches: memory for a claimed length; a tree of the whole input, built before a limit is checked.
+#[test]
+fn deep_or_long_cbor_is_refused_without_memory() {
+    let list_of = |items: u32| [&[0x9a][..], &items.to_be_bytes()].concat();
+    let deep = vec![0x81; 8 << 20];
+    let claimed = list_of(u32::MAX);
+    let long = [list_of(8 << 20), vec![0x40; 8 << 20]].concat();
+    let open = [vec![0x9f], vec![0x40; 8 << 20], vec![0xff]].concat();
+    // The list of a cold request, and the `more` of a get.
+    for start in [&b"\0\xa1\x6bBucketSizes\xa1\x68prefixes"[..], b"\x01\0\0\0\0\xa1\x61x"] {
+        KvRequest::decode(&[start, if start[0] == 0 { &[0x80] } else { &[0xf6] }].concat()).unwrap();
+        for value in [&deep, &claimed, &long, &open] {
+            let request = [start, value].concat();
+            let (decoded, memory) = peak(|| KvRequest::decode(&request));
+            assert!(decoded.is_err() && memory <= 1 << 10, "{memory} bytes");
+        }
+    }
+    for value in [&deep, &claimed] {
+        let reply = [&b"\0\xa1\x68Segments\xa1\x62Ok"[..], value].concat();
+        let (decoded, memory) = peak(|| AdminResponse::decode(&reply));
+        assert!(decoded.is_err() && memory <= 1 << 10, "{memory} bytes");
+    }
+}
+
+/// Catches: a search for unknown fields that copies each item.
+#[test]
+fn the_cold_request_with_most_items_needs_little_memory() {
+    let items = (1_u32 << 18) - 7;
+    let list = [&[0x9a][..], &items.to_be_bytes(), &vec![0x40; items as usize]].concat();
+    let request = [&b"\0\xa1\x6bBucketSizes\xa2\x61x\xf6\x68prefixes"[..], &list].concat();
+    let (decoded, memory) = peak(|| KvRequest::decode(&request));
+    // Each `Bytes` takes 32 bytes, and its list grows by doubling.
+    assert!(decoded.is_ok() && memory <= 13 << 20, "{memory} bytes");
 }
