@@ -100,11 +100,11 @@ pub enum EditKind {
     LogTime = 15,
     /// [`crate::Edit::HistoryFloor`]
     HistoryFloor = 16,
-    /// [`crate::Edit::LogChecksum`]. Programs of commit 9768bfed do not know it.
+    /// [`crate::Edit::LogChecksum`]
     LogChecksum = 17,
-    /// [`crate::Edit::Sessions`]. Programs of commit 9768bfed do not know it.
+    /// [`crate::Edit::Sessions`]
     Sessions = 18,
-    /// [`crate::Edit::KeySpace`]. Programs of commit 9768bfed do not know it.
+    /// [`crate::Edit::KeySpace`]
     KeySpace = 19,
     /// [`crate::Edit::ColdObject`]. Only directories with cold files have it.
     ColdObject = 20,

@@ -86,7 +86,7 @@ impl NewestVersions {
     }
 }
 
-/// Explains why a key of a bucket with versions has no history. `None` in other buckets, or if the node does not tell.
+/// Explains why a key of a bucket with versions has no history. `None` in other buckets, or if a request fails.
 pub(super) async fn advice_from_bucket(client: &Client, key: &[u8]) -> Option<String> {
     let calls = VersionCalls::new(client);
     let folder = Bytes::from([key.strip_suffix(b"/").unwrap_or(key), b"/"].concat());

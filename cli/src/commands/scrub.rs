@@ -27,7 +27,7 @@ use crate::{args, keys};
 struct ScrubJson<'a> {
     #[serde(flatten)]
     report: &'a ScrubReport,
-    /// `None` if the node does not tell them.
+    /// `None` if the request for them has failed.
     keys: Option<Value>,
 }
 

@@ -95,12 +95,7 @@ impl Store {
 
     /// [`Store::apply`] without waiting. Returns `None`, and does nothing, if it would have to wait or read
     /// from the disk.
-    pub fn try_apply(&self, entry: &Entry) -> Result<Option<WriteOutcome>, StoreError> {
-        Ok(self.try_apply_whole(entry)?.map(|effect| effect.outcome()))
-    }
-
-    /// [`Store::try_apply`] with the whole result.
-    pub fn try_apply_whole(&self, entry: &Entry) -> Result<Option<EntryEffect>, StoreError> {
+    pub fn try_apply(&self, entry: &Entry) -> Result<Option<EntryEffect>, StoreError> {
         let Some(mut applier) = self.shared.applier.try_lock() else { return Ok(None) };
         self.shared.check()?;
         if !self.has_room_for_write() {

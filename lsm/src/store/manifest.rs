@@ -379,8 +379,7 @@ pub(crate) fn flushed_edit(at: Position, membership: Option<&(Position, Bytes)>)
     Edit::Flushed { position: to_manifest(at), membership: encode_membership(membership) }
 }
 
-/// Returns the edit that records the running checksum of the log up to `at`, if it is known. Programs of commit 9768bfed
-/// refuse a directory with this edit. So the checksum begins only after all members run a later version.
+/// Returns the edit that records the running checksum of the log up to `at`, if it is known.
 pub(crate) fn checksum_edit(at: Position, checksum: Option<u64>) -> Option<Edit> {
     checksum.map(|checksum| Edit::LogChecksum(kv_manifest::LogChecksum { index: at.index, checksum }))
 }

@@ -25,7 +25,7 @@ pub enum Cause {
     HttpServer = 7,
     /// One node refuses another, because that is no member of the cluster. Clients get the problem `stranger` instead.
     NotAMember = 8,
-    /// The request needs a feature that the cluster has not switched on. The text names the nodes for which it waits.
+    /// The request needs a higher cluster version. It works once all nodes are upgraded.
     FeatureOff = 9,
     /// The request is for another group of the store, or needs the map of ranges. The client follows by itself.
     #[doc(hidden)]
@@ -238,20 +238,6 @@ pub mod texts {
                 nodes.join(" and ")
             ),
         ))
-    }
-
-    /// Returns the error for a request whose feature cannot be switched on for this reason.
-    #[must_use]
-    pub fn feature_off(why: impl Into<Reason>) -> KvError {
-        let why = why.into();
-        // To switch a feature on is a write, which a full disk refuses.
-        KvError::Failed(if why.cause().is_some() { why } else { without_feature(&why) })
-    }
-
-    /// Returns the reason of a failure with [`Cause::FeatureOff`].
-    #[must_use]
-    pub fn without_feature(why: &str) -> Reason {
-        Reason::new(Cause::FeatureOff, format!("the cluster lacks a feature: {why}"))
     }
 
     /// Returns the reason of a read whose value is no longer there.

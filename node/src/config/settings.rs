@@ -385,11 +385,11 @@ section! {
     /// `raft.election_timeout_ms_max`, which must be equal on all nodes. Reads are faster, but may be stale if a clock
     /// stops or slows by more than 10 %, as in a suspended or migrated machine.
     lease_reads: bool = false, SettingKind::Switch;
-    /// Limit of the log that is kept for slow or offline followers; one that needs older entries receives a snapshot. With
+    /// Limit of the log that is kept for slow or offline followers; one that needs older entries receives a transfer. With
     /// the default, the log may have any length while its garbage is below `max(1 GiB, min(live data / 20, free space / 4))`:
     /// its live values take no extra space. Any other value limits its length.
     retained_log_bytes: u64 = kv_replica::RETAINED_BYTES_DEFAULT, SettingKind::bytes(64 * KIB, TIB);
-    /// Maximum rate at which a leader sends snapshots, in bytes per second. 0: unlimited.
+    /// Maximum rate at which a leader sends transfers, in bytes per second. 0: unlimited.
     snapshot_bytes_per_second_max: u64 = 128 * MIB, SettingKind::bytes(0, TIB);
 }
 

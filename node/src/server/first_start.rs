@@ -17,7 +17,7 @@ use super::admin_token;
 use crate::config::Settings;
 use crate::process::ExitError;
 
-/// Maximum time for which the job delays readiness. In a rolling upgrade, it succeeds only after the last node.
+/// Maximum time for which the job delays readiness.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between two attempts within that time.
 const SHORT_PAUSE: Duration = Duration::from_millis(50);

@@ -101,7 +101,7 @@ async fn begin_scans(world: &World, node: &SimulatedCluster, count: usize) -> Ch
 }
 
 /// Catches: snapshots of abandoned scans that use up the limit of open scans, so that all other scans are
-/// refused. Clients of the oldest supported version abandon scans in this way.
+/// refused.
 #[test]
 fn abandoned_scans_do_not_block_others() {
     simulate(async |world| {

@@ -212,7 +212,7 @@ async fn users_and_uploads_work_without_the_storage() {
     let _new = client.upload(prefix, content()).await.unwrap();
 }
 
-/// Catches: a recall that leaves objects, or a trace in the manifest that earlier versions refuse; commands that take a
+/// Catches: a recall that leaves objects, or a trace in the manifest; commands that take a
 /// stub for damage, or do not notice a damaged object.
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_know_cold_files_and_a_recall_brings_all_back() {

@@ -3,8 +3,8 @@
 //! A node that stops ends its connections to clients in these steps:
 //!
 //! 1. It announces the end (`Notice::EndsSoon`). The client makes its next calls on another connection.
-//! 2. It answers the requests that still arrive, until none has arrived for [`QUIET_TIME`]. Clients of earlier
-//!    versions ignore the announcement, and continue to send requests: so this takes at most [`LAST_REQUESTS_MAX`].
+//! 2. It answers the requests that still arrive, until none has arrived for [`QUIET_TIME`]. A client may
+//!    ignore the announcement, and continue to send requests: so this takes at most [`LAST_REQUESTS_MAX`].
 //! 3. When all requests that it has read are answered, it sends the last message (`Notice::RestHadNoEffect`).
 //!    The client can repeat the requests that are still on their way, or of which only a part has arrived.
 //! 4. It waits until the client has closed the connection, for at most [`CLOSE_TIME_MAX`].

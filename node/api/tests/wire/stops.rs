@@ -54,7 +54,7 @@ async fn requests_that_arrive_during_a_stop_are_answered() {
     node.task.await.unwrap();
 }
 
-/// A client of an earlier version ignores the announcement, and sends requests all the time. One of them never
+/// A client ignores the announcement, and sends requests all the time. One of them never
 /// arrives completely.
 ///
 /// Catches: a stop that waits for such a client, or leaves the unfinished request without an answer.

@@ -179,7 +179,7 @@ async fn both_sides_say_that_only_one_of_them_uses_tls() {
     let ca = Authority::new("ca");
     let (secure, _accepted) = node(Some(ca.of_node()));
     assert_eq!(reason(connect(&secure, ADDRESS, Service::KV).await), TlsError::Required);
-    // Clients without support for TLS show the node's answer in their error message.
+    // The answer is a text, so that any program can show it.
     let mut io = secure.dial(ADDRESS).await.unwrap();
     io.write_all(b"KVNODE\r\n\x02\0\0\0\0\0\0\0").await.unwrap();
     let mut answer = Vec::new();

@@ -108,8 +108,7 @@ impl Scan {
         Self { page_items: items, ..self }
     }
 
-    /// Reads the keys in descending order, from the end of the range to its start. Nodes of the oldest
-    /// supported version do not support this.
+    /// Reads the keys in descending order, from the end of the range to its start.
     #[must_use]
     pub fn reverse(self) -> Self {
         Self { is_reverse: true, ..self }

@@ -37,7 +37,6 @@ async fn each_cause_survives_the_wire() {
         (texts::uploads_fill_disk(3), Cause::TooManyUploadBytes),
         (texts::disks_nearly_full(&[2, 3]), Cause::DiskFull),
         (texts::too_many_uploads(), Cause::TooManyUploads),
-        (texts::feature_off("node 3 does not answer"), Cause::FeatureOff),
         (texts::too_many_upload_bytes(2, 1), Cause::TooManyUploadBytes),
         (KvError::Failed(texts::upload_ended()), Cause::UploadEnded),
     ];

@@ -121,13 +121,13 @@ async fn only_the_map_gives_a_group_a_new_identity() {
     assert_eq!((client.get("b").await, second.fake.count("get")), (Ok(None), 1));
 }
 
-/// Catches: the advice to upgrade for a client that knows ranges; attempts without a pause.
+/// Catches: attempts without a pause.
 #[tokio::test]
 async fn keys_without_an_owner_end_at_the_deadline() {
     let (first, second) = two_groups().await;
     [&first, &second].into_iter().for_each(|node| node.fake.fail_next(vec![moved(); 100]));
     let error = first.client().with_deadline(Duration::from_secs(1)).get("b").await.unwrap_err();
-    assert!(matches!(&error, Error::Deadline { last, .. } if !last.contains("upgrade")), "{error}");
+    assert!(matches!(&error, Error::Deadline { .. }), "{error}");
 }
 
 /// Catches: a watch that gets a further feed with each move; a change that comes again after two feeds have merged.

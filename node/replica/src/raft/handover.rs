@@ -173,9 +173,7 @@ impl Handover {
         };
         let lacks = self.core.store().log().durable_next().saturating_sub(report.durable_next);
         if report.receives_snapshot {
-            return invalid(format!(
-                "node {id} is receiving a snapshot of the cluster: wait until it has the data"
-            ));
+            return invalid(format!("node {id} is receiving a transfer: wait until it has the data"));
         }
         if lacks > LACKS_MAX {
             return invalid(format!(

@@ -58,9 +58,9 @@ pub struct NodeConfig {
     /// True if the leader's lease replaces the round of messages of a linearizable read.
     pub lease_reads: bool,
     /// Limit of the log kept for followers, as the setting `raft.retained_log_bytes`. A follower that needs older entries
-    /// receives a snapshot.
+    /// receives a transfer.
     pub retained_log_bytes: u64,
-    /// Maximum rate at which a leader sends snapshots, in bytes per second; 0: unlimited.
+    /// Maximum rate at which a leader sends transfers, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,
     /// Limits that no setting changes.
     pub limits: crate::FixedLimits,

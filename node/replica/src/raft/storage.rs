@@ -510,7 +510,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 // The count is odd while the change may be visible, but is not counted yet.
                 self.system_changes.fetch_add(1, Ordering::Release);
             }
-            let applied = match self.store.try_apply_whole(&entry) {
+            let applied = match self.store.try_apply(&entry) {
                 Ok(Some(applied)) => applied,
                 // Applying this entry has to wait for a flush or read from disk, so it must not block the
                 // async runtime.

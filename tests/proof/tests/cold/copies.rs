@@ -1,4 +1,4 @@
-//! Other forms of a directory with cold files: backups, copies, clones, repairs, and the way back to older programs.
+//! Other forms of a directory with cold files: backups, copies, clones, repairs, and the way back.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use kv_vfs::{ManualClock, MemVfs, ObjectService, Objects, Patience, Survival, Vf
 
 use super::{FILL, cold_node, empty_node};
 
-/// Returns true if a program without cold files would accept the directory.
-fn is_for_older_programs(disk: &MemVfs) -> bool {
+/// Returns true if neither the manifest nor a file name tells of a cold file.
+fn has_no_trace_of_cold_files(disk: &MemVfs) -> bool {
     let sets = dump_manifest(disk, dir()).unwrap().change_sets;
     let mut edits = sets.iter().flat_map(|set| &set.change_set.edits);
     !edits.any(|edit| matches!(edit, Edit::ColdObject { .. } | Edit::ColdClaim(_)))
@@ -36,14 +36,14 @@ fn nothing_is_written_before_the_first_move() {
     let (disk, mut node) = empty_node(|options| options.cold.age_min = Duration::MAX);
     node.run(&[FILL, Settle, Wait, Checkpoint, Restart, Wait]);
     node.store.recall_all().unwrap();
-    assert!(is_for_older_programs(&disk) && node.process.objects().names().is_empty());
+    assert!(has_no_trace_of_cold_files(&disk) && node.process.objects().names().is_empty());
 }
 
 #[test]
-fn after_a_recall_of_all_files_and_a_rewrite_older_programs_open_the_directory() {
+fn recall_of_all_files_and_a_rewrite_leave_no_trace() {
     let (disk, mut node) = cold_node();
     let objects = node.process.objects();
-    assert!(!is_for_older_programs(&disk));
+    assert!(!has_no_trace_of_cold_files(&disk));
     node.run(&[Wait, Read, ToggleReader, Put { keys: 0..6, seed: 2 }, Settle]);
     assert!(node.store.recall_all().unwrap_err().to_string().contains("still uses"));
     node.run(&[ToggleReader]);
@@ -52,7 +52,7 @@ fn after_a_recall_of_all_files_and_a_rewrite_older_programs_open_the_directory()
     assert!(objects.names().is_empty() && node.store.cold_status().is_paused);
     node.store.close().unwrap();
     Manifest::open(shared(&disk), Arc::new(ManualClock::default()), dir()).unwrap().rewrite().unwrap();
-    assert!(is_for_older_programs(&disk));
+    assert!(has_no_trace_of_cold_files(&disk));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_backup_has_ordinary_files_and_can_be_restored_to_a_small_disk() {
     let (whole, small) = (MemVfs::new(), MemVfs::new());
     [&whole, &small].into_iter().for_each(|disk| disk.create_dir_all(dir()).unwrap());
     files.iter().for_each(|(name, bytes)| whole.write_file(&dir().join(name), bytes).unwrap());
-    assert!(is_for_older_programs(&whole));
+    assert!(has_no_trace_of_cold_files(&whole));
     assert_eq!(check(&shared(&whole), dir(), &|_| {}).unwrap().problems, []);
 
     small.set_space(files.values().map(|bytes| bytes.len() as u64).sum::<u64>() * 2 / 3);

@@ -1,4 +1,4 @@
-//! Versions in several groups, during an upgrade, and during the deletion of their bucket.
+//! Versions in several groups, and during the deletion of their bucket.
 
 use kv_api::blocking::WorkStage;
 use kv_api::ranges::RangeCommand;
