@@ -55,12 +55,10 @@ pub trait HealthSource: Send + Sync + Debug {
         Err("this server has no status page".into())
     }
     /// Returns true if a browser may use this value of the header `Host`.
-    #[doc(hidden)]
     fn knows_host(&self, _host: &str) -> bool {
         true
     }
     /// Returns advice for a client that has asked this server for a key.
-    #[doc(hidden)]
     fn advice_for_keys(&self) -> String {
         "keys are on the client port".into()
     }

@@ -6,7 +6,6 @@
 //!
 //! This crate puts a node together from `kv-replica` (Raft and the services) and `kv-gateway` (HTTP and S3).
 
-#[doc(hidden)]
 pub mod allocator;
 pub mod config;
 pub mod datadir;
@@ -14,7 +13,6 @@ pub mod http;
 mod idle_threads;
 pub mod log;
 pub mod process;
-#[doc(hidden)]
 pub mod runtime;
 pub mod server;
 mod systemd;

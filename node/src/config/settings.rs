@@ -81,7 +81,7 @@ macro_rules! section {
                 #[doc = concat!("\n\nDefault: `", stringify!($default), "`.")]
                 pub $field: $type,
             )+
-            $( $(#[doc = $derived_doc])+ #[doc(hidden)] pub $derived: bool, )?
+            $( $(#[doc = $derived_doc])+ pub $derived: bool, )?
             $($( $(#[doc = $sub_doc])+ pub $sub: $sub_type, )+)?
         }
 

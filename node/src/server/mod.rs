@@ -21,19 +21,15 @@ use kv_api::transport::io::raise_backlog;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
 use kv_gateway::{BrowserRules, WebhookSender};
-#[doc(hidden)]
 pub use kv_gateway::{Webhook, WebhookTransport};
 use kv_manifest::names::LOCK;
 use kv_replica::check_certificates;
 use kv_replica::metrics::Metrics;
 use kv_replica::raft::RaftNode;
-#[doc(hidden)]
-pub use kv_replica::service::add_node_metrics;
-use kv_replica::service::{Shared, warn_about_tokens};
+use kv_replica::service::{Shared, add_node_metrics, warn_about_tokens};
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
-#[doc(hidden)]
 pub use cold_storage::check_cold_keys;
 pub use node::{NodeEnvironment, RunningNode};
 

@@ -43,6 +43,8 @@ pub struct NodeEnvironment {
     pub environment: Environment,
     /// Connections to the other nodes.
     pub dialer: Arc<dyn Dialer>,
+    /// Requests to webhooks.
+    pub webhooks: Arc<dyn WebhookTransport>,
     /// Called with the reason when the node cannot continue, such as a failed write or a panic in Raft. The
     /// node must not answer requests after that.
     pub on_fatal: OnFatal,
@@ -64,6 +66,7 @@ impl NodeEnvironment {
         Self {
             environment: Environment { vfs, clock, executor },
             dialer: Arc::new(TcpDialer),
+            webhooks: Arc::new(WebhookClient::default()),
             on_fatal: Arc::new(process::exit_on_fatal_error),
             cluster_version: kv_api::transport::CLUSTER_VERSION,
             limits: FixedLimits::default(),
@@ -117,24 +120,6 @@ impl RunningNode {
     /// Damaged data, a data directory of another node, or a failed write.
     pub async fn start(
         world: NodeEnvironment,
-        dir: DataDir,
-        settings: &Settings,
-        address: &str,
-        acceptor: impl Acceptor,
-    ) -> Result<Self, ExitError> {
-        let transport = Arc::new(WebhookClient::default());
-        Self::start_with_transport(world, transport, dir, settings, address, acceptor).await
-    }
-
-    /// [`RunningNode::start`] for a simulation, which also replaces the requests to webhooks. A further field of
-    /// [`NodeEnvironment`] would break the programs that build one.
-    ///
-    /// # Errors
-    /// Those of [`RunningNode::start`].
-    #[doc(hidden)]
-    pub async fn start_with_transport(
-        world: NodeEnvironment,
-        transport: Arc<dyn WebhookTransport>,
         dir: DataDir,
         settings: &Settings,
         address: &str,
@@ -214,7 +199,7 @@ impl RunningNode {
             day_seconds: settings.s3.lifecycle_day_ms / 1000,
         };
         let limits = settings.limits.wire();
-        let shared = Shared::with_options(raft, store, limits, disk, rules, uploads, buckets);
+        let shared = Shared::new(raft, store, limits, disk, rules, uploads, buckets);
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
         let ended = CancellationToken::new();
@@ -226,7 +211,7 @@ impl RunningNode {
             Box::new(move || super::check_ready(&shared.raft, &first_start).is_ok())
         };
         let gateway = Gateway::new(&options, host, address, world.dialer, is_ready);
-        let webhooks = WebhookSender::new(&gateway, &options.webhooks, &transport);
+        let webhooks = WebhookSender::new(&gateway, &options.webhooks, &world.webhooks);
         let serving = spawn(serve(
             acceptor,
             settings,

@@ -349,6 +349,7 @@ impl Cluster {
             environment: Environment { vfs: vfs.clone(), clock: Arc::new(machine.clock.clone()), executor },
             on_fatal: on_fatal(id, dialer.clone(), machine.disk.clone(), rng.clone(), exits),
             dialer: Arc::new(dialer),
+            webhooks,
             cluster_version,
             limits,
             objects,
@@ -356,7 +357,7 @@ impl Cluster {
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {
                 let acceptor = net.listen(id, &own);
-                RunningNode::start_with_transport(world, webhooks, dir, &settings, &own, acceptor).await
+                RunningNode::start(world, dir, &settings, &own, acceptor).await
             }
             Err(error) => Err(error.into()),
         };

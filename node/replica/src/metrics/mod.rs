@@ -7,7 +7,6 @@
 //! name than its values. Readers of version 0.0.4 take such a counter for a metric without a type.
 
 mod problems;
-#[doc(hidden)]
 pub mod process;
 pub mod requests;
 mod value_disks;
@@ -23,7 +22,6 @@ use kv_lsm::Store;
 use kv_vfs::HistogramCounts;
 use kv_vlog::LogStats;
 
-#[doc(hidden)]
 pub use self::problems::PROBLEM_KINDS;
 use crate::disk::DiskGuard;
 use crate::raft::transfer::progress::TransferFigures;
@@ -77,7 +75,6 @@ impl<'a> Metrics<'a> {
     }
 
     /// Adds one metric with one line for each value of `label`.
-    #[doc(hidden)]
     pub fn by_label(
         &mut self,
         name: &str,

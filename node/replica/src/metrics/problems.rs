@@ -8,7 +8,6 @@ use super::Metrics;
 use crate::raft::RaftNode;
 
 /// All kinds of problems. A test compares this list with the manual, the alert rules and the runbook.
-#[doc(hidden)]
 pub const PROBLEM_KINDS: &[&str] = &[
     "behind",
     "cannot-move",

@@ -359,13 +359,11 @@ impl RaftNode {
     }
 
     /// Fails while this node is behind, or does not know yet whether it is.
-    #[doc(hidden)]
     pub fn check_caught_up(&self) -> Result<(), String> {
         self.0.core.catch_up().check()
     }
 
     /// Returns the address at which the other members know this node.
-    #[doc(hidden)]
     #[must_use]
     pub fn address(&self) -> String {
         self.0.core.address()

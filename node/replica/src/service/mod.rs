@@ -50,12 +50,9 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tokio::task::JoinHandle;
 
-#[doc(hidden)]
 pub use access::{AccessRules, warn_about_tokens};
 pub use admin::AdminService;
-#[doc(hidden)]
 pub use buckets::BucketOptions;
-#[doc(hidden)]
 pub use host::gateway_host;
 pub use kv::KvService;
 pub use scrub::scrub_in_background;
@@ -77,7 +74,6 @@ pub fn services() -> Vec<Service> {
 }
 
 /// Returns those of them that this node's rules of access allow.
-#[doc(hidden)]
 #[must_use]
 pub fn offered_services(shared: &Shared) -> Vec<Service> {
     let accepts_peers = shared.access.rules().check_accepts_peers().is_ok();
@@ -85,7 +81,6 @@ pub fn offered_services(shared: &Shared) -> Vec<Service> {
 }
 
 /// Starts the background jobs of the service. They run until they are aborted.
-#[doc(hidden)]
 pub fn spawn_jobs(
     shared: &Arc<Shared>,
     clock: Arc<dyn Clock>,
@@ -104,7 +99,6 @@ pub fn spawn_jobs(
 }
 
 /// Adds the metrics that do not depend on the process and its sockets.
-#[doc(hidden)]
 pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     metrics.raft(&shared.raft);
     metrics.health(&shared.raft, shared.ranges.problems());

@@ -50,7 +50,6 @@ pub struct Shared {
     /// Metrics of the requests.
     pub requests: Requests,
     /// Ranges, and their moves between groups.
-    #[doc(hidden)]
     pub ranges: Arc<Ranges>,
     pub(super) buckets: Buckets,
     pub(super) feeds: Feeds,
@@ -74,43 +73,9 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Returns the shared state for the handlers of this node. `require_tokens`: refuse clients without a
-    /// token.
+    /// Returns the shared state for the handlers of this node.
     #[must_use]
     pub fn new(
-        raft: RaftNode,
-        store: Arc<Store>,
-        limits: Limits,
-        disk: DiskGuard,
-        require_tokens: bool,
-    ) -> Arc<Self> {
-        Self::with_uploads(raft, store, limits, disk, require_tokens, UploadLimits::default())
-    }
-
-    /// [`Shared::new`] with other limits of uploads.
-    #[must_use]
-    pub fn with_uploads(
-        raft: RaftNode,
-        store: Arc<Store>,
-        limits: Limits,
-        disk: DiskGuard,
-        require_tokens: bool,
-        uploads: UploadLimits,
-    ) -> Arc<Self> {
-        Self::with_options(
-            raft,
-            store,
-            limits,
-            disk,
-            AccessRules::of_tokens(require_tokens),
-            uploads,
-            BucketOptions::default(),
-        )
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_options(
         raft: RaftNode,
         store: Arc<Store>,
         limits: Limits,
@@ -218,7 +183,6 @@ impl Shared {
     }
 
     /// Returns the first message of a new connection. A node learns the identity of its cluster while it runs.
-    #[doc(hidden)]
     #[must_use]
     pub fn welcome(&self) -> Welcome {
         let BootstrapId { cluster_id, number } = self.raft.settled_cluster();

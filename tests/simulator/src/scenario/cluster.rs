@@ -11,13 +11,12 @@ use kv_lsm::{ScanRange, Store};
 use kv_proof::shelf::DiskShelf;
 use kv_replica::FixedLimits;
 use kv_replica::metrics::Metrics;
-use kv_replica::service::Shared;
+use kv_replica::service::{Shared, add_node_metrics};
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
 use kv_tests::{metric, wait};
 use kv_vfs::MemObjects;
 use kvnode::config::Settings;
-use kvnode::server::add_node_metrics;
 use tokio::task::JoinSet;
 
 use super::World;

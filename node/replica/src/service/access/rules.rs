@@ -21,10 +21,6 @@ pub struct AccessRules {
 }
 
 impl AccessRules {
-    pub(crate) fn of_tokens(requires_tokens: bool) -> Self {
-        Self { tokens: TokenRule::fixed(requires_tokens), ..Self::default() }
-    }
-
     pub(crate) fn requires_tokens(&self) -> bool {
         self.tokens.is_required()
     }
