@@ -61,8 +61,9 @@ pub(crate) fn expiry_problem(
     let date = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(expires));
     let has_expired = now > expires;
     let kind = if has_expired { "certificate-expired" } else { "certificate-expires" };
-    let message = match certificate {
-        Expiring::Own(file) => {
+    let (Expiring::Own(path) | Expiring::Public(path) | Expiring::Ca(path)) = certificate;
+    let message = |file: &str| match certificate {
+        Expiring::Own(_) => {
             let state = match has_expired {
                 true => "has expired, so that clients and other nodes cannot connect to it",
                 false => "expires soon; clients and other nodes then cannot connect to it",
@@ -72,7 +73,7 @@ pub(crate) fn expiry_problem(
                  (valid until {date})"
             )
         }
-        Expiring::Public(file) => {
+        Expiring::Public(_) => {
             let state = if has_expired { "has expired" } else { "expires soon" };
             format!(
                 "the certificate of node {node} for browsers {state}: replace {file} and its key, which needs no \
@@ -80,7 +81,7 @@ pub(crate) fn expiry_problem(
             )
         }
         // kvnode and its clients do not check the expiry of a CA. Most other programs do.
-        Expiring::Ca(file) => {
+        Expiring::Ca(_) => {
             let state = match has_expired {
                 true => "has expired, so that programs such as curl and Prometheus refuse the node",
                 false => "expires soon; programs such as curl and Prometheus then refuse the node",
@@ -91,7 +92,7 @@ pub(crate) fn expiry_problem(
             )
         }
     };
-    Some(Problem { node: Some(node), kind: kind.into(), message, command: None })
+    Some(Problem::new(Some(node), kind, message(&path.to_string())).vouched_as(&message("its file")))
 }
 
 #[cfg(test)]

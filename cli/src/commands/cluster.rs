@@ -514,8 +514,7 @@ mod tests {
     /// Catches: a line for each of 1,000 buckets; a kind that is left out; a node that is.
     #[test]
     fn notes_of_many_buckets_are_summed_up() {
-        let notice =
-            |node, kind: &str| Problem { node, kind: kind.into(), message: kind.into(), command: None };
+        let notice = |node, kind: &str| Problem::new(node, kind, kind.into());
         let of_buckets = (0..1_000).flat_map(|_| ["public-bucket", "quota"].map(|kind| notice(None, kind)));
         let of_nodes = (1..=5).map(|id| notice(Some(id), "gc-paused"));
         let lines = notes(&Vec::from_iter(of_buckets.chain(of_nodes).chain([notice(None, "settings-lost")])));

@@ -54,7 +54,7 @@ impl GroupVoters {
     pub fn notices(&self) -> impl Iterator<Item = Problem> {
         self.0.iter().filter_map(|(group, voters)| {
             let message = format!("{}; add nodes to it", self.weakness(*group, *voters)?);
-            Some(Problem { node: None, kind: "group-small".into(), message, command: None })
+            Some(Problem::new(None, "group-small", message))
         })
     }
 }

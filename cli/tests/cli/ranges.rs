@@ -42,18 +42,13 @@ pub fn store(address: &str) -> StoreStatus {
 /// Adds a stuck move, a node that is down, and a group that is down.
 pub fn troubled(store: StoreStatus) -> StoreStatus {
     let planned = PlannedMove { span: KeySpan::prefix(b"photos/ann/"), source: 2, target: 3 };
-    let problem = |node, kind: &str, message: &str| Problem {
-        node,
-        kind: kind.into(),
-        message: message.into(),
-        command: None,
-    };
+    let problem = |node, kind: &str, message: &str| Problem::new(node, kind, message.into());
     let mut store = changed(&store, 2, |group| {
         let planned = planned.clone();
         group.moving =
             Some(MoveStatus { planned, phase: MovePhase::Released, sent_bytes: 5 << 20, idle_seconds: 90 });
         let command = Some("kvadmin cluster remove-node 3".into());
-        group.problems = vec![Problem { command, ..problem(Some(3), "down", "node 3 does not answer") }];
+        group.problems = vec![problem(Some(3), "down", "node 3 does not answer").with_command(command)];
     });
     store.groups.insert(3, Err("no leader".into()));
     let problems = vec![problem(None, "group-down", "group 3 does not answer")];

@@ -15,6 +15,7 @@ use crate::{
     users::{ListedUser, OwnUser, SecretKey, TokenHash, User, UserChange},
 };
 
+pub use crate::problem::{Problem, WITHHELD};
 pub use crate::stats::GcTotals;
 
 /// Maximum number of bytes that one call reads.
@@ -88,19 +89,6 @@ pub struct ClusterStatus {
     pub leader_id: Option<u64>,
     /// All members.
     pub nodes: Vec<NodeStatus>,
-}
-
-/// A fault of the cluster or of one node, for an operator or a script.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
-    /// Number of the affected node; `None`: the whole cluster.
-    pub node: Option<u64>,
-    /// Stable word for scripts, such as `no-quorum` or `down`; `docs/kvadmin.md` lists them.
-    pub kind: String,
-    /// One line: what is wrong and why.
-    pub message: String,
-    /// Command that repairs the fault, if there is one.
-    pub command: Option<String>,
 }
 
 /// Health of the cluster as one node sees it.

@@ -39,6 +39,7 @@ pub mod once;
 pub mod overview;
 #[doc(hidden)]
 pub mod presign;
+mod problem;
 #[doc(hidden)]
 pub mod ranges;
 mod reason;

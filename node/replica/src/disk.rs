@@ -541,7 +541,8 @@ impl DiskGuard {
         };
         let why = if let KvError::Failed(why) = refused { why } else { refused.to_reason() };
         let message = format!("node {node}: {why}");
-        vec![Problem { node: Some(node), kind: kind.into(), message, command: None }]
+        // These refusals have only figures and advice, and each writer gets them.
+        vec![Problem::new(Some(node), kind, message).vouched()]
     }
 }
 

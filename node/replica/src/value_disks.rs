@@ -19,9 +19,9 @@ use kv_lsm::cold::{DiskSet, DiskState, DiskStatus};
 use crate::members::state::command;
 use crate::raft::problem_of;
 
-pub(crate) const DISK_ABSENT: &str = "disk-absent";
-pub(crate) const DISK_FAILED: &str = "disk-failed";
-pub(crate) const REFILL: &str = "refill";
+const DISK_ABSENT: &str = "disk-absent";
+const DISK_FAILED: &str = "disk-failed";
+const REFILL: &str = "refill";
 /// Kind of the note about a disk that is being emptied.
 pub(crate) const DISK_RETIRING: &str = "disk-retiring";
 
@@ -73,25 +73,27 @@ pub(crate) fn problems(id: u64, address: &str, disks: &[DiskStatus], refill: &Re
             return None;
         }
         let described = listed(&found, &|disk| disk.note.clone());
-        Some(Problem {
-            command: Some(command("disk list", std::iter::once(address.to_owned()))),
-            ..problem_of(id, kind, format!("node {id} {what} {described}. {advice}"))
-        })
+        let problem = problem_of(id, kind, format!("node {id} {what} the value disk {described}. {advice}"))
+            .with_command(Some(command("disk list", std::iter::once(address.to_owned()))));
+        Some(problem.vouched_as(&format!("node {id} {what} a value disk. {advice}")))
     };
     let absent = of_state(
         DiskState::Absent,
         DISK_ABSENT,
-        "lacks the value disk",
+        "lacks",
         "Mount the disk; or mount a new one, and run `kvadmin disk add PATH`; or give it up with `kvadmin disk retire PATH`",
     );
     let failed = of_state(
         DiskState::Failed,
         DISK_FAILED,
-        "cannot write to the value disk",
+        "cannot write to",
         "Remove the cause, and run `kvadmin disk add PATH`; or move its files to the other disks with `kvadmin disk retire PATH`",
     );
     let missing = refill_summary(refill).filter(|_| refill.missing_files > 0);
-    let missing = missing.map(|summary| problem_of(id, REFILL, format!("node {id}: {summary}")));
+    let missing = missing.map(|summary| {
+        let public = format!("node {id}: {} of values are missing", short_size(refill.missing_bytes));
+        problem_of(id, REFILL, format!("node {id}: {summary}")).vouched_as(&public)
+    });
     [absent, failed, missing].into_iter().flatten().collect()
 }
 

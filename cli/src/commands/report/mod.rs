@@ -84,14 +84,14 @@ pub fn run(args: &args::Report, context: &mut Context) -> Result<Exit, Failure> 
         None => {}
     }
     let history = states.all();
-    let problem =
-        |message| Problem { node: Some(identity.node_id), kind: "damaged".into(), message, command: None };
-    let mut problems: Vec<Problem> = messages.into_iter().map(problem).collect();
+    let problem = |kind, message| Problem::new(Some(identity.node_id), kind, message);
+    let mut problems: Vec<Problem> =
+        messages.into_iter().map(|message| problem("damaged", message)).collect();
     let unread_files = cold.absent_files().len() as u64;
     if unread_files > 0 {
         let message =
             format!("{} not checked: a value disk is absent or unknown", count(unread_files, "cold file"));
-        problems.push(Problem { kind: "disk-absent".into(), ..problem(message) });
+        problems.push(problem("disk-absent", message));
     }
     let foreign = if args.history { BTreeSet::new() } else { foreign_names(&*vfs, dir)? };
     let data = json!({

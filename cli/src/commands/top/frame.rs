@@ -223,12 +223,9 @@ mod tests {
             ["live", "past", "used", "new", "garbage", "tables"].map(|part| (part.to_owned(), 1 << 30));
         Overview {
             at_ms: 1_700_000_000_000,
-            problems: vec![Problem {
-                node: Some(members),
-                kind: "replaced".into(),
-                message: "is refused".into(),
-                command,
-            }],
+            problems: vec![
+                Problem::new(Some(members), "replaced", "is refused".into()).with_command(command),
+            ],
             members: (1..=members).map(member).collect(),
             load: LoadHistory {
                 step_ms: 5000,

@@ -26,12 +26,7 @@ impl State {
             Request::ClusterHealth {} => Response::ClusterHealth(Ok(self.cluster_health())),
             Request::Notices {} => {
                 let message = "a feature waits for node 2".into();
-                Response::Notices(Ok(vec![Problem {
-                    node: Some(2),
-                    kind: "feature".into(),
-                    message,
-                    command: None,
-                }]))
+                Response::Notices(Ok(vec![Problem::new(Some(2), "feature", message)]))
             }
             Request::Overview { .. } => Response::Overview(Ok(Box::new(self.overview()))),
             Request::Stats {} => Response::Stats(Ok(self.stats())),
@@ -214,11 +209,9 @@ impl State {
     }
 
     fn cluster_health(&self) -> ClusterHealth {
-        let problem = || Problem {
-            node: None,
-            kind: "no-quorum".into(),
-            message: "no majority answers".into(),
-            command: Some("start the other nodes".into()),
+        let problem = || {
+            Problem::new(None, "no-quorum", "no majority answers".into())
+                .with_command(Some("start the other nodes".into()))
         };
         report!(ClusterHealth {
             cluster_id: "07".repeat(16),

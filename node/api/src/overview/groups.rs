@@ -1,15 +1,11 @@
 //! Groups and moves of a store with ranges. The status page needs no token, so nothing here names a key.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
 use super::Overview;
 use crate::admin::Problem;
-use crate::ranges::{GroupId, KEYS_LOST, MappedGroup, MoveStatus, StoreStatus};
+use crate::ranges::{GroupId, MappedGroup, MoveStatus, StoreStatus};
 
-/// Problems of the store whose texts are shown. All others may quote keys.
-const KINDS_WITHOUT_KEYS: [&str; 4] = ["group-down", "group-detached", "group-settings", KEYS_LOST];
 /// Commands of `kvadmin` that ask no node, so that `--group` would fail, or mean something else.
 const OFFLINE_COMMANDS: [&str; 5] = ["certs", "check", "recover", "repair", "restore"];
 
@@ -101,16 +97,11 @@ impl Overview {
         self.group = Some(status.group);
         self.groups = GroupOverview::all(status);
         self.moves = running_moves(status).into_iter().map(overview).collect();
-        let (plain, with_keys): (Vec<_>, Vec<_>) =
-            status.problems.iter().partition(|problem| KINDS_WITHOUT_KEYS.contains(&&*problem.kind));
-        let kinds: BTreeSet<&String> = with_keys.into_iter().map(|problem| &problem.kind).collect();
-        self.problems.extend(plain.into_iter().cloned());
-        self.problems.extend(kinds.into_iter().map(|kind| Problem {
-            node: None,
-            kind: kind.clone(),
-            message: format!("a range has a problem ({kind}); this command names its keys:"),
-            command: Some("kvadmin cluster health".into()),
-        }));
+        let mut of_store: Vec<_> =
+            status.problems.iter().map(|problem| problem.to_public().vouched()).collect();
+        // Problems of one kind may differ only in their keys.
+        of_store.dedup();
+        self.problems.extend(of_store);
         self.problems.extend(problems_of_other_groups(status));
     }
 }
@@ -136,12 +127,13 @@ pub fn problems_of_other_groups(status: &StoreStatus) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (group, answer) in status.groups.iter().filter(|(group, _)| **group != status.group) {
         let in_group = |text: &String| with_group(text, *group);
-        problems.extend(answer.iter().flat_map(|answer| &answer.problems).map(|problem| Problem {
-            node: None,
-            kind: problem.kind.clone(),
-            message: format!("group {group}: {}", in_group(&problem.message)),
-            command: problem.command.as_ref().map(in_group),
-        }));
+        let reword = |problem: &Problem| {
+            Problem::new(None, &problem.kind, format!("group {group}: {}", in_group(&problem.message)))
+                .with_command(problem.command.as_ref().map(in_group))
+        };
+        problems.extend(
+            answer.iter().flat_map(|answer| &answer.problems).map(|problem| problem.reworded(&reword)),
+        );
     }
     problems
 }
@@ -179,12 +171,7 @@ mod tests {
     /// Catches: keys on a page that needs no token; a move that is shown twice; a command for a node of the wrong group.
     #[test]
     fn overview_has_moves_and_problems_but_no_keys() {
-        let problem = |text: &str| Problem {
-            node: Some(3),
-            kind: "k".into(),
-            message: text.into(),
-            command: Some(text.into()),
-        };
+        let problem = |text: &str| Problem::new(Some(3), "k", text.into()).with_command(Some(text.into()));
         let planned = PlannedMove { span: KeySpan::prefix(b"secret"), source: 2, target: 1 };
         let group = |phase| GroupStatus {
             is_attached: true,
@@ -214,6 +201,19 @@ mod tests {
         );
         assert!(overview.groups.iter().map(|group| &group.state).eq(["unhealthy", "unhealthy", "down"]));
         let commands: Vec<_> = overview.problems.into_iter().filter_map(|problem| problem.command).collect();
-        assert_eq!(commands, ["kvadmin cluster health", "kvadmin --group 2 cluster remove-node 3"]);
+        assert_eq!(commands, ["kvadmin --group 2 cluster remove-node 3"]);
+    }
+
+    /// Catches: a problem of another group that loses its public text, or whose names become public.
+    #[test]
+    fn problems_of_other_groups_keep_both_texts_apart() {
+        let problem = |text: &str| Problem::new(Some(3), "k", text.into()).with_command(Some(text.into()));
+        let problems = vec![problem("kvadmin flush").vouched(), problem("secret")];
+        let groups = [(2, Ok(GroupStatus { problems, ..GroupStatus::default() }))].into();
+        let all = problems_of_other_groups(&StoreStatus { group: 1, groups, ..StoreStatus::default() });
+        assert_eq!(all[0].to_public().command.unwrap(), "kvadmin --group 2 flush");
+        assert_eq!(all[1].message, "group 2: secret");
+        let shown = format!("{:?}", all[1].to_public());
+        assert!(shown.contains("group 2: node 3") && !shown.contains("secret"), "{shown}");
     }
 }

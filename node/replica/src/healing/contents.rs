@@ -273,7 +273,7 @@ impl Contents {
             ),
         };
         let command = has_majority.then(|| rebuild_command(&self.core, id));
-        Problem { command, ..problem_of(id, DIFFERS, message) }
+        problem_of(id, DIFFERS, message).with_command(command).vouched()
     }
 
     /// Forgets the result of the last comparison, because a transfer has replaced the contents.

@@ -19,7 +19,6 @@ use kv_vlog::UploadId;
 
 use super::{ANSWER_DEADLINE, Repairer};
 use crate::raft::peer::peer_call;
-use crate::tenants::{MEND_VERSION, REPLACE_KEY};
 
 pub(super) fn has_absent_disk(store: &Store) -> bool {
     store.options().cold.disks.as_ref().is_some_and(|disks| disks.is_any_absent())
@@ -119,10 +118,12 @@ fn advice_for(store: &Store, item: &ScanItem) -> String {
     let object = object_of(&item.key).unwrap_or_else(|| item.key.clone());
     let key = object.escape_ascii();
     let Some(id) = kept_id(&KeepRules::of(store), item).map(format_id) else {
-        return format!("{REPLACE_KEY} \"{key}\", or mend it with `kvadmin restore URL --prefix KEY --mend`");
+        return format!(
+            "write or delete the key \"{key}\", or mend it with `kvadmin restore URL --prefix KEY --mend`"
+        );
     };
     format!(
-        "{MEND_VERSION} {id} of the key \"{key}\" with `kvadmin restore URL --prefix KEY --mend`, or remove it with \
+        "mend version {id} of the key \"{key}\" with `kvadmin restore URL --prefix KEY --mend`, or remove it with \
          `kvadmin delete KEY --version {id} --accept-loss`"
     )
 }

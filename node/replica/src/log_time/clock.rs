@@ -109,7 +109,7 @@ impl NodeClock {
             format_minutes(ahead)
         );
         let command = Some("kvadmin cluster trust-clock".into());
-        Some(Problem { node: Some(node), kind: "clock".into(), message, command })
+        Some(Problem::new(Some(node), "clock", message).with_command(command).vouched())
     }
 
     /// Returns the wall clock, in seconds since 1970.

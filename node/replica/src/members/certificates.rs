@@ -45,13 +45,13 @@ async fn check_connection(core: &Core, id: u64, address: String) -> Result<(), O
         Ok(Err(error)) if is_about_certificates(&error) => error,
         _ => return Err(None),
     };
-    let message = format!(
-        "node {} cannot open new connections to node {id} at {address}, and only the open ones continue: \
-         {}; replace a CA in the order of docs/security.md",
-        core.id(),
-        tls::explain(&error)
+    let what = format!(
+        "node {} cannot open new connections to node {id} at {address}, and only the open ones continue",
+        core.id()
     );
-    Err(Some(problem_of(id, "certificate-refused", message)))
+    let advice = "replace a CA in the order of docs/security.md";
+    let message = format!("{what}: {}; {advice}", tls::explain(&error));
+    Err(Some(problem_of(id, "certificate-refused", message).vouched_as(&format!("{what}; {advice}"))))
 }
 
 /// Returns true if one side refuses the certificate of the other. A wrong name does not count: another node

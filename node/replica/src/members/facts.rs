@@ -215,18 +215,19 @@ impl MemberFacts {
         let all: BTreeMap<_, _> =
             self.last_facts().into_values().flatten().flat_map(|facts| facts.transfers).collect();
         all.iter()
-            .map(|(id, figures)| problem_of(*id, "transfer", format!("node {id} catches up: {figures}")))
+            .map(|(id, figures)| {
+                problem_of(*id, "transfer", format!("node {id} catches up: {figures}")).vouched()
+            })
             .collect()
     }
 
     /// Returns the members that are emptying a value disk.
     fn retirements(&self) -> Vec<Problem> {
         let notice = |(id, facts): (u64, Option<Facts>)| {
-            Some(problem_of(
-                id,
-                DISK_RETIRING,
-                format!("node {id} retires the value disk {}", facts?.retiring?),
-            ))
+            let message = format!("node {id} retires the value disk {}", facts?.retiring?);
+            Some(
+                problem_of(id, DISK_RETIRING, message).vouched_as(&format!("node {id} retires a value disk")),
+            )
         };
         self.last_facts().into_iter().filter_map(notice).collect()
     }
@@ -237,11 +238,8 @@ impl MemberFacts {
         let is_behind = |id| matches!(facts.get(&id), Some(Some(Facts { is_behind: true, .. })));
         let learners = self.core.members().into_iter().filter(|member| member.role == MemberRole::Learner);
         let notice = |id| {
-            problem_of(
-                id,
-                "learner-behind",
-                format!("the learner {id} is behind, and not ready until it has caught up"),
-            )
+            let message = format!("the learner {id} is behind, and not ready until it has caught up");
+            problem_of(id, "learner-behind", message).vouched()
         };
         learners.map(|learner| learner.id).filter(|id| is_behind(*id)).map(notice).collect()
     }
@@ -257,7 +255,7 @@ impl MemberFacts {
             let message =
                 format!("value GC of node {id} is paused, so overwritten values keep their disk space");
             let command = Some(command("vlog gc resume", addresses.get(&id).cloned().into_iter()));
-            Problem { command, ..problem_of(id, "gc-paused", message) }
+            problem_of(id, "gc-paused", message).with_command(command).vouched()
         };
         paused.map(notice).collect()
     }
@@ -286,7 +284,7 @@ impl MemberFacts {
                 )
             };
             let command = has_majority.then(|| rebuild_command(&self.core, *id));
-            Problem { command, ..problem_of(*id, DIFFERS, message) }
+            problem_of(*id, DIFFERS, message).with_command(command).vouched()
         };
         self.core.health().set_problems("checksums", differing.iter().map(problem).collect());
     }

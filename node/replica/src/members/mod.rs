@@ -210,7 +210,7 @@ impl MemberPoll {
                      for good, see `kvadmin recover`"
                 ),
             };
-            Problem { node: None, kind: "no-quorum".into(), message, command: None }
+            Problem::new(None, "no-quorum", message).vouched()
         });
         let leader_id = quorum.ok();
         let mut problems = assess(no_quorum, leader_id, answers, &self.members);
@@ -237,7 +237,7 @@ impl MemberPoll {
         {
             let message =
                 format!("node {id} is still joining, and does not know the members: ask another node");
-            problems.push(problem_of(id, "joining", message));
+            problems.push(problem_of(id, "joining", message).vouched());
         }
         problems.extend(self.directories.removal());
         kv_api::report!(ClusterHealth {

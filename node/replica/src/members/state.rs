@@ -265,16 +265,16 @@ impl Members {
         leader: Option<&u64>,
     ) -> Option<Problem> {
         let Answer { id, addr, report, .. } = answer;
-        let problem = |kind: &str, state: &State, command| {
-            Some(Problem { command, ..problem_of(*id, kind, format!("node {id} at {addr} {state}")) })
+        let stuck_problem = |stuck: &Stuck, command| {
+            let message = format!("node {id} at {addr} {}", State::Stuck(*stuck));
+            Some(problem_of(*id, "stuck", message).with_command(command).vouched())
         };
         if let Err(why) = report {
             // Names no command that replaces the member: it may be healthy, and only its address wrong.
-            let message = format!(
-                "node {id} at {addr} {}; start it, or check its address and the network (docs/runbook.md)",
-                State::Unreachable(why.clone())
-            );
-            return Some(problem_of(*id, "down", message));
+            let advice = "start it, or check its address and the network (docs/runbook.md)";
+            let message = format!("node {id} at {addr} {}; {advice}", State::Unreachable(why.clone()));
+            let public = format!("node {id} at {addr} is unreachable; {advice}");
+            return Some(problem_of(*id, "down", message).vouched_as(&public));
         }
         let (state, round_trip) = {
             let seen = self.seen.lock();
@@ -289,7 +289,7 @@ impl Members {
                      set raft.election_timeout_ms_min to {at_least} or more on all nodes, and \
                      raft.election_timeout_ms_max to twice that"
                 );
-                Some(problem_of(*id, "distant", message))
+                Some(problem_of(*id, "distant", message).vouched())
             }
             State::Refuses(_) => Some(refusal(answer, &state)),
             // The member receives no entries. Suggest another leader, because a new leader determines again
@@ -301,9 +301,9 @@ impl Members {
                     let transfer = format!("cluster transfer-leader {}", new_leader.id);
                     command(&transfer, others().map(|other| other.addr.clone()))
                 });
-                problem("stuck", &state, command)
+                stuck_problem(stuck, command)
             }
-            State::Stuck(_) => problem("stuck", &state, None),
+            State::Stuck(stuck) => stuck_problem(stuck, None),
             State::Unknown | State::Reachable | State::Slow | State::Unreachable(_) => None,
         }
     }
@@ -374,6 +374,7 @@ pub(super) fn committed(answers: &[Answer]) -> u64 {
 
 fn refusal(Answer { id, addr, .. }: &Answer, state: &State) -> Problem {
     problem_of(*id, "refuses", format!("node {id} at {addr} {state}"))
+        .vouched_as(&format!("node {id} at {addr} refuses entries"))
 }
 
 /// Returns true if a member lacks entries which the leader has purged. It is then behind, even before its transfer has begun.
@@ -387,9 +388,9 @@ pub(crate) fn says_behind(report: &StatusReport) -> bool {
     report.receives_snapshot || report.problems.iter().any(is_own)
 }
 
-/// Returns the problem of a voter that is behind. `why` names the voter.
+/// Returns the problem of a voter that is behind. `why` names the voter, and becomes public.
 pub(super) fn behind(id: u64, why: &str) -> Problem {
-    problem_of(id, BEHIND, format!("{why}: stop no other node"))
+    problem_of(id, BEHIND, format!("{why}: stop no other node")).vouched()
 }
 
 /// Returns the problem of a cluster that has a leader, but commits nothing: its majority needs a voter that waits for a transfer.
@@ -402,7 +403,7 @@ pub(super) fn stalled_writes(voters: &[&Answer], leader: &Answer) -> Option<Prob
         "no majority of the voters confirms writes, so they fail until the transfer to node {waited_for} has ended, or another \
          voter is back"
     );
-    Some(Problem { node: None, kind: "no-quorum".into(), message, command: None })
+    Some(Problem::new(None, "no-quorum", message).vouched())
 }
 
 #[cfg(test)]
@@ -496,6 +497,23 @@ mod tests {
         assert_eq!(state, State::Reachable);
     }
 
+    /// Catches: a quoted error on the status page; a page that does not say which node is down.
+    #[tokio::test(start_paused = true)]
+    async fn public_problems_of_members_quote_no_error() {
+        let members = Members::new(ELECTION_TIMEOUT_MAX, ROUND_TRIP_MAX);
+        let silent = Answer { report: Err("secret".into()), ..answer(2, 5, 4) };
+        let down = members.problem(&silent, &[], None).unwrap();
+        let refuses = refusal(&silent, &State::Refuses("secret".into()));
+        for (problem, what) in [(down, "is unreachable; start it"), (refuses, "refuses entries")] {
+            let shown = problem.to_public().message;
+            assert!(problem.message.contains("secret"), "{problem:?}");
+            assert!(
+                shown.starts_with("node 2 at") && shown.contains(what) && !shown.contains("secret"),
+                "{shown}"
+            );
+        }
+    }
+
     /// Catches: a leader with a large disk that accepts puts until the disks of all others are full.
     #[tokio::test(start_paused = true)]
     async fn puts_need_a_majority_with_free_space() {
@@ -503,9 +521,8 @@ mod tests {
         let check = |short: &[u64]| {
             let mut answers = [1, 2, 3].map(|id| answer(id, 5, 4));
             for answer in answers.iter_mut().filter(|answer| short.contains(&answer.id)) {
-                let (node, kind, message) = (Some(answer.id), DISK_LOW.into(), String::new());
                 answer.report.as_mut().unwrap().problems =
-                    vec![Problem { node, kind, message, command: None }];
+                    vec![problem_of(answer.id, DISK_LOW, String::new())];
             }
             members.update(&answers, &contacts);
             members.check_space([1, 2, 3].into_iter()).map_err(|error| error.to_string())

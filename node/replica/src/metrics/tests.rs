@@ -35,12 +35,7 @@ fn buckets_are_cumulative_and_include_empty_ones() {
 
 #[test]
 fn two_problems_of_one_kind_are_one_line() {
-    let problem = |message: &str| Problem {
-        node: Some(1),
-        kind: "damaged".into(),
-        message: message.into(),
-        command: None,
-    };
+    let problem = |message: &str| Problem::new(Some(1), "damaged", message.into());
     let mut text = String::new();
     Metrics::new(&mut text).problems(&[problem("in a table"), problem("in a segment")]);
     assert_eq!(text.matches("kvnode_problem{kind=\"damaged\",node=\"1\"} 1\n").count(), 1, "{text}");

@@ -307,7 +307,7 @@ impl ClusterVersion {
             let message = format!(
                 "node {id} has cluster version {version}: version {highest} begins once all nodes are upgraded"
             );
-            Some(problem_of(id, "cluster-version", message))
+            Some(problem_of(id, "cluster-version", message).vouched())
         };
         members.into_iter().filter_map(notice).collect()
     }

@@ -233,11 +233,8 @@ impl Directories {
             problems.retain(|problem| problem.node == Some(id));
             let stage = self.core.admission().stage(&self.core.admission().membership());
             if !matches!(stage, Stage::Bootstrapped(BootstrapPhase::Open) | Stage::Unrecorded) {
-                problems.push(problem_of(
-                    id,
-                    "joining",
-                    format!("node {id} has no vote yet: it is catching up"),
-                ));
+                let message = format!("node {id} has no vote yet: it is catching up");
+                problems.push(problem_of(id, "joining", message).vouched());
             }
         }
         problems
@@ -248,6 +245,7 @@ impl Directories {
         let id = self.core.id();
         (self.core.admission().reason_to_stop() == Some(MessageRefusal::NotAMember)).then(|| {
             problem_of(id, "stranger", format!("node {id} is no longer in the cluster: ask another node"))
+                .vouched()
         })
     }
 
@@ -257,7 +255,7 @@ impl Directories {
             let address = addresses.get(&id).map_or("HOST:PORT", String::as_str);
             let command = (why == MessageRefusal::Replaced).then(|| self.replace_command(id, address));
             let kind = if command.is_some() { "replaced" } else { "stranger" };
-            Problem { command, ..problem_of(id, kind, format!("node {id} is refused: {why}")) }
+            problem_of(id, kind, format!("node {id} is refused: {why}")).with_command(command).vouched()
         });
         let own_copy = self.core.admission().runs_with_copy().then(|| {
             let id = self.core.id();
@@ -265,7 +263,7 @@ impl Directories {
                 "node {id} runs with a new directory or a copy, and has no vote until it has caught up; if you \
                  moved the directory after a clean stop, and the original has not run since, start once with --moved"
             );
-            problem_of(id, "copy", message)
+            problem_of(id, "copy", message).vouched()
         });
         let membership = self.core.admission().membership();
         let change_in_progress = match self.core.admission().stage(&membership) {
@@ -289,7 +287,7 @@ impl Directories {
             )),
             _ => Some(self.core.admission().check_founded().err().unwrap_or_else(|| waits_for(&[]))),
         };
-        let of_cluster = |message| Problem { node: None, kind: "joining".into(), message, command: None };
+        let of_cluster = |message| Problem::new(None, "joining", message).vouched();
         let view = self.core.admission().view();
         // In a single-node cluster, the directory of the only node may stay awaited. That is no problem.
         let is_bootstrapped =
@@ -298,6 +296,7 @@ impl Directories {
             view.directories.iter().filter(|(_, known)| is_bootstrapped && **known == Directory::Awaited);
         let without_vote = awaited.map(|(&id, _)| {
             problem_of(id, "joining", format!("node {id} has no vote yet: {}", self.joining_progress(id)))
+                .vouched()
         });
         let own = self.difference_problem().into_iter().chain(own_copy);
         refused.chain(own).chain(change_in_progress.map(of_cluster)).chain(without_vote).collect()
@@ -343,7 +342,7 @@ impl Directories {
                 None,
             ),
         };
-        Some(Problem { command, ..problem_of(id, DIFFERS, message) })
+        Some(problem_of(id, DIFFERS, message).with_command(command).vouched())
     }
 
     /// Returns the last message of a node that holds other data than the cluster.
@@ -406,7 +405,7 @@ fn cloned_member((id, [one, other]): (u64, [String; 2])) -> Problem {
          once, because both could vote. To use it as a further node, empty its data directory, and start \
          it with a --node-id of its own and --join"
     );
-    problem_of(id, "cloned", message)
+    problem_of(id, "cloned", message).vouched()
 }
 
 /// Membership in force on a node, and the node's own data directory.

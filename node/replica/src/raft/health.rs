@@ -129,7 +129,7 @@ impl Health {
         let mut problems: Vec<_> = known.values().flatten().cloned().collect();
         drop(known);
         if let Err(message) = self.watchdog.check() {
-            problems.push(problem_of(node, "hangs", message));
+            problems.push(problem_of(node, "hangs", message).vouched());
         }
         problems.truncate(StatusReport::PROBLEMS_MAX);
         problems
@@ -162,7 +162,7 @@ impl Health {
 
 /// Returns a problem of one node, without a command.
 pub(crate) fn problem_of(node: u64, kind: &str, message: String) -> Problem {
-    Problem { node: Some(node), kind: kind.into(), message, command: None }
+    Problem::new(Some(node), kind, message)
 }
 
 /// Guard of [`Health::mark_receiving_snapshot`].

@@ -103,7 +103,7 @@ impl Coordinator {
         }
         let mut status = store.into_status(state.record().group, &self.departures.lock());
         if self.group.is_replaced(&state) {
-            status.problems = vec![problem("group-replaced", texts::GROUP_REPLACED.into(), None)];
+            status.problems = vec![problem("group-replaced", texts::GROUP_REPLACED.into(), None).vouched()];
         }
         Some(status)
     }

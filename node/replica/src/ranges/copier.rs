@@ -23,7 +23,6 @@ use super::state::{kept_span, scan_range};
 use super::uploads::upload_items;
 use super::wire::{MovedContent, MovedVersion, PAGE_VERSIONS_MAX, hash_of};
 use crate::healing::losses::with_advice;
-use crate::tenants::UNREADABLE_VALUE;
 
 /// Length of the keys and values after which a page ends.
 pub(super) const PAGE_BYTES: u64 = 4 << 20;
@@ -390,7 +389,8 @@ impl<'a> RangeCopier<'a> {
             Err(error) => error,
         };
         let stored = last_key.lock().clone();
-        let why = format!("{UNREADABLE_VALUE} {}: {error}", quoted(&object_of(&stored).unwrap_or(stored)));
+        let why =
+            format!("cannot read the value of {}: {error}", quoted(&object_of(&stored).unwrap_or(stored)));
         Err(KvError::failed(with_advice(self.group.store(), why).await))
     }
 

@@ -70,7 +70,7 @@ impl RangeGate {
     pub(super) fn problem(&self) -> Option<Problem> {
         let state = self.state()?;
         let kind = if self.group.is_replaced(&state) { "group-replaced" } else { "group-detached" };
-        self.group.check_attached(&state).err().map(|why| problem(kind, why.to_string(), None))
+        self.group.check_attached(&state).err().map(|why| problem(kind, why.to_string(), None).vouched())
     }
 
     /// Returns the revision for clients of a position in the log.

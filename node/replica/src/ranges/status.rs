@@ -16,7 +16,6 @@ use super::departures::Departures;
 use super::links::{GroupLinks, group_call};
 use super::planner::{MovePlan, is_settled, plan};
 use super::wire::{GroupReport, GroupTerms, ReportDetail};
-use crate::tenants::CANNOT_MOVE;
 
 /// Time in which a group must answer.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(2);
@@ -98,16 +97,17 @@ impl StoreReports {
         problems.extend(self.problem_of_owners().into_iter().chain(self.problem_of_settings()));
         if self.answers().any(|(_, report)| report.status.free_bytes <= report.usable_bytes() / SCARCE_SHARE)
         {
-            problems.extend(
-                obstacles.into_iter().map(|why| problem(CANNOT_MOVE, why, Some("kvadmin range plan"))),
-            );
+            let cannot_move = |why| {
+                problem("cannot-move", why, Some("kvadmin range plan")).vouched_as("a range cannot move")
+            };
+            problems.extend(obstacles.into_iter().map(cannot_move));
         }
         for (id, report) in self.answers() {
             problems
                 .extend(report.status.problems.iter().filter(|problem| problem.kind == MOVE_BEHIND).cloned());
             if report.status.is_attached && !report.lost.is_empty() {
                 let message = format!("group {id} has lost keys, whose reads fail until they are restored");
-                problems.push(problem(KEYS_LOST, message, Some("kvadmin group attach")));
+                problems.push(problem(KEYS_LOST, message, Some("kvadmin group attach")).vouched());
             }
         }
         problems
@@ -137,7 +137,7 @@ impl StoreReports {
                  all nodes the same limits for keys, values, batches and pages"
             )
         };
-        Some(problem("group-settings", message, None))
+        Some(problem("group-settings", message, None).vouched())
     }
 
     /// Finds keys with no owner or two.
@@ -156,15 +156,12 @@ impl StoreReports {
                 on_the_way.with(&status.moving.iter().map(|moving| moving.planned.span.clone()).collect());
         }
         let missing = owned.with(&on_the_way).complement();
-        let (kind, what) = match twice {
-            Some(span) => ("two-owners", format!("two groups own {span}")),
-            None => ("no-owner", format!("no group owns {}", missing.spans().first()?)),
+        let (kind, what, span) = match twice {
+            Some(span) => ("two-owners", "two groups own", span.to_string()),
+            None => ("no-owner", "no group owns", missing.spans().first()?.to_string()),
         };
-        Some(problem(
-            kind,
-            format!("{what}: a group runs with an old copy of its data"),
-            Some("kvadmin group attach"),
-        ))
+        let message = |keys: &str| format!("{what} {keys}: a group runs with an old copy of its data");
+        Some(problem(kind, message(&span), Some("kvadmin group attach")).vouched_as(&message("some keys")))
     }
 }
 
@@ -184,7 +181,7 @@ fn failure_text(error: KvError) -> String {
 }
 
 pub(super) fn problem(kind: &str, message: String, command: Option<&str>) -> Problem {
-    Problem { node: None, kind: kind.into(), message, command: command.map(Into::into) }
+    Problem::new(None, kind, message).with_command(command.map(Into::into))
 }
 
 pub(super) fn move_behind(source: GroupId) -> Problem {
@@ -192,7 +189,7 @@ pub(super) fn move_behind(source: GroupId) -> Problem {
         "clients write to a range faster than it leaves group {source}, and are throttled: raise `kvadmin range limit`, or \
          run `kvadmin range abort`"
     );
-    problem(MOVE_BEHIND, message, None)
+    problem(MOVE_BEHIND, message, None).vouched()
 }
 
 fn problem_of_group(id: GroupId, report: &Result<GroupReport, String>) -> Option<Problem> {
@@ -202,20 +199,28 @@ fn problem_of_group(id: GroupId, report: &Result<GroupReport, String>) -> Option
                 "group {id} has started without its data, and serves no keys: mount the right disks, or restore it from \
                  a backup"
             );
-            return Some(problem("group-detached", message, None));
+            return Some(problem("group-detached", message, None).vouched());
         }
         Ok(report) => &report.status,
-        Err(why) => return Some(problem("group-down", format!("group {id} does not answer: {why}"), None)),
+        Err(why) => {
+            let what = format!("group {id} does not answer");
+            return Some(problem("group-down", format!("{what}: {why}"), None).vouched_as(&what));
+        }
     };
     if !status.is_attached {
         let message = format!("group {id} is a restored copy, and serves no keys yet");
-        return Some(problem("group-detached", message, Some("kvadmin group attach")));
+        return Some(problem("group-detached", message, Some("kvadmin group attach")).vouched());
     }
     let MoveStatus { planned: PlannedMove { span, source, target }, phase, idle_seconds, .. } =
         status.moving.as_ref()?;
     // Only the source knows whether the next page waits for the rate limit.
     (*idle_seconds >= STUCK_SECONDS && *phase != MovePhase::Incoming).then(|| {
-        let what = format!("the move of {span} from group {source} to group {target}");
-        problem("move-stuck", format!("{what} has been {phase} without progress for {idle_seconds} s"), None)
+        let message = |keys: &str| {
+            format!(
+                "the move of {keys} from group {source} to group {target} has been {phase} without progress for \
+                 {idle_seconds} s"
+            )
+        };
+        problem("move-stuck", message(&span.to_string()), None).vouched_as(&message("a range"))
     })
 }

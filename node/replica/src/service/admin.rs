@@ -78,7 +78,11 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         let call = self.0.into();
         // The paths of value disks are also hidden from an administrator with prefixes.
         let sees_all = call.is_admin() && (call.covers(b"") || call.store.options().cold.disks.is_none());
-        call.blocking(move |shared| cold::status(shared, with_files, sees_all)).await
+        let mut status = call.blocking(move |shared| cold::status(shared, with_files, sees_all)).await?;
+        if !call.covers(b"") {
+            withhold_from_problems(&mut status.problems);
+        }
+        Ok(status)
     }
 
     async fn recall(self, _: Context, files: Option<Vec<u64>>) -> Result<RecallReport, KvError> {

@@ -109,7 +109,7 @@ impl BackupRecords {
         let shows_names = call.is_admin() && call.user().is_none_or(|user| user.prefixes.is_empty());
         let notice = |age: BackupAge| {
             let kind = if age.is_late { "backup-late" } else { "backup" };
-            Problem { node: None, kind: kind.into(), message: age.summary, command: None }
+            Problem::new(None, kind, age.summary)
         };
         self.described(shows_names).into_iter().map(notice).collect()
     }

@@ -170,10 +170,10 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
         if failure.error.kind == ObjectErrorKind::Denied {
             let what =
                 format!("has no access to its object storage, {effect}; check cold.url, cold.key_file and the credentials");
-            return Some(problem("cold-denied", format!("{what}; {details}")));
+            return Some(problem("cold-denied", format!("{what}; {details}")).vouched());
         }
         let what = format!("has not reached its object storage for {} s, {effect}; {details}", ms / 1000);
-        (ms >= UNREACHABLE_AFTER_MS).then(|| problem("cold-unreachable", what))
+        (ms >= UNREACHABLE_AFTER_MS).then(|| problem("cold-unreachable", what).vouched())
     });
     let lost = stats.lost_objects.first().map(|first| {
         let what = format!("misses {} of its objects, such as {first}", stats.lost_objects.len());
@@ -181,7 +181,7 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
             true => "these are all, so it moves no file; check cold.url",
             false => "remove any lifecycle rule",
         };
-        problem("cold-lost", format!("{what}: {advice}, then see docs/runbook.md"))
+        problem("cold-lost", format!("{what}: {advice}, then see docs/runbook.md")).vouched()
     });
     let clone = stats.foreign_claims.first().map(|claim| {
         let home = cold::home_name(stats.home);
@@ -190,7 +190,7 @@ fn problems(id: u64, stats: &ColdStats, now_ms: u64) -> Vec<Problem> {
              good, and release its claim"
         );
         let command = Some(format!("kvadmin cold release {home}/claims/{claim:016x}"));
-        Problem { command, ..problem("cold-home", what) }
+        problem("cold-home", what).with_command(command).vouched()
     });
     failure.into_iter().chain(lost).chain(clone).collect()
 }

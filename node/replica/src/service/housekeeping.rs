@@ -122,11 +122,15 @@ pub(super) fn report_damage(raft: &RaftNode, store: &Store) {
     const KIND: &str = "damaged";
     let id = raft.id();
     let tables = store.damaged_tables();
-    let in_tables = tables.first().map(|(_, why)| format!("in {} of its tables: {why}", tables.len()));
-    let in_values = store.damaged_values().map(|why| format!("in its segments: {why}"));
-    let problem = |what: String| {
-        let what = raft.repairer().describe_damage(&what);
-        problem_of(id, KIND, format!("node {id} serves all that it can read, but has damage {what}"))
+    let in_tables =
+        tables.first().map(|(_, why)| (format!("in {} of its tables", tables.len()), why.to_string()));
+    let in_values = store.damaged_values().map(|why| ("in its segments".to_owned(), why.to_string()));
+    let message = |what: &str| {
+        let what = raft.repairer().describe_damage(what);
+        format!("node {id} serves all that it can read, but has damage {what}")
+    };
+    let problem = |(place, why): (String, String)| {
+        problem_of(id, KIND, message(&format!("{place}: {why}"))).vouched_as(&message(&place))
     };
     let problems: Vec<Problem> = in_tables.into_iter().chain(in_values).map(problem).collect();
     if problems.is_empty() && raft.problems().iter().any(|known| known.kind == KIND) {

@@ -26,7 +26,6 @@ use super::schedule::{PassSchedule, ReadPace, TurnResult};
 use super::{BucketTable, ROUND_INTERVAL};
 use crate::metrics::Metrics;
 use crate::service::call::ClientCall;
-use crate::tenants::SKIPPED_BUCKET;
 
 const LOG: &str = "kvnode::service::buckets::lifecycle";
 
@@ -183,10 +182,10 @@ fn report(call: &ClientCall, schedule: &PassSchedule, now: LifecycleTime) {
     let node = call.raft.id();
     let mut problems = Vec::new();
     if let Some((bucket, error)) = schedule.first_skipped() {
-        let message = format!(
-            "the lifecycle on node {node} {SKIPPED_BUCKET} {bucket}, which it tries again in its next pass: {error}"
-        );
-        problems.push(Problem { node: Some(node), kind: "lifecycle".into(), message, command: None });
+        let what = format!("the lifecycle on node {node} has skipped keys");
+        let message =
+            format!("{what} of the bucket {bucket}, which it tries again in its next pass: {error}");
+        problems.push(Problem::new(Some(node), "lifecycle", message).vouched_as(&what));
     }
     let days = now.wall.saturating_sub(now.log) / kv_api::buckets::DAY_SECONDS;
     if days > 0 && schedule.has_rules() {
@@ -195,7 +194,7 @@ fn report(call: &ClientCall, schedule: &PassSchedule, now: LifecycleTime) {
              Set the clock if it is wrong. If it is right, make the cluster adopt it"
         );
         let command = Some("kvadmin cluster trust-clock".into());
-        problems.push(Problem { node: Some(node), kind: "clock".into(), message, command });
+        problems.push(Problem::new(Some(node), "clock", message).with_command(command).vouched());
     }
     call.raft.set_problems("lifecycle", problems);
 }

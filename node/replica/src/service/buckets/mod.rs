@@ -199,7 +199,7 @@ impl Buckets {
         let mut notices = Vec::new();
         for (name, settings) in table.iter().filter(|(name, _)| call.covers(&prefix_of(name))) {
             let mut add = |kind: &str, message: String| {
-                notices.push(Problem { node: None, kind: kind.into(), message, command: None });
+                notices.push(Problem::new(None, kind, message));
             };
             if table.stored().lost().contains(name) {
                 let message = format!(

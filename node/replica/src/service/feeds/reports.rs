@@ -59,7 +59,7 @@ async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
             failing => ("feed-behind", format!("is {} min behind, and {failing}", behind.as_secs() / 60)),
         };
         let message = format!("the feed {name} {what}");
-        notices.push(Problem { node: None, kind: kind.into(), message, command: None });
+        notices.push(Problem::new(None, kind, message));
     }
     Ok(notices)
 }

@@ -27,7 +27,7 @@ use super::shared::Shared;
 use crate::members::facts::{Figures, LoadCounts};
 use crate::raft::RaftNode;
 use crate::ranges::Ranges;
-use crate::tenants::{withhold_from_problems, withhold_keys};
+use crate::tenants::withhold_from_problems;
 use crate::value_disks::{set_of, used_bytes};
 
 const LOG: &str = "kvnode::service::overview";
@@ -155,10 +155,8 @@ impl Overviews {
             overview.add_store(&store);
             self.ranges.complete(&mut overview.groups).await;
         }
-        match viewer {
-            OverviewViewer::Operator => {}
-            OverviewViewer::StatusPage => withhold_keys(&mut overview.problems),
-            OverviewViewer::Tenant => withhold_from_problems(&mut overview.problems),
+        if viewer != OverviewViewer::Operator {
+            withhold_from_problems(&mut overview.problems);
         }
         let is_shown = |listed: &NodeDisks| listed.disks.len() > 1 || listed.refill_summary.is_some();
         let value_disks = (viewer != OverviewViewer::Tenant).then(|| disks::list(shared)).filter(is_shown);

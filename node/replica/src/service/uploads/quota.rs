@@ -260,7 +260,8 @@ impl Uploads {
                 "a user has {count} of at most {max} {what}; at the limit, further ones are refused: `kvadmin uploads` \
                  lists them, and `kvadmin uploads --idle 1d --abort` ends old ones{other_advice}"
             );
-            (count * 100 >= max * PROBLEM_PERCENT).then(|| problem_of(shared.raft.id(), "uploads", message))
+            (count * 100 >= max * PROBLEM_PERCENT)
+                .then(|| problem_of(shared.raft.id(), "uploads", message).vouched())
         };
         // Leased uploads end on their own.
         let lasting = [
