@@ -216,7 +216,7 @@ fn ask(node: &Admin) -> LocalBoxFuture<'_, BTreeMap<&'static str, Value>> {
             ("status", to_json(status)),
             ("health", to_json(health)),
             ("stats", to_json(stats)),
-            ("gc", to_json(gc)),
+            ("gc", to_json(gc.map(|gc| super::vlog_gc::GcFindings::of_node(gc).status))),
             ("segments", to_json(segments)),
             ("overview", to_json(overview)),
         ])

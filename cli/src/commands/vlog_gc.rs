@@ -1,6 +1,7 @@
 //! `vlog gc`: shows the plan of value GC and the reasons for it, and controls value GC.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::path::Path;
 
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcRun, GcStatus, GcTotals};
@@ -31,10 +32,12 @@ pub struct GcFindings {
 }
 
 impl GcFindings {
-    /// Reads the answer of a node, which has each decision only as text.
-    pub fn of_node(status: GcStatus) -> Self {
-        let garbage =
-            status.files.iter().map(|file| (file.file, FileGarbage::from_wire(&file.why))).collect();
+    /// Reads the answer of a node. Takes the garbage out of `status`, which is also the JSON of `vlog gc plan`.
+    pub fn of_node(mut status: GcStatus) -> Self {
+        let in_log = take(&mut status.files_in_log).into_iter().map(|file| (file, FileGarbage::Unknown));
+        let percent =
+            |(file, billionths): (u64, u32)| (file, FileGarbage::Percent(f64::from(billionths) / 1e7));
+        let garbage = take(&mut status.garbage_billionths).into_iter().map(percent).chain(in_log).collect();
         Self { status, garbage }
     }
 
@@ -407,9 +410,9 @@ mod tests {
 
     use super::*;
 
-    /// Catches: new values that are shown as garbage; figures of a node that differ from those of its directory.
+    /// Catches: new values that are shown as garbage.
     #[test]
-    fn figures_agree_with_the_decision_and_with_its_text() {
+    fn figures_agree_with_the_decision() {
         let in_log = ["-", ">=5 B", "-"];
         for (decision, expected) in [
             (FileDecision::Needed(Eligibility::Active), in_log),
@@ -418,10 +421,25 @@ mod tests {
             (FileDecision::BelowRatio { ratio: 0.009, min: 0.25 }, ["0 B", "5 B", "0.9"]),
             (FileDecision::Chosen, ["0 B", "5 B", "0.7"]),
         ] {
-            for garbage in [FileGarbage::of(&decision), FileGarbage::from_wire(&decision.to_string())] {
-                let figures = [live_text(0, garbage), live_text(5, garbage), percent_text(7, 1000, garbage)];
-                assert_eq!(figures, expected, "{decision}");
-            }
+            let garbage = FileGarbage::of(&decision);
+            let figures = [live_text(0, garbage), live_text(5, garbage), percent_text(7, 1000, garbage)];
+            assert_eq!(figures, expected, "{decision}");
         }
+    }
+
+    /// Catches: figures of a node that differ from those of its directory; further fields in the JSON of the plan.
+    #[test]
+    fn garbage_of_a_node_is_in_the_table_but_not_in_json() {
+        let files = Vec::from([1, 2, 3].map(|file| report!(GcFile { file })));
+        let plain = report!(GcStatus { files });
+        let garbage_billionths = [(2, 9_000_000)].into();
+        let findings = GcFindings::of_node(report!(GcStatus {
+            files_in_log: vec![1],
+            garbage_billionths,
+            ..plain.clone()
+        }));
+        let shown = plain.files.iter().map(|file| percent_text(7, 1000, findings.garbage_of(file)));
+        assert_eq!(Vec::from_iter(shown), ["-", "0.9", "0.7"]);
+        assert_eq!(json!(findings.status), json!(plain));
     }
 }

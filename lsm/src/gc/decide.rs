@@ -121,12 +121,6 @@ pub enum FileDecision {
     },
 }
 
-// A node sends a decision only as its text. `kvadmin` of each version relies on these starts: never change one.
-const ACTIVE: &str = "active:";
-const ABOVE_FLOOR: &str = "has log entries";
-const REPLAYED: &str = "recovery reads";
-const BELOW_RATIO: &str = "below ratio: ";
-
 /// Garbage of a file, as far as the decision on it tells.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -141,7 +135,7 @@ pub enum FileGarbage {
 }
 
 impl FileGarbage {
-    /// Returns the garbage by a decision of this process.
+    /// Returns the garbage by a decision.
     #[must_use]
     pub fn of(decision: &FileDecision) -> Self {
         match decision {
@@ -152,17 +146,6 @@ impl FileGarbage {
             _ => Self::Unreferenced,
         }
     }
-
-    /// Returns the garbage by the text of a decision that a node has sent.
-    #[must_use]
-    pub fn from_wire(decision: &str) -> Self {
-        if [ACTIVE, ABOVE_FLOOR, REPLAYED].iter().any(|start| decision.starts_with(start)) {
-            return Self::Unknown;
-        }
-        let percent =
-            decision.strip_prefix(BELOW_RATIO).and_then(|rest| rest.split(' ').next()?.parse().ok());
-        percent.map_or(Self::Unreferenced, Self::Percent)
-    }
 }
 
 impl fmt::Display for FileDecision {
@@ -171,11 +154,11 @@ impl fmt::Display for FileDecision {
             Self::Chosen => write!(f, "collected next"),
             Self::Waiting => write!(f, "waits until files with more garbage are collected"),
             Self::Needed(Eligibility::Complete) => write!(f, "complete"),
-            Self::Needed(Eligibility::Active) => write!(f, "{ACTIVE} the log is written into it"),
+            Self::Needed(Eligibility::Active) => write!(f, "active: the log is written into it"),
             Self::Needed(Eligibility::AboveFloor { last_index }) => {
-                write!(f, "{ABOVE_FLOOR} up to {last_index} that are not purged yet")
+                write!(f, "has log entries up to {last_index} that are not purged yet")
             }
-            Self::Needed(Eligibility::Replayed) => write!(f, "{REPLAYED} the log from this file on"),
+            Self::Needed(Eligibility::Replayed) => write!(f, "recovery reads the log from this file on"),
             Self::Obstacle(IneligibleReason::Claimed) => {
                 write!(f, "is being collected, or a backup or transfer holds it")
             }
@@ -191,7 +174,7 @@ impl fmt::Display for FileDecision {
             }
             Self::BelowRatio { ratio, min } => {
                 let (ratio, min) = (ratio * 100.0, min * 100.0);
-                write!(f, "{BELOW_RATIO}{ratio:.1} % is garbage, the minimum is {min:.1} %")
+                write!(f, "below ratio: {ratio:.1} % is garbage, the minimum is {min:.1} %")
             }
             Self::NothingGained => write!(f, "nothing gained: a new file would be as long"),
             Self::NoRoom { needed, available } => {

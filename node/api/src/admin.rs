@@ -1,5 +1,7 @@
 //! The `Admin` service: status, checks and maintenance of a node, for operators.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -238,6 +240,14 @@ pub struct GcStatus {
     pub totals: GcTotals,
     /// Last error that delayed a collection.
     pub last_error: Option<String>,
+    /// Numbers of the files that are still a part of the log, so that their garbage is unknown.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files_in_log: Vec<u64>,
+    /// Share of garbage by which GC has decided, in billionths, for each file that has too little.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub garbage_billionths: BTreeMap<u64, u32>,
 }
 
 /// Requested garbage collection.

@@ -1,12 +1,14 @@
 //! Reports on the store for clients: statistics, GC and kept data. `kvadmin` makes those on files that it reads itself.
 
+use std::collections::BTreeMap;
+
 use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcStatus, GcTotals, KeptData};
 use kv_api::report;
 use kv_api::stats::{
     BlockCache, Compactions, Disk, Flushes, Level, Memory, Reads, Segments, Stalls, Stats, ValueCache, Waits,
     Written,
 };
-use kv_lsm::gc::{Candidate, Eligibility, FileDecision, Plan, Priority};
+use kv_lsm::gc::{Candidate, Eligibility, FileDecision, FileGarbage, Plan, Priority};
 use kv_lsm::{GcStats, HeldCensus, HeldValue, PinOwner, PinnedFile, Store, StoreError};
 
 /// Converts the statistics of the store for clients.
@@ -104,6 +106,17 @@ pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreErro
     let priority_min = if any_garbage { Priority::Emergency } else { Priority::Normal };
     let report = store.gc_report(priority_min)?;
     let downloads = HeldValue::census(store);
+    let mut files_in_log = Vec::new();
+    let mut garbage_billionths = BTreeMap::new();
+    for (file, verdict) in &report.decision.verdicts {
+        match FileGarbage::of(verdict) {
+            FileGarbage::Unknown => files_in_log.push(*file),
+            FileGarbage::Percent(percent) => {
+                _ = garbage_billionths.insert(*file, (percent * 1e7).round() as u32)
+            }
+            FileGarbage::Unreferenced => {}
+        }
+    }
     let files = report.candidates.into_iter().zip(report.decision.verdicts);
     Ok(report!(GcStatus {
         paused: store.gc_is_paused(),
@@ -115,6 +128,8 @@ pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreErro
         snapshots: report.snapshots,
         totals: gc_totals(store.gc_stats()),
         last_error: store.gc_last_error(),
+        files_in_log,
+        garbage_billionths,
     }))
 }
 
