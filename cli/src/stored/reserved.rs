@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
-use kv_api::users::UserRole;
+use kv_api::users::record::{UserRecord, UserRights};
 use kv_lsm::Fork;
 use kv_lsm::keeping::KeepRules;
 use kv_lsm::offline::ownership_detail;
@@ -56,12 +56,24 @@ pub fn meaning(key: &[u8], value: Option<&[u8]>) -> Option<String> {
 pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
     let secret = match value.first() {
         Some(0 | 1) if key.starts_with(USER_PREFIX) => 1..1 + SECRET_BYTES,
+        // The hash comes first. In an S3 user, the mark of an option and the token follow.
+        Some(4)
+            if key.starts_with(USER_PREFIX)
+                && let Some(record) = whole_user_without_password(value) =>
+        {
+            1..1 + SECRET_BYTES + record.stored_token().map_or(0, |_| 1 + SECRET_BYTES)
+        }
         Some(0) if key == BUCKET_PREFIX => value.len().saturating_sub(SECRET_BYTES)..value.len(),
-        // A newer format may have it anywhere.
+        // A password, a damaged record or another format may have it anywhere.
         _ if key.starts_with(USER_PREFIX) || key == BUCKET_PREFIX => 1..value.len(),
         _ => return None,
     };
     Some(value.iter().enumerate().map(|(at, byte)| if secret.contains(&at) { 0 } else { *byte }).collect())
+}
+
+/// Returns the user if the bytes are exactly its record, which has no secret after the rights.
+fn whole_user_without_password(value: &[u8]) -> Option<UserRecord> {
+    UserRecord::decode(value).filter(|record| record.password().is_none() && record.encode() == value)
 }
 
 fn mark(name: &[u8], value: Option<&[u8]>) -> Option<String> {
@@ -166,18 +178,19 @@ fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
     }
     let name = keys::format(name);
     let Some(value) = value else { return Some(format!("user {name}")) };
-    let (kind, rest) = match (value.first()?, value.get(1 + SECRET_BYTES..)?) {
-        (0, rest) | (2 | 4, [0, rest @ ..]) => ("user", rest),
-        (1, rest) => ("S3 user", rest),
-        (3, rest) => ("S3 user with a password,", rest),
-        (2 | 4, [1, rest @ ..]) => ("S3 user", rest.get(SECRET_BYTES..)?),
-        _ => return None,
+    let record = UserRecord::decode(value)?;
+    let kind = match (record.stored_token(), record.password()) {
+        (None, _) => "user",
+        (Some(_), None) => "S3 user",
+        (Some(_), Some(_)) => "S3 user with a password,",
     };
-    let ((role, prefixes), rest): ((UserRole, Vec<Bytes>), _) = postcard::take_from_bytes(rest).ok()?;
-    let flag = match (value.first()?, rest) {
-        (2, _) | (4, [1, ..]) => ", bypasses governance",
-        (4, [_, 1, ..]) => ", objects-only",
-        _ => "",
+    let UserRights { role, prefixes, flags } = record.rights();
+    let flag = if flags.bypasses_governance {
+        ", bypasses governance"
+    } else if flags.is_objects_only {
+        ", objects-only"
+    } else {
+        ""
     };
     let prefixes =
         Vec::from_iter(prefixes.iter().map(|prefix| format!(", prefix '{}'", keys::format(prefix))));
@@ -238,11 +251,31 @@ mod tests {
     fn secrets_become_zeros() {
         let with =
             |before: &[u8], secret: u8, after: &[u8]| [before, &[secret; SECRET_BYTES], after].concat();
-        let formats: [(&[u8], &[u8], &[u8]); 3] =
-            [(USER_PREFIX, &[1], &[1, 0]), (USER_PREFIX, &[9, 0], &[]), (BUCKET_PREFIX, &[0, 0x80, 1], &[])];
+        let formats: [(&[u8], &[u8], &[u8]); 4] = [
+            (USER_PREFIX, &[1], &[1, 0]),
+            (USER_PREFIX, &[4], &[0, 1, 0, 0, 0, 0]),
+            (USER_PREFIX, &[9, 0], &[]),
+            (BUCKET_PREFIX, &[0, 0x80, 1], &[]),
+        ];
         for (key, before, after) in formats {
             assert_eq!(without_secret(key, &with(before, 7, after)).unwrap(), with(before, 0, after));
         }
         assert_eq!(without_secret(b"\0kv/bucket/shop", &[0; 40]), None);
+    }
+
+    /// Catches: a token or a password after the hash that stays in a dump.
+    #[test]
+    fn each_secret_of_an_s3_user_becomes_zeros() {
+        let start = [&[4][..], &[7; SECRET_BYTES], &[1], &[8; SECRET_BYTES]].concat();
+        let ends: [(&[u8], &[u8]); 3] = [
+            (b"\x01\x00\x00\x01\x00", b"\x01\x00\x00\x01\x00"),
+            (b"\x01\x00\x00\x01\x01\x0812345678", &[0; 14]),
+            // Damage has cleared the mark of the password.
+            (b"\x01\x00\x00\x01\x00\x0812345678", &[0; 14]),
+        ];
+        for (end, shown) in ends {
+            let dumped = without_secret(USER_PREFIX, &[&start[..], end].concat()).unwrap();
+            assert_eq!(dumped, [&[4][..], &[0; 65], shown].concat());
+        }
     }
 }

@@ -25,4 +25,4 @@ pub use fixed_limits::FixedLimits;
 pub use members::certificates::check_certificates;
 pub use raft::retention::RETAINED_BYTES_DEFAULT;
 pub use ranges::Provisioner;
-pub use users::{AccessKey, ConfiguredKey, Password, Provision, TokenRule};
+pub use users::{AccessKey, ConfiguredKey, Provision, TokenRule};

@@ -4,7 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use kv_api::buckets::{BUCKET_NAME_RULE, is_bucket_name};
-pub use kv_replica::{AccessKey, Password};
+pub use kv_api::users::record::Password;
+pub use kv_replica::AccessKey;
 
 use super::address::list_items;
 use super::value::{Raw, SettingKind, SettingValue, Textual};

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::limits::USERS_MAX;
+use kv_api::users::record::{Password, UserFlags, UserRecord, UserRights};
 use kv_api::users::{SecretKey, TokenHash, UserRole};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::{Password, StoredUsers, UserFlags, UserRecord, UserRights, too_many_users};
+use super::{StoredUsers, too_many_users};
 
 /// The history is stored among the users, so that it reaches all groups with them. No user has this name.
 pub(super) const HISTORY_NAME: &str = "";
@@ -80,7 +81,7 @@ pub(crate) struct ProvisionPlan {
 impl ProvisionPlan {
     /// Returns the user with this name as the plan writes it.
     pub(crate) fn record(&self, name: &str) -> Option<UserRecord> {
-        postcard::from_bytes(self.records.get(name)?.as_ref()?).ok()
+        UserRecord::decode(self.records.get(name)?.as_ref()?)
     }
 }
 
@@ -99,8 +100,9 @@ impl Provision {
             .extend(self.buckets.iter().filter(|name| history.buckets.insert((*name).clone())).cloned());
         if let Some(key) = &self.key {
             if history.admin_tokens.insert(admin.into(), key.admin_token) != Some(key.admin_token) {
-                let record =
-                    UserRecord::V1 { token: key.admin_token, role: UserRole::Admin, prefixes: Vec::new() };
+                let rights =
+                    UserRights { role: UserRole::Admin, prefixes: Vec::new(), flags: UserFlags::default() };
+                let record = UserRecord::native(key.admin_token, rights);
                 plan.records.insert(admin.into(), Some(record.encode()));
             }
             plan.conflict = key.apply(admin, users, token, &mut history, &mut plan).err();
@@ -157,8 +159,7 @@ impl ConfiguredKey {
             let rights =
                 former.filter(|former| is_own || has_password(former)).and_then(|it| users.record(it));
             let rights = rights.map_or_else(configured_rights, |record| record.rights());
-            let record =
-                UserRecord::new(token.token().hash(), Some(token), Some(self.password.clone()), rights);
+            let record = UserRecord::s3(token, Some(self.password.clone()), rights);
             plan.records.insert(name.clone(), Some(record.encode()));
             if let Some(replaced) = history.last_key.replace(digest.clone()) {
                 history.retired.insert(0, replaced);
@@ -284,7 +285,8 @@ mod tests {
     fn user_of_an_operator_is_never_replaced() {
         let users = &mut StoredUsers::default();
         start(users, "1", "shop", "password");
-        let reader = UserRecord::V2 { secret: secret(), role: UserRole::Read, prefixes: Vec::new() };
+        let reader =
+            UserRecord::s3(secret(), None, UserRights { role: UserRole::Read, ..configured_rights() });
         users.0.insert("shop".into(), (reader.encode(), 2));
         for name in ["1", "shop"] {
             assert!(start(users, "2", name, "another one").unwrap().contains("there is already a user"));
@@ -334,6 +336,6 @@ mod tests {
             .encode()
             .unwrap();
         assert_eq!(*bytes, *b"\x40\x01\x01k\x01\x07\x01\x01a\x01k\x01\x07\x00\x01\x01b\x00");
-        assert!(postcard::from_bytes::<UserRecord>(&[&bytes[..], &[0; 64]].concat()).is_err());
+        assert!(UserRecord::decode(&[&bytes[..], &[0; 64]].concat()).is_none());
     }
 }

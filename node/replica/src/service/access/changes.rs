@@ -4,6 +4,7 @@ use kv_api::KvError;
 use kv_api::kv::{Revision, WriteOp, WriteRequest};
 use kv_api::limits::USERS_MAX;
 use kv_api::ranges::KeySpan;
+use kv_api::users::record::{UserFlags, UserRecord, UserRights};
 use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange, UserRole};
 use kv_lsm::WriteOutcome;
 use kv_manifest::names::ADMIN_TOKEN;
@@ -14,7 +15,7 @@ use crate::ranges::put;
 use crate::service::call::ClientCall;
 use crate::service::writing::write;
 use crate::users::NODE_ADMIN_PREFIX;
-use crate::users::{StoredUsers, UserFlags, UserRecord, UserRights, key_of, too_many_users};
+use crate::users::{StoredUsers, key_of, too_many_users};
 
 const LOG: &str = "kvnode::service::access::changes";
 
@@ -57,7 +58,10 @@ pub(in crate::service) async fn add_user(
     flags: UserFlags,
 ) -> Result<(), KvError> {
     let rights = UserRights { role: user.role, prefixes: user.prefixes.clone(), flags };
-    let record = UserRecord::new(token, secret, None, rights);
+    let record = match secret {
+        Some(secret) => UserRecord::s3(secret, None, rights),
+        None => UserRecord::native(token, rights),
+    };
     check_record(&user.name, &record)?;
     if current_users(&call).await?.users.len() >= USERS_MAX {
         return Err(too_many_users());

@@ -10,13 +10,13 @@ use std::collections::BTreeSet;
 use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::cause::texts;
 use kv_api::once::{AtomicWrite, KeyChange};
+use kv_api::users::record::UserFlags;
 use kv_api::versions::{ObjectRetention, VersionEdit};
 use kv_api::{Cause, KvError};
 use kv_lsm::keeping::{KEPT_KEY_BYTES_MAX, KeepRules};
 
 use super::current_users;
 use crate::service::call::ClientCall;
-use crate::users::UserFlags;
 
 /// Returns the flags that the caller has now.
 async fn flags_of(call: &ClientCall) -> Result<UserFlags, KvError> {

@@ -19,6 +19,7 @@ use kv_api::KvError;
 use kv_api::audit::{AuditLog, Auditor};
 use kv_api::cause::texts::WAY_IN;
 use kv_api::host::S3User;
+use kv_api::users::record::{UserFlags, UserRecord};
 use kv_api::users::{ListedUser, Token, TokenHash, User};
 use kv_lsm::{SettingsHistory, Store, StoreError};
 use parking_lot::Mutex;
@@ -35,7 +36,7 @@ pub use rules::AccessRules;
 
 use super::call::ClientCall;
 use super::shared::Shared;
-use crate::users::{StoredUsers, UserFlags, UserRecord};
+use crate::users::StoredUsers;
 
 const LOG: &str = "kvnode::service::access";
 

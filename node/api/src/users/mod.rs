@@ -1,5 +1,8 @@
 //! Users, their rights, and the tokens with which they connect.
 
+#[doc(hidden)]
+pub mod record;
+
 use std::{fmt, hint::black_box, str::FromStr};
 
 use bytes::Bytes;

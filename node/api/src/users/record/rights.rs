@@ -1,12 +1,12 @@
 //! The rights of a user, apart from its name and its secrets.
 
 use bytes::Bytes;
-use kv_api::users::{UserChange, UserRole};
-use serde::{Deserialize, Serialize};
+
+use crate::users::{UserChange, UserRole};
 
 /// Differences from the rights of a role. At most one is set.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserFlags {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UserFlags {
     /// True if a retention of the mode governance yields to the user.
     pub bypasses_governance: bool,
     /// True if the user can neither remove versions nor change the settings of buckets.
@@ -14,21 +14,27 @@ pub(crate) struct UserFlags {
 }
 
 impl UserFlags {
-    pub(crate) const BYPASSING: Self = Self { bypasses_governance: true, is_objects_only: false };
-    pub(crate) const OBJECTS_ONLY: Self = Self { bypasses_governance: false, is_objects_only: true };
+    /// Flags of a user who may bypass governance.
+    pub const BYPASSING: Self = Self { bypasses_governance: true, is_objects_only: false };
+    /// Flags of an objects-only user.
+    pub const OBJECTS_ONLY: Self = Self { bypasses_governance: false, is_objects_only: true };
 }
 
 /// All that decides what a user may do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct UserRights {
+pub struct UserRights {
+    /// See [`User::role`](crate::users::User::role).
     pub role: UserRole,
+    /// See [`User::prefixes`](crate::users::User::prefixes).
     pub prefixes: Vec<Bytes>,
+    /// Differences from the rights of the role.
     pub flags: UserFlags,
 }
 
 impl UserRights {
     /// Returns the rights after a change. They may contradict each other.
-    pub(crate) fn changed(self, change: UserChange) -> Self {
+    #[must_use]
+    pub fn changed(self, change: UserChange) -> Self {
         Self {
             role: change.role.unwrap_or(self.role),
             prefixes: if change.replaces_prefixes { change.prefixes } else { self.prefixes },
@@ -40,7 +46,8 @@ impl UserRights {
     }
 
     /// Returns the reason if the rights contradict each other.
-    pub(crate) fn contradiction(&self) -> Option<&'static str> {
+    #[must_use]
+    pub fn contradiction(&self) -> Option<&'static str> {
         if !self.flags.is_objects_only {
             None
         } else if self.role == UserRole::Admin {
