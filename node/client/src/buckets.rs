@@ -99,7 +99,7 @@ impl<'a> BucketCalls<'a> {
     /// # Errors
     /// See [`Client::put`]. If a group does not answer, the error says that the change may have happened.
     pub async fn change(self, name: &str, edit: &BucketEdit) -> Result<(), Error> {
-        let request = || KvRequest::ChangeBucket { name: name.into(), change: edit.encode() };
+        let request = || KvRequest::ChangeBucket { name: name.into(), edit: edit.clone() };
         self.ask(Sought::Group(FIRST_GROUP), Repeat::WriteOnce, &request, reply_of!(ChangeBucket)).await
     }
 
@@ -142,8 +142,7 @@ impl<'a> BucketCalls<'a> {
     ) -> Result<(ExpirySums, Option<Bytes>), Error> {
         let list =
             ListRequest { prefix, from, consistency: self.client.consistency, ..ListRequest::default() };
-        let settings = BucketSettings { lifecycle: rules.to_vec(), ..BucketSettings::default() }.encode();
-        let call = || KvRequest::ExpirySums { request: list.clone(), settings: settings.clone(), now };
+        let call = || KvRequest::ExpirySums { request: list.clone(), rules: rules.to_vec(), now };
         let ask = |limits: &Limits| limits.check_list(&list).map(|()| call());
         read_from_owner(self.client, (&list.prefix).max(&list.from), &ask, reply_of!(ExpirySums)).await
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kv_api::buckets::{BucketSettings, BucketSize, ExpirySums};
+use kv_api::buckets::{BucketSize, ExpirySums};
 use kv_api::downloads::OpenReply;
 use kv_api::kv::{
     ByteRange, Check, Cursor, Expect, GetReply, GetRequest, Item, KvRequest, KvResponse, Revision, ScanPage,
@@ -69,8 +69,7 @@ impl FakeKeys {
                 .iter()
                 .map(|prefix| Some(self.size_of(prefix)))
                 .collect())),
-            KvRequest::ExpirySums { request, settings, now } => {
-                let rules = BucketSettings::decode(&settings).unwrap().lifecycle;
+            KvRequest::ExpirySums { request, rules, now } => {
                 KvResponse::ExpirySums(Ok((ExpirySums::of(&rules, &self.list(&request).entries, now), None)))
             }
             KvRequest::Write { request } => KvResponse::Write(Ok(self.apply(request.into())?.0)),

@@ -2,6 +2,8 @@
 #![no_main]
 
 use kv_api::buckets::{BucketChange, BucketEdit, BucketSettings, PublicPolicy};
+use kv_api::kv::KvRequest;
+use kv_api::transport::codec::{Decode as _, Encode as _};
 use kv_fuzz::{with_memory, write_seeds};
 use kvnode::fuzzing::{parse_setting, setting_documents};
 
@@ -24,13 +26,22 @@ libfuzzer_sys::fuzz_target!(init: write_seeds(seeds()), |input: &[u8]| {
 });
 
 fn seeds() -> Vec<Vec<u8>> {
-    let encoded = SEEDS.iter().filter_map(|text| Some(BucketEdit::from(parse_setting(text.as_bytes())?).encode().into()));
+    let encoded = SEEDS.iter().filter_map(|text| Some(request_of(parse_setting(text.as_bytes())?.into())));
     encoded.chain(SEEDS.map(Vec::from)).collect()
+}
+
+fn request_of(edit: BucketEdit) -> Vec<u8> {
+    KvRequest::ChangeBucket { name: "b".into(), edit }.encode(Vec::new()).unwrap()
+}
+
+fn edit_in(request: &[u8]) -> Option<BucketEdit> {
+    let KvRequest::ChangeBucket { edit, .. } = KvRequest::decode(request).ok()? else { return None };
+    edit.check().is_ok().then_some(edit)
 }
 
 fn check(input: &[u8]) {
     let as_policy = || Some(BucketChange::Policy(Some(str::from_utf8(input).ok()?.into())).into());
-    let edit = parse_setting(input).map(BucketEdit::from).or_else(|| BucketEdit::decode(input).ok()).or_else(as_policy);
+    let edit = parse_setting(input).map(BucketEdit::from).or_else(|| edit_in(input)).or_else(as_policy);
     let Some(Ok(settings)) = edit.map(|edit| edit.apply("b", &BucketSettings::default(), 1)) else { return };
     assert_eq!(BucketSettings::decode(&settings.encode()).as_ref(), Ok(&settings));
     if let Some(policy) = &settings.policy {

@@ -36,8 +36,8 @@ impl State {
             KvRequest::Buckets { name } => {
                 return Some(KvResponse::Buckets(Ok(self.list_buckets(name.as_ref()))));
             }
-            KvRequest::ChangeBucket { name, change } => {
-                return Some(KvResponse::ChangeBucket(self.change_bucket(name, change)));
+            KvRequest::ChangeBucket { name, edit } => {
+                return Some(KvResponse::ChangeBucket(self.change_bucket(name, edit)));
             }
             KvRequest::Map { .. } => {
                 let map = self
@@ -79,10 +79,11 @@ impl State {
             .collect()
     }
 
-    fn change_bucket(&mut self, name: &str, edit: &[u8]) -> Result<(), KvError> {
+    fn change_bucket(&mut self, name: &str, edit: &BucketEdit) -> Result<(), KvError> {
         let settings = self.buckets.entry(name.into()).or_default();
         let now = 0;
-        *settings = BucketEdit::decode(edit)?.apply(name, settings, now)?;
+        edit.check()?;
+        *settings = edit.clone().apply(name, settings, now)?;
         Ok(())
     }
 

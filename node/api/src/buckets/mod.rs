@@ -97,7 +97,7 @@ enum BucketRecord<S> {
     V2(S, Versioning),
 }
 
-/// Replacement of one setting. Add new variants at the end.
+/// Replacement of one setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BucketChange {
     /// The JSON of [`BucketSettings::policy`].
@@ -178,6 +178,14 @@ pub fn check_name(bucket: &str) -> Result<(), KvError> {
         )));
     }
     Ok(())
+}
+
+/// Checks that these rules are no longer than the settings of a bucket may be.
+///
+/// # Errors
+/// [`KvError::Invalid`], which names the limit.
+pub fn check_rules_length(rules: &[LifecycleRule]) -> Result<(), KvError> {
+    check_length(&encode(&rules))
 }
 
 fn encode(value: &impl Serialize) -> Bytes {
@@ -314,22 +322,16 @@ impl BucketEdit {
             .try_fold(before.clone(), |settings, change| settings.changed(bucket, change, now))
     }
 
-    /// Returns the bytes that a client sends.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        encode(self)
-    }
-
-    /// Decodes the result of [`BucketEdit::encode`].
+    /// Checks the length and the number of the changes.
     ///
     /// # Errors
-    /// The bytes are too long, of another format, or have too many changes.
-    pub fn decode(bytes: &[u8]) -> Result<Self, KvError> {
-        let edit: Self = decode(bytes)?;
-        if edit.changes.len() > CHANGES_MAX {
+    /// [`KvError::Invalid`], which names the limit.
+    pub fn check(&self) -> Result<(), KvError> {
+        check_length(&encode(self))?;
+        if self.changes.len() > CHANGES_MAX {
             return Err(KvError::invalid(format!("one call can make {CHANGES_MAX} changes of a bucket")));
         }
-        Ok(edit)
+        Ok(())
     }
 }
 
@@ -415,6 +417,18 @@ mod tests {
         assert_eq!((after.is_paused, after.quota_bytes), (true, Some(1)));
         assert!(matches!(edit().apply("b", &after, 0), Err(KvError::Failed(_))));
         assert_eq!(BucketEdit::from(BucketChange::Reset).apply("b", &after, 0), Ok(basis));
+    }
+
+    /// Catches: one request that keeps the leader busy, or fills the audit log.
+    #[test]
+    fn edits_and_rules_of_a_request_are_limited() {
+        let pauses = |count| BucketEdit::from(vec![BucketChange::Pause(true); count]).check();
+        assert!(pauses(CHANGES_MAX).is_ok() && pauses(CHANGES_MAX + 1).is_err());
+        for (count, fits) in [(60, true), (70, false)] {
+            let rules = vec![LifecycleRule::expiring(&"p".repeat(1_000), 1); count];
+            assert_eq!(check_rules_length(&rules).is_ok(), fits);
+            assert_eq!(BucketEdit::from(BucketChange::Lifecycle(rules)).check().is_ok(), fits);
+        }
     }
 
     /// Catches: settings that no node can read again.

@@ -7,7 +7,7 @@ pub use messages::*;
 use bytes::Bytes;
 
 use crate::KvError;
-use crate::buckets::{ExpirySums, ListedBucket};
+use crate::buckets::{BucketEdit, ExpirySums, LifecycleRule, ListedBucket};
 use crate::downloads::{OpenReply, OpenRequest};
 use crate::feeds::{AdvanceReply, ConsumerId, FeedProgress, FeedQuery, ListedFeed, WebhookRules};
 use crate::listing::{ListRequest, ListedPage};
@@ -74,8 +74,8 @@ pub trait Kv {
     async fn locate(span: KeySpan, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, KvError>;
     /// Lists the buckets that have settings, or only the one with this name.
     async fn buckets(name: Option<String>) -> Result<Vec<ListedBucket>, KvError>;
-    /// Applies an encoded [`BucketEdit`](crate::buckets::BucketEdit) in the first group, and tells the others.
-    async fn change_bucket(name: String, change: Bytes) -> Result<(), KvError>;
+    /// Applies an edit in the first group, and tells the others.
+    async fn change_bucket(name: String, edit: BucketEdit) -> Result<(), KvError>;
     /// Gives all groups the head of the bucket settings. Only then may objects get tags.
     async fn prepare_buckets() -> Result<(), KvError>;
     /// Applies an encoded [`LabelEdit`](crate::buckets::LabelEdit) to a key, and keeps its value, write time and expiry.
@@ -92,11 +92,11 @@ pub trait Kv {
     ) -> Result<Option<OpenedVersion>, KvError>;
     /// Sums up old versions by key and folder. The cursor of the first page is empty.
     async fn kept_usage(request: ListRequest, cursor: Bytes) -> Result<KeptUsagePage, KvError>;
-    /// Returns the effect that the lifecycle rules of these encoded [settings](crate::buckets::BucketSettings) would have on a
-    /// page of [`Kv::list`] at the time `now`, and the start of the next page.
+    /// Returns the effect that these rules would have on a page of [`Kv::list`] at the time `now`, and the start of the
+    /// next page.
     async fn expiry_sums(
         request: ListRequest,
-        settings: Bytes,
+        rules: Vec<LifecycleRule>,
         now: u64,
     ) -> Result<(ExpirySums, Option<Bytes>), KvError>;
     /// Returns the share of this group in each of these buckets, which are named with their slash; `None` while the node

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketSize, ExpirySums, ListedBucket};
+use kv_api::buckets::{BucketEdit, BucketSize, ExpirySums, LifecycleRule, ListedBucket};
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::feeds::{AdvanceReply, ConsumerId, FeedProgress, FeedQuery, ListedFeed, WebhookRules};
 use kv_api::kv::{
@@ -197,8 +197,8 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         Box::pin(changes::list(&self.0.into(), name)).await
     }
 
-    async fn change_bucket(self, _: Context, name: String, change: Bytes) -> Result<(), KvError> {
-        Box::pin(changes::change(self.0.into(), name, &change)).await
+    async fn change_bucket(self, _: Context, name: String, edit: BucketEdit) -> Result<(), KvError> {
+        Box::pin(changes::change(self.0.into(), name, edit)).await
     }
 
     async fn prepare_buckets(self, _: Context) -> Result<(), KvError> {
@@ -248,13 +248,13 @@ impl<C: Into<ClientCall>> Kv for KvService<C> {
         self,
         _: Context,
         request: ListRequest,
-        settings: Bytes,
+        rules: Vec<LifecycleRule>,
         now: u64,
     ) -> Result<(ExpirySums, Option<Bytes>), KvError> {
         let call = self.0.into();
         call.limits.check_list(&request)?;
         call.barrier(request.consistency).await?;
-        Box::pin(listing::expiry_sums(&call, request, &settings, now)).await
+        Box::pin(listing::expiry_sums(&call, request, rules, now)).await
     }
 
     async fn feeds(self, _: Context, query: FeedQuery) -> Result<Vec<ListedFeed>, KvError> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketSettings, ExpirySums};
+use kv_api::buckets::{ExpirySums, LifecycleRule, check_rules_length};
 use kv_api::limits::{FRAME_BYTES_EXTRA, KEY_BYTES_MAX};
 use kv_api::listing::{ListRequest, ListedKey, ListedPage, PAGE_ENTRIES_MAX};
 use kv_api::ranges::KeySpan;
@@ -45,14 +45,14 @@ pub(super) async fn page(call: &ClientCall, request: ListRequest) -> Result<List
     call.read(Threads::Page, move |shared, _| fill(shared, &request, &span)).await
 }
 
-/// Returns the effect of the rules in these settings on a page, and the start of the next one. The caller has passed the barrier.
+/// Returns the effect of these rules on a page, and the start of the next one. The caller has passed the barrier.
 pub(super) async fn expiry_sums(
     call: &ClientCall,
     request: ListRequest,
-    settings: &[u8],
+    rules: Vec<LifecycleRule>,
     now: u64,
 ) -> Result<(ExpirySums, Option<Bytes>), KvError> {
-    let rules = BucketSettings::decode(settings)?.lifecycle;
+    check_rules_length(&rules)?;
     let Some(span) = admit(call, &request, None).await? else { return Ok(Default::default()) };
     let sums = call.read(Threads::Page, move |shared, _| {
         let page = fill(shared, &request, &span)?;

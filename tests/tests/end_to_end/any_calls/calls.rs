@@ -132,11 +132,9 @@ impl AnyCall for KvRequest {
                     BucketChange::Ownership(Some(ObjectOwnership::ObjectWriter)),
                     BucketChange::Reset,
                 ];
-                let valid = BucketEdit::from(p.pick(&changes.each_ref()).clone()).encode();
-                Self::ChangeBucket {
-                    name: "k".into(),
-                    change: p.rarely(4, ArgumentPools::value).unwrap_or(valid),
-                }
+                let change = p.pick(&changes.each_ref()).clone();
+                let edit = BucketEdit::from(vec![change; p.pick(&[0, 1, 1, 1, 1, 17])]);
+                Self::ChangeBucket { name: "k".into(), edit }
             }
             34 => Self::PrepareBuckets {},
             35 => {

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::buckets::{
-    BucketChange, BucketEdit, BucketSettings, DefaultRetention, LabelEdit, LifecycleRule, RetentionLimit,
-    RetentionPeriod,
+    BucketChange, BucketEdit, DefaultRetention, LabelEdit, LifecycleRule, RetentionLimit, RetentionPeriod,
 };
 use kv_api::downloads::OpenRequest;
 use kv_api::kv::{GetRequest, KvRequest};
@@ -26,7 +25,7 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
                 2 => BucketChange::RetentionMax(p.rarely(2, |p| RetentionLimit { seconds: time(p) })),
                 _ => BucketChange::Versioning(!p.one_in(3)),
             };
-            KvRequest::ChangeBucket { name: "v".into(), change: BucketEdit::from(change).encode() }
+            KvRequest::ChangeBucket { name: "v".into(), edit: BucketEdit::from(change) }
         }
         1 | 2 => {
             let below = p.rarely(2, |p| id(p, &key));
@@ -41,10 +40,9 @@ pub fn request(p: &mut ArgumentPools) -> KvRequest {
             KvRequest::Versions { request }
         }
         3 if p.one_in(2) => {
-            let lifecycle = vec![LifecycleRule::expiring("", p.pick(&[0, 1, u32::MAX]))];
-            let valid = BucketSettings { lifecycle, ..BucketSettings::default() }.encode();
-            let settings = p.rarely(4, ArgumentPools::value).unwrap_or(valid);
-            KvRequest::ExpirySums { request: list(p, key), settings, now: time(p) }
+            let rules =
+                vec![LifecycleRule::expiring("", p.pick(&[0, 1, u32::MAX])); p.pick(&[0, 1, 1, 1, 6_000])];
+            KvRequest::ExpirySums { request: list(p, key), rules, now: time(p) }
         }
         3 if p.one_in(2) => {
             let prefixes = (0..p.below(3)).map(|_| if p.one_in(4) { p.key() } else { "v/".into() }).collect();

@@ -77,9 +77,13 @@ async fn prepared(call: &ClientCall, table: Arc<BucketTable>) -> Result<Arc<Buck
     call.buckets.current(call).await
 }
 
-pub(in crate::service) async fn change(call: ClientCall, name: String, edit: &[u8]) -> Result<(), KvError> {
+pub(in crate::service) async fn change(
+    call: ClientCall,
+    name: String,
+    edit: BucketEdit,
+) -> Result<(), KvError> {
     check_name(&name)?;
-    let edit = BucketEdit::decode(edit)?;
+    edit.check()?;
     // A change that has begun must reach the audit log, also if its caller leaves.
     run_to_end(async move {
         let line = call.auditor().begin(AuditTopic::Setting, &edit).of_bucket(&name);
