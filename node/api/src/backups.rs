@@ -37,6 +37,8 @@ pub enum BackupEvent {
 }
 
 /// A backup whose catalogue is durable.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedBackup {
     /// Name of the backup in its target.
@@ -48,6 +50,8 @@ pub struct CreatedBackup {
 }
 
 /// State of the data in a backup.
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupOutcome {
     /// It is complete, but was not read again.
@@ -59,6 +63,8 @@ pub enum BackupOutcome {
 }
 
 /// Record of one target.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecord {
     /// Time of the last success, in seconds since 1970. Before the first one, the time at which the record was made.

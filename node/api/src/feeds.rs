@@ -102,6 +102,8 @@ impl fmt::Display for FeedState {
 }
 
 /// A change that its consumer cannot process.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailingChange {
     /// Revision of the change.

@@ -87,6 +87,8 @@ pub struct MembersChange {
 }
 
 /// Identity of a cluster. Its bootstrap, the log entry before the first client write, records it.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BootstrapId {
     /// Cluster id that nodes send to clients.
@@ -116,6 +118,8 @@ impl fmt::Display for BootstrapId {
 }
 
 /// Data directory of a member, as a membership records it.
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Directory {
     /// Not recorded, because the oldest supported version wrote the membership. Every directory that contains
@@ -129,6 +133,8 @@ pub enum Directory {
 }
 
 /// Phase of the bootstrap of a cluster. Client writes wait until it is [`Open`](BootstrapPhase::Open).
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum BootstrapPhase {
     /// Some recorded directories may not have stored the bootstrap yet.

@@ -29,6 +29,8 @@ pub fn parse_id(text: &str) -> Result<u64, String> {
 }
 
 /// Strictness of a retention.
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockMode {
     /// Yields to administrators, and to users who may bypass it.

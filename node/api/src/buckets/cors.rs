@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 const RULES_MAX: usize = 100;
 
 /// Requests that pages of some origins may send. An origin or a header may have one `*`, which stands for any text.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CorsRule {
     /// Name of the rule, which has no effect.

@@ -17,6 +17,8 @@ const FORMAT: u8 = 0x41;
 pub(super) const SPELLING_BYTES_MAX: usize = 16 << 10;
 
 /// Further settings of a bucket.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketExtras {
     /// The ownership controls of S3. Without them, objects have no ACLs.
@@ -31,6 +33,8 @@ pub struct BucketExtras {
 }
 
 /// Ownership controls of S3. All objects have one owner here, so they only decide whether objects have ACLs.
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectOwnership {
     /// ACLs are off.
@@ -42,6 +46,8 @@ pub enum ObjectOwnership {
 }
 
 /// The block of public access of S3.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicAccessBlock {
     /// Refuses requests with a public ACL. Stored ones keep their effect.

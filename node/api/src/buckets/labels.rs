@@ -48,6 +48,8 @@ pub struct ObjectLabels {
 }
 
 /// Change of the labels of an existing version.
+///
+/// It travels as postcard, also in a hot call: its fields are fixed. Add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LabelEdit {
     /// Replaces its tags.
@@ -217,6 +219,19 @@ mod tests {
         ] {
             let attributes = labels.clone().store_in(Attributes::new());
             assert_eq!((&attributes.digests()[..], ObjectLabels::of(&attributes)), (bytes, labels));
+        }
+    }
+
+    /// Catches: another order of the variants, by which a released client makes an object public.
+    #[test]
+    fn edits_keep_their_bytes() {
+        for (edit, bytes) in [
+            (LabelEdit::Tags([("k".into(), "v".into())].into()), &b"\x00\x01\x01k\x01v"[..]),
+            (LabelEdit::Private, &[1]),
+            (LabelEdit::PublicRead, &[2]),
+        ] {
+            assert_eq!(edit.encode(), bytes);
+            assert_eq!(LabelEdit::decode(bytes), Ok(edit));
         }
     }
 }

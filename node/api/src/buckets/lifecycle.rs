@@ -18,6 +18,8 @@ const ID_BYTES_MAX: usize = 255;
 const DAYS_MAX: u32 = 365_000;
 
 /// One rule of a bucket.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LifecycleRule {
     /// Name of the rule. If it is empty, the leader chooses one.
@@ -41,6 +43,8 @@ pub struct LifecycleRule {
 }
 
 /// Selects the objects that fulfil all conditions.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectFilter {
     /// Start of their names in the bucket.
@@ -54,6 +58,8 @@ pub struct ObjectFilter {
 }
 
 /// Time at which an object expires.
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
     /// At the first midnight (UTC) that is more than so many days after its write.

@@ -63,8 +63,8 @@ pub fn is_bucket_name(name: &str) -> bool {
 
 /// All settings of a bucket. A bucket has the default ones until they are changed.
 ///
-/// This is a stored form, and so is each type in it: their fields, variants and order are fixed. A new setting needs a new
-/// version of the record.
+/// This is a stored form, and so is each type in it: their fields, variants and order are fixed. Clients decode it, too. So
+/// a new setting needs a record of its own, and a field of [`ListedBucket`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketSettings {
     /// Rights of everyone.
@@ -139,6 +139,8 @@ pub struct BucketEdit {
 }
 
 /// A bucket with settings, as a node lists it.
+///
+/// Its records keep their stored bytes: one reply has all buckets, and the names of the fields would multiply its length.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedBucket {
     /// Name of the bucket.

@@ -17,6 +17,8 @@ const FORMAT: u8 = 0x40;
 const CLOCK_LEAD_SECONDS_MAX: u64 = 900;
 
 /// Longest retention, counted from the request that sets it.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionLimit {
     /// Its length.

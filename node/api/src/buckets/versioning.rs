@@ -13,6 +13,8 @@ use crate::versions::LockMode;
 const YEARS_MAX: u32 = 100;
 
 /// Settings of a bucket that keeps versions, or has kept them.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versioning {
     /// True while each write replaces the null version of its key.
@@ -28,6 +30,8 @@ pub struct Versioning {
 }
 
 /// Retention that counts from the write of a version.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultRetention {
     /// Its strictness.
@@ -37,6 +41,8 @@ pub struct DefaultRetention {
 }
 
 /// Length of a retention, in the unit in which it was set.
+///
+/// This is also a stored form: its variants and their order are fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetentionPeriod {
     /// Number of days.

@@ -27,6 +27,8 @@ pub struct StoreMap {
 }
 
 /// Part of the map that only the first group changes.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreSettings {
     /// Grows with each change.
@@ -44,6 +46,8 @@ pub struct StoreSettings {
 }
 
 /// A group in the map.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MappedGroup {
     /// Identity of its cluster.
@@ -55,6 +59,8 @@ pub struct MappedGroup {
 }
 
 /// Keys that a group has owned after a move.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupClaim {
     /// Number of the move. Of two claims to a key, the one with the higher number is newer.

@@ -138,6 +138,8 @@ pub struct GroupStatus {
 }
 
 /// A move of keys.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedMove {
     /// The keys.

@@ -9,6 +9,8 @@ use super::KeySpan;
 pub const OBJECT_PART_INFIX: &[u8] = b"\0part\0";
 
 /// Declares that the units below a prefix are independent.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitRule {
     /// Start of the keys. It is empty in [`UnitRule::ALL`].

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 const SHOWN_BYTES_MAX: usize = 100;
 
 /// An interval of keys. The default has all keys.
+///
+/// This is also a stored form: its fields and their order are fixed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySpan {
     /// First key.
