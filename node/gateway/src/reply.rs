@@ -132,7 +132,7 @@ fn without_middle(text: &str, bytes_max: usize) -> Cow<'_, str> {
 pub(crate) fn set(response: &mut Response, name: HeaderName, value: impl Display) {
     // Enough for an ETag or a date, which are written in several pieces.
     let mut text = String::with_capacity(40);
-    if let (Ok(()), Ok(value)) = (write!(text, "{value}"), HeaderValue::from_str(&text)) {
+    if let (Ok(()), Ok(value)) = (write!(text, "{value}"), HeaderValue::from_bytes(text.as_bytes())) {
         response.headers_mut().insert(name, value);
     }
 }

@@ -188,7 +188,9 @@ mod tests {
         };
         let headers = lines
             .iter()
-            .map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()))
+            .map(|(name, value)| {
+                (HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).unwrap())
+            })
             .collect();
         let checked = BrowserRules::new(&options).check(&headers, has_token, || vec!["member:7400".into()]);
         checked.map_or_else(|error| error.status.as_u16(), |()| 200)

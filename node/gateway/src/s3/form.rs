@@ -187,7 +187,7 @@ fn headers_of(fields: &Fields) -> Result<HeaderMap, S3Error> {
             || S3Code::InvalidArgument.because(format!("the field {} is no valid header", shortened(field)));
         let name = HeaderName::try_from(name).map_err(|_| invalid())?;
         headers
-            .try_append(name, HeaderValue::try_from(text).map_err(|_| invalid())?)
+            .try_append(name, HeaderValue::from_bytes(text.as_bytes()).map_err(|_| invalid())?)
             .map_err(|_| invalid())?;
     }
     Ok(headers)

@@ -106,7 +106,7 @@ async fn prepare_object(call: &S3Call) -> Result<GetAnswer, S3Error> {
 fn set_overrides(call: &S3Call, response: &mut Response) -> Result<(), S3Error> {
     for (name, text) in call.request.parameters_after("response-") {
         let header = ContentHeader::ALL.iter().find(|header| header.name() == name);
-        let Some((header, value)) = header.zip(HeaderValue::from_str(text).ok()) else {
+        let Some((header, value)) = header.zip(HeaderValue::from_bytes(text.as_bytes()).ok()) else {
             return Err(
                 S3Code::InvalidArgument.because(format!("response-{name} is no valid value of a header"))
             );

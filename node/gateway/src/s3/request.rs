@@ -350,7 +350,7 @@ impl S3Request {
                 S3Code::InvalidArgument.because(why)
             };
             let name = HeaderName::from_str(name).map_err(|_| invalid())?;
-            let header = HeaderValue::from_str(value).map_err(|_| invalid())?;
+            let header = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
             match headers.get(&name) {
                 Some(sent) if *sent == header => {}
                 Some(_) => return Err(invalid()),
