@@ -52,6 +52,10 @@ fn damaged_keys_are_named_to_their_administrators_until_they_are_replaced() {
         assert_eq!(all.values, ["a/read", "a/unread", "b/other"].map(plain));
         assert!(all.is_complete && all.withheld == 0 && all.intervals.is_empty(), "{all:?}");
 
+        let reasons = async |admin: &Admin| format!("{:?}", admin.gc_status(true).await.unwrap());
+        assert!(reasons(&admin).await.contains("checksum"), "{}", reasons(&admin).await);
+        assert!(!reasons(&limited[0]).await.contains("checksum"), "a tenant gets the errors of GC");
+
         let own = limited[0].damaged_keys().await.unwrap();
         assert_eq!((&own.values[..], own.withheld), (&all.values[..2], 1));
         assert!(matches!(limited[1].damaged_keys().await, Err(kv_client::Error::Denied(_))));

@@ -7,7 +7,7 @@ use kv_api::KvError;
 use kv_api::admin::{
     Admin, BackupFile, BackupPart, CheckpointReport, ClusterHealth, ClusterStatus, CompactReport,
     ContentsReport, DamagedKeys, GcRun, GcStatus, KeptData, PinnedBackup, Problem, RecallReport,
-    ReclaimReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport,
+    ReclaimReport, ScrubReport, SegmentStatus, TablesReport, VerifyReport, WITHHELD,
 };
 use kv_api::backups::{BackupEvent, BackupRecord};
 use kv_api::cold::ColdStatus;
@@ -81,6 +81,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         let mut status = call.blocking(move |shared| cold::status(shared, with_files, sees_all)).await?;
         if !call.covers(b"") {
             withhold_from_problems(&mut status.problems);
+            status.last_error = status.last_error.map(|_| WITHHELD.into());
         }
         Ok(status)
     }
@@ -110,7 +111,9 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn gc_status(self, _: Context, any_garbage: bool) -> Result<GcStatus, KvError> {
-        self.0.into().blocking(move |shared| reports::gc_status(&shared.store, any_garbage)).await
+        let call = self.0.into();
+        let sees_all = call.covers(b"");
+        call.blocking(move |shared| reports::gc_status(&shared.store, any_garbage, sees_all)).await
     }
 
     async fn gc_run(self, _: Context) -> Result<Vec<GcRun>, KvError> {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcStatus, GcTotals, KeptData};
+use kv_api::admin::{GcFile, GcHeld, GcPin, GcPlan, GcStatus, GcTotals, KeptData, WITHHELD};
 use kv_api::report;
 use kv_api::stats::{
     BlockCache, Compactions, Disk, Flushes, Level, Memory, Reads, Segments, Stalls, Stats, ValueCache, Waits,
     Written,
 };
-use kv_lsm::gc::{Candidate, Eligibility, FileDecision, FileGarbage, Plan, Priority};
+use kv_lsm::gc::{Candidate, Eligibility, FileDecision, FileGarbage, IneligibleReason, Plan, Priority};
 use kv_lsm::{GcStats, HeldCensus, HeldValue, PinOwner, PinnedFile, Store, StoreError};
 
 /// Converts the statistics of the store for clients.
@@ -101,10 +101,20 @@ fn stalls(stalls: &kv_lsm::StallStats) -> Stalls {
     })
 }
 
-/// Returns the state and the plan of value GC. `any_garbage`: plans as if disk space were low.
-pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreError> {
+/// Returns the state and the plan of value GC. `any_garbage`: plans as if disk space were low. Without `sees_all`, it quotes no
+/// error, which may name a key or a path.
+pub fn gc_status(store: &Store, any_garbage: bool, sees_all: bool) -> Result<GcStatus, StoreError> {
     let priority_min = if any_garbage { Priority::Emergency } else { Priority::Normal };
-    let report = store.gc_report(priority_min)?;
+    let mut report = store.gc_report(priority_min)?;
+    let mut last_error = store.gc_last_error();
+    if !sees_all {
+        last_error = last_error.map(|_| WITHHELD.into());
+        for (_, verdict) in &mut report.decision.verdicts {
+            if let FileDecision::Obstacle(IneligibleReason::Damaged(why)) = verdict {
+                *why = WITHHELD.into();
+            }
+        }
+    }
     let downloads = HeldValue::census(store);
     let mut files_in_log = Vec::new();
     let mut garbage_billionths = BTreeMap::new();
@@ -127,7 +137,7 @@ pub fn gc_status(store: &Store, any_garbage: bool) -> Result<GcStatus, StoreErro
         pins: report.pins.into_iter().map(gc_pin).collect(),
         snapshots: report.snapshots,
         totals: gc_totals(store.gc_stats()),
-        last_error: store.gc_last_error(),
+        last_error,
         files_in_log,
         garbage_billionths,
     }))
@@ -242,7 +252,8 @@ mod tests {
         db.compact_range(&kv_lsm::ScanRange::default()).unwrap();
         store.purge(store.flushed().unwrap()).unwrap();
         let pins = [report!(GcPin { by: "downloads".into(), count: 2 })];
-        let file = gc_status(store, false).unwrap().held.into_iter().find(|file| file.pins.ends_with(&pins));
+        let file =
+            gc_status(store, false, true).unwrap().held.into_iter().find(|file| file.pins.ends_with(&pins));
         let kept =
             report!(KeptData { kept_for: "downloads".into(), count: 2, bytes: Some(file.unwrap().bytes) });
         assert_eq!(kept_data(store).unwrap().last(), Some(&kept));
