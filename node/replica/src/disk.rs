@@ -450,7 +450,7 @@ impl DiskGuard {
         }
     }
 
-    /// Returns an error if the disk has no space for a snapshot or a transfer of `bytes` bytes beside the current state.
+    /// Returns an error if the disk has no space for a transfer of `bytes` bytes beside the current state.
     /// `freeable_bytes` count as free.
     pub fn check_space_for_snapshot(
         &self,

@@ -25,8 +25,8 @@ impl State {
             Request::ClusterStatus {} => Response::ClusterStatus(Ok(self.cluster_status())),
             Request::ClusterHealth {} => Response::ClusterHealth(Ok(self.cluster_health())),
             Request::Notices {} => {
-                let message = "a feature waits for node 2".into();
-                Response::Notices(Ok(vec![Problem::new(Some(2), "feature", message)]))
+                let message = "node 2 has cluster version 1".into();
+                Response::Notices(Ok(vec![Problem::new(Some(2), "cluster-version", message)]))
             }
             Request::Overview { .. } => Response::Overview(Ok(Box::new(self.overview()))),
             Request::Stats {} => Response::Stats(Ok(self.stats())),

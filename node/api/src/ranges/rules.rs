@@ -73,8 +73,8 @@ impl UnitRule {
     }
 }
 
-/// Rules whose keys do not overlap, and then perhaps [`UnitRule::ALL`]. The first rule of a key counts, also in earlier
-/// versions. All keys outside of rules are one unit, whose name is empty.
+/// Rules whose keys do not overlap, and then perhaps [`UnitRule::ALL`]. The first rule of a key counts.
+/// All keys outside of rules are one unit, whose name is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnitRules(pub Vec<UnitRule>);
 

@@ -17,6 +17,7 @@ use kv_api::overview::{KeyHistory, Overview, PrefixUsage};
 use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::report;
 use kv_api::stats::Stats;
+use kv_api::users::record::UserFlags;
 use kv_api::users::{ListedUser, OwnUser, SecretKey, TokenHash, User, UserChange};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::waiting;
@@ -30,7 +31,6 @@ use super::reports::{self, gc_plan, gc_totals};
 use super::shared::Shared;
 use super::{access, backups, cold, damaged_keys, disks, inventory, reclaim, scrub};
 use crate::tenants::{withhold_from_problems, withhold_from_status};
-use crate::users::UserFlags;
 
 /// Implementation of [`Admin`] for one request, or for any number of requests without a user.
 #[derive(Clone, Debug)]

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
-pub(crate) use kv_api::users::record::UserFlags;
 use kv_api::users::record::UserRecord;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
