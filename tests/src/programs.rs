@@ -76,9 +76,9 @@ pub fn cargo() -> Command {
 /// then does Cargo select the same features of dependencies as `cargo test --workspace`. With other features,
 /// it would compile most crates a second time.
 fn build(what: &[&str]) -> String {
-    // <target>/<profile>/deps/<this binary>
+    // <target>/<profile>/build/<package>/<hash>/out/<this binary>
     let own = std::env::current_exe().unwrap();
-    let profile_dir = own.ancestors().nth(2).unwrap();
+    let profile_dir = own.ancestors().nth(5).unwrap();
     let profile = match profile_dir.file_name().and_then(|name| name.to_str()).unwrap() {
         "debug" => "dev",
         other => other,
