@@ -256,7 +256,7 @@ fn versions_two_apart_refuse_each_other() {
 fn range_never_moves_to_a_lower_group() {
     simulate(async |world| {
         let mut store = Groups::start([world.nodes(1), world.nodes(1)]).await;
-        store.allow("", 0).await;
+        store.allow("far/", 0).await;
         store.client().put("far/a", "1").await.unwrap();
         upgrade_all(store.cluster(2), 2).await;
         let far = KeySpan::prefix(b"far/");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kv_client::MemberChange;
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::next_node;
 use tokio::time::Instant;
@@ -35,11 +36,15 @@ fn follower_and_leader_confirm_a_read_among_three_voters() {
     });
 }
 
-/// Catches: a leader that takes itself and one follower for a majority of five voters.
+/// Catches: a leader that takes itself and a learner for a majority.
 #[test]
-fn leader_asks_the_others_among_five_voters() {
+fn leader_asks_the_voters_for_the_read_of_a_learner() {
     simulate(async |world| {
-        let cluster = world.nodes(5).start().await;
+        let cluster = world.nodes(3).start().await;
+        let client = cluster.client();
+        client.put("first", "write").await.unwrap();
+        let id = next_node(cluster.leader().await);
+        client.admin().change_members(&MemberChange::Demote { id }, false).await.unwrap();
         assert_eq!(round_trips(&world, &cluster).await, 2);
     });
 }
