@@ -51,7 +51,7 @@ pub fn troubled(store: StoreStatus) -> StoreStatus {
         group.problems = vec![problem(Some(3), "down", "node 3 does not answer").with_command(command)];
     });
     store.groups.insert(3, Err("no leader".into()));
-    let problems = vec![problem(None, "group-down", "group 3 does not answer")];
+    let problems = vec![problem(None, "group-down", "group 3 does not answer").vouched()];
     StoreStatus { problems, next_move: Some(planned), reasons: vec!["group 2 is fuller".into()], ..store }
 }
 

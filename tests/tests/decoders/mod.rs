@@ -8,7 +8,6 @@
 //! - a decoded message that is encoded and decoded again is the same.
 //!
 //! `tests/fuzz/targets/frames.rs` uses the same decoders.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod decoder;
 mod generate;

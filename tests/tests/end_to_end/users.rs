@@ -151,9 +151,9 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
 
     let log = node.terminate();
     let lines = |text: &str| log.stderr.lines().filter(|line| line.contains(text)).count();
-    // Three requests for `user list`, and one each for `user add` and `flush`. `user remove` ran twice, and also
+    // One request each for `user list`, `user add` and `flush`. `user remove` ran twice, and also
     // requested the list of users each time.
-    assert_eq!(lines(r#"admin request user="root""#), 9, "{}", log.stderr);
+    assert_eq!(lines(r#"admin request user="root""#), 7, "{}", log.stderr);
     assert_eq!(lines(r#"request="Flush" result="done""#), 1, "{}", log.stderr);
     assert!(lines(r#"access denied user="-" address="127.0.0.1:"#) > 0, "{}", log.stderr);
     for token in [&root, &reader, &app_token, &unknown] {

@@ -115,7 +115,8 @@ const BUCKET_REQUESTS: &[&str] = &[
 const MONITORING: &[&str] = &["GET /livez", "GET /readyz", "GET /metrics", "GET /", "GET /status.json"];
 
 /// Headers and JSON fields whose values differ between runs or versions.
-const CHANGING: [&str; 9] = [
+const CHANGING: [&str; 10] = [
+    "fingerprint",
     "date",
     "last-modified",
     "written_at",
