@@ -50,7 +50,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keys of the version and of the sessions, as far as this node has applied the log.
 #[derive(Clone, Copy, Default)]
-pub(super) struct StoredVersion {
+pub(super) struct VersionKeys {
     /// 0 without the key.
     number: u32,
     revision: Option<Revision>,
@@ -59,7 +59,7 @@ pub(super) struct StoredVersion {
     changes: Option<u64>,
 }
 
-impl StoredVersion {
+impl VersionKeys {
     /// Reads the keys before Raft starts.
     ///
     /// # Errors
@@ -105,7 +105,7 @@ pub struct ClusterVersion {
     facts: Arc<MemberFacts>,
     /// Number of changes of system keys.
     system_changes: Arc<AtomicU64>,
-    stored: watch::Sender<StoredVersion>,
+    stored: watch::Sender<VersionKeys>,
     /// Held from the read of the keys until their write, so that concurrent requests cause one entry.
     raising: Mutex<()>,
 }
@@ -117,7 +117,7 @@ impl ClusterVersion {
         timekeeper: Timekeeper,
         facts: Arc<MemberFacts>,
         system_changes: Arc<AtomicU64>,
-        stored: StoredVersion,
+        stored: VersionKeys,
     ) -> Self {
         let stored = watch::Sender::new(stored);
         Self { core, bootstrap, timekeeper, facts, system_changes, stored, raising: Mutex::default() }
@@ -185,7 +185,7 @@ impl ClusterVersion {
     ///
     /// In a box, because it is rare, and each write would copy its state.
     #[inline(never)]
-    fn raise(&self) -> BoxFuture<'_, Result<StoredVersion, KvError>> {
+    fn raise(&self) -> BoxFuture<'_, Result<VersionKeys, KvError>> {
         Box::pin(async {
             self.bootstrap.gate().await?;
             let _one_at_a_time = self.raising.lock().await;
@@ -223,15 +223,15 @@ impl ClusterVersion {
     }
 
     /// Reads the keys again, unless the number of changes of system keys is still the same.
-    async fn refresh(&self) -> Result<StoredVersion, KvError> {
+    async fn refresh(&self) -> Result<VersionKeys, KvError> {
         let changes = Some(self.system_changes.load(Ordering::Acquire));
         if self.stored.borrow().changes != changes {
-            let read = StoredVersion::read(self.core.store()).await;
+            let read = VersionKeys::read(self.core.store()).await;
             let read = read.map_err(|error| KvError::unavailable(error.public_text()))?;
             self.stored.send_modify(|stored| {
                 // Two reads can end in any order.
                 if changes > stored.changes {
-                    *stored = StoredVersion { changes, ..read };
+                    *stored = VersionKeys { changes, ..read };
                 }
             });
         }

@@ -26,7 +26,7 @@ use tokio::task::AbortHandle;
 
 use super::admission::Admission;
 use super::bootstrap::{Bootstrap, DirectoryRecorder};
-use super::cluster_version::{ClusterVersion, StoredVersion};
+use super::cluster_version::{ClusterVersion, VersionKeys};
 use super::core::{Core, stopping};
 use super::directories::{Directories, Observed};
 use super::handover::Handover;
@@ -99,7 +99,7 @@ impl RaftNode {
     }
 
     async fn assemble(config: &NodeConfig, store: Arc<Store>) -> anyhow::Result<Self> {
-        let stored_version = StoredVersion::at_start(&store, config.cluster_version).await?;
+        let stored_version = VersionKeys::at_start(&store, config.cluster_version).await?;
         adopt(config, &store)?;
         let admission = Admission::new(store.clone(), config.directory_number);
         // Free the memory of the uncommitted entries: openraft reads them from the log when they are
