@@ -67,7 +67,7 @@ impl LogClock {
     /// there is no limit.
     #[must_use]
     pub fn with_leap_max(time: LogTime, leap_max: LogTime) -> Self {
-        Self { leap_max: Some(leap_max).filter(|_| time > 0), ..Self::new(time) }
+        Self { leap_max: (time > 0).then_some(leap_max), ..Self::new(time) }
     }
 
     /// Continues with the offsets that an earlier process has recorded. `boot_id` is that of the machine now.

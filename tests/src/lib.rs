@@ -1,8 +1,5 @@
 //! Harness of the end-to-end tests: builds the real programs, runs them, and waits for their output instead
 //! of sleeping. Its clients, values and waits also serve the simulated scenarios.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-#![expect(clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
-#![expect(clippy::panic, reason = "a test that cannot go on has failed")]
 
 pub mod calls;
 mod cluster;

@@ -312,9 +312,8 @@ mod tests {
     fn prose(bytes: usize) -> Vec<u8> {
         let vocabulary = noise(1, 4096 * 8);
         let choices = noise(2, bytes / 4 + 2);
-        let word =
-            |pair: &[u8]| &vocabulary[usize::from(u16::from_le_bytes([pair[0], pair[1]]) % 4096) * 8..][..8];
-        choices.chunks_exact(2).flat_map(word).copied().take(bytes).collect()
+        let word = |pair: &[u8; 2]| &vocabulary[usize::from(u16::from_le_bytes(*pair) % 4096) * 8..][..8];
+        choices.as_chunks().0.iter().flat_map(word).copied().take(bytes).collect()
     }
 
     /// Returns the table, and all stored bytes.

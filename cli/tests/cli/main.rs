@@ -1,7 +1,12 @@
 //! Tests of the program `kvadmin` against a node in memory: output formats, exit codes, import and export.
 //! Tests with real nodes are in `tests/tests/end_to_end`.
 #![expect(clippy::disallowed_methods, reason = "tests create files as a user would")]
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "a test that cannot go on has failed"
+)]
 
 mod backup;
 mod bench;

@@ -121,7 +121,7 @@ fn offsets_are_recorded_only_after_a_change() {
     for term in 1..9 {
         clock.follow(term, (START_MS / 1000) as LogTime + 100, after_boot(100_000 + 100 * term));
         let written = record(&mut clock, START_MS + 102_001, 100_000);
-        assert_eq!(written, Some(2_001).filter(|_| term == 1), "term {term}");
+        assert_eq!(written, (term == 1).then_some(2_001), "term {term}");
     }
 }
 

@@ -38,8 +38,8 @@ pub(crate) fn after(
     let refused_by = refused_by.map_or(0, |check| check + 1);
     let mut input = [0; 24];
     let fields = [before.to_le_bytes(), entry.at.term.to_le_bytes(), pair(record?, refused_by)];
-    for (place, field) in input.chunks_exact_mut(8).zip(fields) {
-        place.copy_from_slice(&field);
+    for (place, field) in input.as_chunks_mut().0.iter_mut().zip(fields) {
+        *place = field;
     }
     Some(xxhash_rust::xxh3::xxh3_64(&input))
 }

@@ -96,7 +96,7 @@ impl IncomingTransfer {
         let RoundPhase::Survey(mut local, mut run, mut parts) = self.take_phase(versions)? else {
             return Err(out_of_turn());
         };
-        let view = Some(self.store.shared.tree.view()).filter(|_| !self.mark.distrusts);
+        let view = (!self.mark.distrusts).then(|| self.store.shared.tree.view());
         let mut lacking = Vec::new();
         for version in versions {
             let found = local.find(view.as_deref(), version)?;

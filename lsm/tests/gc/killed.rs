@@ -168,7 +168,7 @@ fn child(dir: &Path) {
     thread::scope(|scope| {
         for writer in 0..WRITERS {
             scope.spawn(move || {
-                for n in 0.. {
+                for n in 0..u64::MAX {
                     let number = (n * 7 + n / KEYS * writer) % KEYS;
                     let turn = fire::write_one(db, turns, writer, number);
                     say(format_args!("{} {turn}", position(writer, number)));

@@ -85,7 +85,7 @@ impl HistoryFile {
     /// Returns number and time of the change-set with which the file begins; `None` if it begins with damage.
     pub(super) fn first_number_and_time(mut self) -> Option<(u64, u64)> {
         if let Some(header) = self.packed {
-            return Some((header.first_number, header.first_ms)).filter(|_| header.first_number > 0);
+            return (header.first_number > 0).then_some((header.first_number, header.first_ms));
         }
         match self.next()? {
             FilePiece::ChangeSet(first) => number_and_time(&first.payload),

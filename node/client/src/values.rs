@@ -302,7 +302,7 @@ mod tests {
         assert_eq!([bytes(text), bytes(list), bytes(shared)], ["k"; 3]);
         let text = String::from("k");
         assert_eq!([bytes(text.as_str()), bytes(text.as_bytes()), bytes(&*text)], ["k"; 3]);
-        assert_eq!([bytes([b'k']), bytes(Cow::from("k")), bytes(Cow::from(&b"k"[..]))], ["k"; 3]);
+        assert_eq!([bytes(*b"k"), bytes(Cow::from("k")), bytes(Cow::from(&b"k"[..]))], ["k"; 3]);
     }
 
     #[test]

@@ -125,13 +125,11 @@ impl<'a> VersionCalls<'a> {
     }
 
     /// Lists versions in the order of their keys, the newest first. Each page has a snapshot of its own.
-    #[must_use]
     pub fn list(self, list: BrowseVersions) -> BoxStream<'static, Result<ObjectVersion, Error>> {
         self.pages(list).map_ok(|found| stream::iter(found.entries).map(Ok)).try_flatten().boxed()
     }
 
     /// [`VersionCalls::list`] page by page, for a caller that shows its progress.
-    #[must_use]
     pub fn pages(self, list: BrowseVersions) -> BoxStream<'static, Result<ObjectVersionsPage, Error>> {
         let start = (self.client.clone(), list.budget.clone(), list.first_request());
         let pages = stream::try_unfold(start, |(client, budget, request)| async move {
@@ -154,7 +152,6 @@ impl<'a> VersionCalls<'a> {
     }
 
     /// Sums up the old versions of each key and folder directly below a prefix, in the order of their names.
-    #[must_use]
     pub fn usage(self, prefix: Bytes) -> BoxStream<'static, Result<KeptUsage, Error>> {
         let client = self.client.clone();
         let first = ListRequest {

@@ -3,7 +3,6 @@
 //! [`FakeKeys`] answers the calls about keys from a map. A test suite puts its faults around it in a [`FakeService`], which a
 //! [`FakeServer`] serves over TCP. A call without an answer ends with a protocol error. So a
 //! new call of the protocol needs no change here.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod keys;
 mod server;

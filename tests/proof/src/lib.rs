@@ -13,13 +13,6 @@
 //! [`crash::Subject::REQUIRED`].
 //!
 //! `docs/dev/testing.md` lists the guarantees, the faults and the commands.
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a failed check ends the test"
-)]
 
 pub mod allocator;
 pub mod cold;

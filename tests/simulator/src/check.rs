@@ -300,7 +300,6 @@ pub fn differ(contents: &BTreeMap<Host, Option<String>>) -> bool {
 }
 
 /// Returns a hash of the contents of each disk. Panics if a disk is damaged, so no hash is `None`.
-#[expect(clippy::panic, reason = "the simulation fails if a disk is damaged")]
 pub fn contents(disks: BTreeMap<Host, Arc<dyn Vfs>>) -> BTreeMap<Host, Option<String>> {
     let hash = |(id, vfs)| {
         let report = offline::check_with_objects(&vfs, Path::new(DATA_DIR), cold_files_of(&vfs), &|_| {})
@@ -315,7 +314,6 @@ pub fn contents(disks: BTreeMap<Host, Arc<dyn Vfs>>) -> BTreeMap<Host, Option<St
 }
 
 /// Returns the value disks of a stopped node, or else the object store of the scenario.
-#[expect(clippy::expect_used, reason = "the simulation fails if a disk is damaged")]
 fn cold_files_of(vfs: &Arc<dyn Vfs>) -> Option<Arc<dyn Objects>> {
     let paths = DiskSet::recorded_paths(&**vfs, Path::new(DATA_DIR)).expect("an intact list of disks");
     if paths.is_empty() {
@@ -325,7 +323,6 @@ fn cold_files_of(vfs: &Arc<dyn Vfs>) -> Option<Arc<dyn Objects>> {
 }
 
 /// Returns the number of Raft snapshots that were installed on a disk.
-#[expect(clippy::expect_used, reason = "the simulation fails if a disk is damaged")]
 pub fn installs(disk: &Arc<dyn Vfs>) -> usize {
     let manifest =
         kv_manifest::dump_manifest(&**disk, Path::new(DATA_DIR)).expect("a manifest that can be read");

@@ -204,7 +204,6 @@ async fn suspend_for(cluster: &mut Cluster, suspended: &[Host], time: Duration) 
 
 /// A client takes a lock with a time to live of a minute. Then clocks jump, leaders change, and machines restart and
 /// are suspended. The lock must last for a minute, and not much longer.
-#[expect(clippy::expect_used, reason = "a majority runs")]
 pub async fn hold_a_lock(seed: u64) {
     const TIME: Duration = Duration::from_secs(60);
     let net = Net::new(Rng::new(seed, "net"));

@@ -177,7 +177,6 @@ impl Cluster {
     }
 
     /// Returns the value disks of a node, to inject faults.
-    #[expect(clippy::expect_used, reason = "the scenario has asked for them")]
     pub fn shelf(&self, id: Host) -> DiskShelf {
         self.machines.get(&id).and_then(|machine| machine.shelf.clone()).expect("value disks")
     }
@@ -316,7 +315,6 @@ impl Cluster {
     }
 
     /// Starts a node with the data on its disk. If the disk fails meanwhile, the node does not run.
-    #[expect(clippy::panic, reason = "the simulation fails if a node does not start on a good disk")]
     async fn start(&mut self, id: Host) {
         let (net, rng) = (self.net.clone(), self.rng.clone());
         let machine = self.machine(id);
@@ -460,7 +458,6 @@ impl Cluster {
     }
 
     /// Makes a node a new cluster of its own, as `kvadmin restore` does. Without files, it is an emptied node.
-    #[expect(clippy::expect_used, reason = "the disk works, and the backup is intact")]
     pub fn restore_alone(&mut self, id: Host, backup: &Backup) {
         self.restore(id, backup);
         self.joined.remove(&id);
@@ -479,7 +476,6 @@ impl Cluster {
     }
 
     /// Does what `kvnode --moved` does before the start.
-    #[expect(clippy::expect_used, reason = "the disk works")]
     pub fn declare_moved(&mut self, id: Host) {
         datadir::accept_move(&*self.disk(id).vfs(), Path::new(DATA_DIR)).expect("a disk that works");
     }
@@ -536,7 +532,6 @@ impl Cluster {
     }
 
     /// Returns the clocks of a node's machine.
-    #[expect(clippy::expect_used, reason = "`new` creates all machines")]
     pub fn clock(&self, id: Host) -> &MachineClock {
         &self.machines.get(&id).expect("a machine of the cluster").clock
     }
@@ -613,7 +608,6 @@ impl Cluster {
         }
     }
 
-    #[expect(clippy::expect_used, reason = "`new` creates all machines")]
     fn machine(&mut self, id: Host) -> &mut Machine {
         self.machines.get_mut(&id).expect("a machine of the cluster")
     }
@@ -624,7 +618,6 @@ impl Cluster {
 /// The node keeps its network for up to 20 ms before that. So if it has acknowledged a write that is not
 /// durable, the client still receives the acknowledgement, and the check of the answers finds the mistake.
 fn on_fatal(id: Host, dialer: NetDialer, disk: Disk, rng: Rng, exits: Option<DamageExits>) -> OnFatal {
-    #[expect(clippy::panic, reason = "the simulation fails if a node stops because of a good disk")]
     Arc::new(move |why: &str| {
         note!("node {id} cannot write: {why}");
         if !disk.is_bad() {

@@ -115,7 +115,6 @@ impl Disk {
     }
 
     /// Flips a bit in the file that has this incompressible value.
-    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
     pub fn damage_value(&self, value: &[u8]) {
         let flip = |path: &PathBuf| {
             let offset =
@@ -126,7 +125,6 @@ impl Disk {
     }
 
     /// Flips a bit in each 256 bytes between two incompressible values of one file.
-    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
     pub fn damage_between(&self, first: &[u8], last: &[u8]) {
         let flip = |path: &PathBuf| {
             let content = self.disk.read_file(path).ok()?;
@@ -143,7 +141,6 @@ impl Disk {
     }
 
     /// Flips a bit in this byte of the newest table.
-    #[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
     pub fn damage_newest_table_at(&self, offset: u64) {
         let tables =
             self.disk.files().into_iter().filter(|path| path.extension().is_some_and(|kind| kind == "sst"));
@@ -187,7 +184,6 @@ impl Disk {
     }
 
     /// Copies all files in their current state, synced or not.
-    #[expect(clippy::expect_used, reason = "files in memory can be read")]
     pub fn backup(&self) -> Backup {
         let whole = self.disk.crash_clone(&Survival::Everything);
         let read = |path: PathBuf| (path.clone(), whole.read_file(&path).expect("a file of the list"));
@@ -196,7 +192,6 @@ impl Disk {
 
     /// Ends the use by this process and returns the disk with all files replaced by those of a backup, which
     /// may be empty. The restored files are new files with new identities.
-    #[expect(clippy::expect_used, reason = "files in memory can be written")]
     pub fn after_restore(&self, backup: &Backup) -> Self {
         let disk = self.disk.crash_clone(&Survival::Synced);
         let restore = || -> io::Result<()> {

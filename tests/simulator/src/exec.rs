@@ -80,7 +80,6 @@ impl TaskExecutor {
 impl Workers {
     /// Steps all workers in turn until `is_done` returns true. Advances the simulated time only when no worker
     /// can continue before its timer expires.
-    #[expect(clippy::panic, reason = "a simulation that waits for what cannot happen must end")]
     fn drive(&self, what: &str, is_done: impl Fn() -> bool) {
         for _ in 0..PASSES_MAX {
             let (slots, mut steps) = (self.slots.lock().clone(), Vec::new());

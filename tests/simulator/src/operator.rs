@@ -94,7 +94,6 @@ pub async fn remove(cluster: &Cluster, id: Host) {
 }
 
 /// Does what the last message of a stopped node says. Returns true if the node can be started now.
-#[expect(clippy::panic, reason = "the simulation fails if a message does not say what to do")]
 pub async fn do_what_message_says(cluster: &mut Cluster, rng: &Rng, id: Host, why: &str) -> bool {
     if why.contains("kvadmin cluster replace-node") {
         let address = cluster.address(id);

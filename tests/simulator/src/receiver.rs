@@ -74,7 +74,6 @@ impl SimulatedReceiver {
         Arc::new(Transport { receiver: self.clone(), dialer })
     }
 
-    #[expect(clippy::expect_used, reason = "the simulation fails if a node sends something else")]
     fn receive(&self, json: &[u8]) -> ReceiverMood {
         let event: Value = serde_json::from_slice(json).expect("JSON");
         let mut state = self.state.lock();

@@ -132,7 +132,6 @@ impl NodeSettings {
     }
 
     /// Returns the settings of a node.
-    #[expect(clippy::expect_used, reason = "the scenario has chosen them")]
     pub fn load(&self, id: Host, address: &str, members_flag: MembersFlag) -> Settings {
         let members_flag = match members_flag {
             MembersFlag::Alone => None,

@@ -25,7 +25,6 @@ impl Simulation {
     /// Runs `scenario` in simulated time. Each panic ends the process with code 1, also one in a task of a node.
     ///
     /// The thread must not have used a hash table or a random number yet, because it would keep their real seeds.
-    #[expect(clippy::expect_used, reason = "nothing can be simulated without a runtime")]
     pub fn run(self, scenario: impl AsyncFnOnce()) {
         let Self { seed, log_filter, command } = self;
         machine::take_over();

@@ -1,8 +1,4 @@
 //! Value disks of simulated nodes: the commands of their operator, and the objects that a value needs.
-#![expect(
-    clippy::expect_used,
-    reason = "the simulation fails if a running node does not answer its operator"
-)]
 
 use std::collections::BTreeSet;
 

@@ -57,7 +57,6 @@ pub struct User {
 
 impl User {
     /// A client on a machine of its own.
-    #[expect(clippy::expect_used, reason = "the client has endpoints")]
     pub fn new(seed: u64, net: &Net, host: Host, history: SharedHistory) -> Self {
         let (client, dialer) = (Client::builder().seed(seed ^ host), net.start_machine(host));
         let client = if host == MAPPED_CLIENT {
@@ -212,7 +211,6 @@ impl User {
 
     /// Reads all keys that were ever written. Panics if a read fails for too long: call this only when all
     /// nodes run.
-    #[expect(clippy::panic, reason = "the simulation fails if a healed cluster does not answer")]
     pub async fn read_all(&self) {
         let until = tokio::time::Instant::now() + RECOVERY;
         let keys = self.history.lock().keys();

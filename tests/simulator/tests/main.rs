@@ -1,8 +1,6 @@
 //! Tests of simulated clusters. `seeds` runs the long scenarios; each other module has short ones.
 //!
 //! `KV_SEED` chooses other latencies and faults for the short scenarios.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-#![expect(clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 // The compiler follows the futures of the client through all layers.
 #![recursion_limit = "256"]
 

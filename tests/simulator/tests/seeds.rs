@@ -3,7 +3,6 @@
 //!
 //! `KV_SIM_SEEDS=100..200` selects other seeds. A seed that fails prints the command that repeats it and shows each
 //! event.
-#![expect(clippy::panic, reason = "a test that cannot go on has failed")]
 
 // Included here for its tests, so that the whole simulation is not built a second time.
 #[expect(dead_code, reason = "the simulation uses the rest")]

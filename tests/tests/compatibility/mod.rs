@@ -1,11 +1,5 @@
 //! Compatibility: directories of earlier versions, public items of the crates, commands and their output,
 //! reserved keys, examples in README.md, links in the documents.
-#![expect(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that cannot go on has failed"
-)]
 
 mod bucket_settings;
 mod commands;

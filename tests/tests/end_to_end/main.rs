@@ -1,6 +1,4 @@
 //! End-to-end tests of the real programs: kills, damage, failing disks, wrong input.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-#![expect(clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod alerts;
 mod any_calls;

@@ -1,5 +1,4 @@
 //! Names in a data directory: whatever the programs write there, no tool calls foreign.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 use std::collections::BTreeSet;
 use std::path::Path;

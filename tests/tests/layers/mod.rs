@@ -1,6 +1,5 @@
 //! Allowed dependencies between crates, and rules for files and names: what `ARCHITECTURE.md` and
 //! `CONTRIBUTING.md` demand, but the compiler does not check.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

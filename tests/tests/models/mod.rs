@@ -1,5 +1,4 @@
 //! Runs the model checkers in `src/bin`.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::path::Path;
 use std::process::Command;

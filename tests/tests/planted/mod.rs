@@ -1,6 +1,5 @@
 //! Checks the tests themselves: switches on each planted bug (`kv_vfs::planted_bug`) in a process of its own, and runs
 //! the test that must find it.
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on has failed")]
 
 mod table;
 

@@ -101,13 +101,13 @@ impl FooterHead {
         let count = f.u32(12)? as usize;
         let terms_end = FOOTER_FIXED_BYTES.checked_add(count.checked_mul(16)?)?;
         let terms = f.slice(FOOTER_FIXED_BYTES, terms_end - FOOTER_FIXED_BYTES)?;
-        let term = |t: &[u8]| Some(Position { term: Fields(t).u64(0)?, index: Fields(t).u64(8)? });
+        let term = |t: &[u8; 16]| Some(Position { term: Fields(t).u64(0)?, index: Fields(t).u64(8)? });
         Some(Self {
             first_index: f.u64(0)?,
             entries: f.u32(8)?,
             values: f.u64(16)?,
             value_bytes: f.u64(24)?,
-            terms: terms.chunks_exact(16).map(term).collect::<Option<_>>()?,
+            terms: terms.as_chunks().0.iter().map(term).collect::<Option<_>>()?,
             pages_at: terms_end + 4,
         })
     }
@@ -259,7 +259,7 @@ impl Remap {
             let (segment, entries) = (f.u64(at)?, f.u32(at + 8)? as usize);
             let pages = entries.div_ceil(REMAP_PAGE_ENTRIES);
             let firsts = f.slice(at + REMAP_SEGMENT_BYTES, pages.checked_mul(4)?)?;
-            let firsts: Vec<u32> = firsts.chunks_exact(4).filter_map(|first| Fields(first).u32(0)).collect();
+            let firsts: Vec<u32> = firsts.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
             let is_ascending = parts.last_key_value().is_none_or(|(last, _)| *last < segment);
             if entries == 0 || !is_ascending || !firsts.is_sorted_by(|a, b| a < b) {
                 return None;
@@ -331,7 +331,7 @@ pub(crate) fn decode_remap(body: &Bytes) -> Result<Vec<RemapEntry>, &'static str
         if remap.page(segment, first_from) != Some(range) {
             return Err("a page of the remap is not the one that its head names");
         }
-        moves.extend(entries.chunks_exact(REMAP_ENTRY_BYTES).filter_map(|entry| {
+        moves.extend(entries.as_chunks::<REMAP_ENTRY_BYTES>().0.iter().filter_map(|entry| {
             Some(RemapEntry { segment, from: Fields(entry).u32(0)?, to: Fields(entry).u32(4)? })
         }));
     }

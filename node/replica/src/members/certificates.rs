@@ -29,7 +29,8 @@ pub fn check_certificates(raft: &RaftNode) -> BoxFuture<'_, bool> {
         let others = core.addresses().into_iter().filter(|(id, _)| *id != core.id());
         let checked = join_all(others.map(|(id, address)| check_connection(core, id, address))).await;
         let all_succeed = checked.iter().all(Result::is_ok);
-        let problems = checked.into_iter().filter_map(|result| result.err().flatten());
+        let problems =
+            checked.into_iter().filter_map(|result| result.err().flatten()).map(|problem| *problem);
         core.health().set_problems("connections", problems.collect());
         all_succeed
     })
@@ -37,7 +38,7 @@ pub fn check_certificates(raft: &RaftNode) -> BoxFuture<'_, bool> {
 
 /// Opens a new connection to a member. If this fails because of a certificate, the error is the problem to
 /// report; otherwise `None`.
-async fn check_connection(core: &Core, id: u64, address: String) -> Result<(), Option<Problem>> {
+async fn check_connection(core: &Core, id: u64, address: String) -> Result<(), Option<Box<Problem>>> {
     let hello = Hello::new(CONTROL, None);
     let connecting = connect_to_node(&*core.peers().dialer, &address, id, &hello);
     let error = match timeout(CONNECT_TIMEOUT, connecting).await {
@@ -51,7 +52,8 @@ async fn check_connection(core: &Core, id: u64, address: String) -> Result<(), O
     );
     let advice = "replace a CA in the order of docs/security.md";
     let message = format!("{what}: {}; {advice}", tls::explain(&error));
-    Err(Some(problem_of(id, "certificate-refused", message).vouched_as(&format!("{what}; {advice}"))))
+    let problem = problem_of(id, "certificate-refused", message).vouched_as(&format!("{what}; {advice}"));
+    Err(Some(problem.into()))
 }
 
 /// Returns true if one side refuses the certificate of the other. A wrong name does not count: another node

@@ -289,7 +289,7 @@ impl DirectoryRecorder {
     pub(super) async fn run(self: Arc<Self>) {
         // Ends of this node's log in the last rounds, oldest first.
         let mut log_ends = VecDeque::<u64>::new();
-        for round in 0u32.. {
+        for round in 0..u32::MAX {
             sleep(INTERVAL).await;
             let membership = self.core.admission().membership();
             let stage = self.core.admission().stage(&membership);

@@ -55,7 +55,7 @@ impl GroupFence {
 
     /// While this node leads, asks the first group and one more. The group may have been cut off.
     async fn ask_in_turn(&self) {
-        for turn in 0.. {
+        for turn in 0..usize::MAX {
             sleep(PAUSE).await;
             let Some(state) = self.group.state().filter(|_| self.group.raft().is_leader()) else { continue };
             let record = state.record();

@@ -51,7 +51,7 @@ impl Housekeeping {
             }
             tokio::time::sleep(START_INTERVAL).await;
         };
-        for round in 0u64.. {
+        for round in 0..u64::MAX {
             interval.tick().await;
             if round.is_multiple_of(AUDIT_ROUNDS) {
                 shared.access.audit_log().report();

@@ -1,5 +1,4 @@
 //! The changes on disk: their kinds, crashes, damage and limits.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod crashes;
 mod kinds;

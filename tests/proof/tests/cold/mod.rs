@@ -4,7 +4,6 @@
 //! - `KV_COLD_SEED`: runs only this seed. A failed test prints its seed.
 //! - `KV_COLD_ROUNDS`: length of the test with racing threads. Default: 20.
 //! - `KV_CRASH_ALL=1`: crashes at every operation, not only at some. The longest sweep needs `-- --include-ignored`.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod bulk;
 mod copies;

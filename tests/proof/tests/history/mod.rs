@@ -1,5 +1,4 @@
 //! The history of the manifest: what it tells, its limits, and its independence of the store.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod damage;
 mod jobs;

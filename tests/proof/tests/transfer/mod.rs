@@ -1,6 +1,5 @@
 //! Transfers between two stores: what is sent, what is adopted, and what staged runs must not affect. The crash enumeration
 //! and the proof of damage have transfers in their scripts.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
 mod adoption;
 mod removals;

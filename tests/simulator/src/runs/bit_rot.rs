@@ -22,7 +22,6 @@ const OPERATOR: Host = 20;
 const ATTEMPTS: u64 = 10;
 
 /// Runs the scenario. Returns the number of files in which scrubs have found damage.
-#[expect(clippy::expect_used, reason = "the simulation fails if a call of the operator does")]
 pub async fn flip_bits(seed: u64) -> u64 {
     let net = Net::new(Rng::new(seed, "net"));
     let mut cluster = Cluster::new(seed, net.clone());
@@ -76,7 +75,6 @@ pub async fn flip_bits(seed: u64) -> u64 {
 }
 
 /// Scrubs a node until it has no damage. Returns the number of damaged files that the first scrub finds.
-#[expect(clippy::expect_used, clippy::panic, reason = "the simulation fails if damage remains")]
 pub async fn scrub(node: &Admin) -> u64 {
     let first = node.scrub(true).await.expect("a scrub");
     let mut last = first.clone();

@@ -219,14 +219,12 @@ impl Scene {
         }
     }
 
-    #[expect(clippy::expect_used, reason = "a majority runs")]
     async fn put(&self, key: &'static str) {
         self.client.put(key, key).await.expect("a write");
     }
 
     /// Starts all nodes, and checks that the acknowledged write of this key is there and that all nodes are
     /// equal.
-    #[expect(clippy::expect_used, reason = "all nodes run")]
     async fn end(mut self, key: &str) {
         self.cluster.start_all().await;
         operator::bring_back_nodes(&mut self.cluster, &self.rng).await;
@@ -237,7 +235,6 @@ impl Scene {
     }
 }
 
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 fn start_client(seed: u64, net: &Net, host: Host) -> Client {
     let builder = Client::builder().endpoints(NODES.into_iter().flat_map(addresses)).seed(seed ^ host);
     // A leader that was cut off does not answer. The client must then repeat the write through another node.

@@ -45,7 +45,6 @@ struct Archive {
 }
 
 impl Archive {
-    #[expect(clippy::expect_used, reason = "the simulation fails if a healed cluster refuses a write")]
     async fn write(&mut self, number: u64) {
         let key = format!("archive{number:02}");
         self.next += 1;
@@ -70,7 +69,6 @@ impl Archive {
 }
 
 /// Runs the scenario.
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 pub async fn use_object_store(seed: u64) {
     OF_SCENARIO.get_or_init(|| &SETTINGS);
     COLD_KEYS.get_or_init(|| KeyRing::parse(&[b'1'; 64]).ok().filter(|_| seed % 2 == 1));
@@ -164,7 +162,6 @@ fn stores(cluster: &Cluster) -> Vec<Arc<Store>> {
 
 /// Loses or damages an object of one node. Clients notice nothing, and the node replaces the file with the values of
 /// the others. Returns the number of these objects.
-#[expect(clippy::expect_used, reason = "the simulation fails if a healed node does")]
 async fn lose_an_object(cluster: &Cluster, objects: &MemObjects, rng: &Rng, archive: &Archive) -> usize {
     let id = rng.pick(&cluster.nodes()).unwrap_or(NODES[0]);
     let store = cluster.running().lock().get(&id).expect("a node").store.clone();
@@ -186,7 +183,6 @@ async fn lose_an_object(cluster: &Cluster, objects: &MemObjects, rng: &Rng, arch
 
 /// Lets the nodes delete their unused objects, and prunes the folders of replaced disks. Checks that only used objects
 /// stay. Returns their number, and that of the objects which the nodes have deleted.
-#[expect(clippy::expect_used, reason = "the simulation fails if a healed node does")]
 async fn clean_up(cluster: &mut Cluster, objects: &MemObjects) -> (usize, u64) {
     let (stores, until) = (stores(cluster), Instant::now() + RECOVERY);
     let homes: BTreeSet<u64> = stores.iter().map(|store| store.cold_status().home).collect();

@@ -21,7 +21,6 @@ const KEY: &str = "key";
 const READS: Duration = Duration::from_secs(3);
 
 /// Cuts the leader off, writes through the others, and reads from the former leader.
-#[expect(clippy::expect_used, reason = "a majority runs")]
 pub async fn cut_off_a_leader(seed: u64) {
     let net = Net::new(Rng::new(seed, "net"));
     let mut cluster = Cluster::new(seed, net.clone());
@@ -64,7 +63,6 @@ pub async fn cut_off_a_leader(seed: u64) {
 }
 
 /// Reads the key at this node, as a linearizable read does. `None` if the node refuses.
-#[expect(clippy::expect_used, reason = "the disk works")]
 async fn read(node: &Arc<Shared>) -> Option<Bytes> {
     node.raft.read_barrier().await.ok()?;
     let whole_value = None;

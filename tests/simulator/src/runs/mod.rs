@@ -66,7 +66,6 @@ const SHOW: &str = "--show";
 const OWN_SETTINGS: &str = "--own-settings";
 
 /// Runs the program `simulate` with these arguments: a seed, and flags.
-#[must_use]
 pub fn run_program(args: &[String]) -> ExitCode {
     let Some((seed, run)) = parse(args) else {
         let flags = RUNS.map(|(flag, _)| flag).join(" | ");

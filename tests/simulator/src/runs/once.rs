@@ -41,7 +41,6 @@ struct Told {
 }
 
 /// Returns a client with a long deadline.
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 pub fn client(seed: u64, net: &Net, host: Host) -> Client {
     let builder = Client::builder().seed(seed ^ host).deadline(Duration::from_secs(600));
     let builder = builder.endpoints(MACHINES.into_iter().flat_map(addresses));
@@ -49,7 +48,6 @@ pub fn client(seed: u64, net: &Net, host: Host) -> Client {
 }
 
 /// Starts a cluster, and waits until its sessions are on.
-#[expect(clippy::expect_used, reason = "all nodes run")]
 pub async fn start(seed: u64) -> (Cluster, Vec<Client>, tokio::task::JoinHandle<()>) {
     let net = Net::new(Rng::new(seed, "net"));
     let mut cluster = Cluster::new(seed, net.clone());
@@ -64,7 +62,6 @@ pub async fn start(seed: u64) -> (Cluster, Vec<Client>, tokio::task::JoinHandle<
 
 /// Clients count in three ways, move amounts between accounts and work off a queue, under random faults. In some runs, all
 /// sessions expire in between.
-#[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn count(seed: u64) {
     let (mut cluster, clients, watching) = start(seed).await;
     let (rng, counters) = (Rng::new(seed, "faults"), Counters::new("", usize::MAX));
@@ -132,7 +129,6 @@ impl Counters {
     }
 
     /// Checks the sums after all work has ended. Returns the numbers of acknowledged and of unknown increments.
-    #[expect(clippy::expect_used, reason = "all nodes run at the end")]
     pub async fn check(&self, client: &Client) -> (i64, i64) {
         let increments = self.told.lock().increments;
         for (key, (done, unknown)) in self.keys().into_iter().zip(increments) {
@@ -244,7 +240,6 @@ enum Meanwhile {
 }
 
 /// Loses the answers to additions. Each must count once, whatever happens before it is repeated.
-#[expect(clippy::expect_used, reason = "all nodes run")]
 pub async fn lose_answers(seed: u64) {
     let (mut cluster, clients, watching) = start(seed).await;
     let (writer, other) = (clients.first().expect("a client"), clients.last().expect("a client"));

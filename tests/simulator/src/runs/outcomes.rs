@@ -153,7 +153,6 @@ struct Case {
 }
 
 /// Runs the scenario.
-#[expect(clippy::expect_used, reason = "all nodes run at the start and at the end")]
 pub async fn compare_with_effects(seed: u64) {
     settings::OF_SCENARIO.get_or_init(|| SETTINGS);
     let (mut cluster, clients, watching) = start(seed).await;
@@ -219,7 +218,6 @@ pub async fn compare_with_effects(seed: u64) {
 }
 
 /// Waits until the leader has ended the uploads that gateways have left. Otherwise it would write while the nodes stop.
-#[expect(clippy::expect_used, reason = "all nodes run at the end")]
 async fn leases_end(client: &Client) {
     for seconds in 0.. {
         let uploads = client.uploads(Scan::all()).await.expect("a list of uploads");

@@ -121,7 +121,6 @@ async fn live(cluster: &mut Cluster, client: &Client, rng: &Rng, next: Host) {
 
 /// Does what the messages of stopped nodes say, until all nodes are recorded voters. Checks meanwhile that
 /// the acknowledged writes can be read. Returns true if a node held other data than the cluster.
-#[expect(clippy::expect_used, reason = "a majority runs")]
 async fn wait_until_whole(cluster: &mut Cluster, client: &Client, rng: &Rng, written: u64) -> bool {
     let until = Instant::now() + RECOVERY;
     let mut has_diverged = false;
@@ -175,7 +174,6 @@ fn shuffled(rng: &Rng) -> Vec<Host> {
 }
 
 /// Writes the keys `NAME0` to `NAMEn`, with values of random length.
-#[expect(clippy::expect_used, reason = "a majority runs")]
 async fn put(client: &Client, name: &str, keys: u64, rng: &Rng) {
     for number in 0..keys {
         let length = if rng.one_in(2) { LONG_BYTES } else { 10 };
@@ -183,7 +181,6 @@ async fn put(client: &Client, name: &str, keys: u64, rng: &Rng) {
     }
 }
 
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 fn client(net: &Net, seed: u64) -> Client {
     let builder = Client::builder().endpoints(NODES.into_iter().flat_map(addresses)).seed(seed);
     // Each value may be written twice.

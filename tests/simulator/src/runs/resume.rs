@@ -79,7 +79,6 @@ fn durable_next(cluster: &Cluster, id: Host) -> u64 {
     cluster.running().lock().get(&id).map_or(0, next)
 }
 
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 fn client(net: &Net) -> Client {
     let builder = Client::builder().endpoints(NODES.map(address)).seed(0);
     builder
@@ -89,7 +88,6 @@ fn client(net: &Net) -> Client {
         .expect("a client")
 }
 
-#[expect(clippy::expect_used, reason = "two of three nodes run")]
 async fn put(client: &Client, value: &'static str) {
     client.put("key", value).await.expect("a write");
 }

@@ -33,7 +33,6 @@ const TUNNEL: &str = "127.0.0.3:";
 const DEADLINE: Duration = Duration::from_millis(500);
 
 /// Writes through the tunnel while leaders of both sites are killed. Then reads both clusters.
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 pub async fn write_through_a_tunnel(seed: u64) {
     let (mut near, mut far) = (Site::start(seed, "near").await, Site::start(seed, "far").await);
     let tunnel = Tunnel { near: near.dialer(CLIENT_HOSTS.start), far: far.dialer(CLIENT_HOSTS.start) };
@@ -77,7 +76,6 @@ struct Site {
 
 impl Site {
     /// Starts the cluster, and writes one key, the name of the site. So the cluster is bootstrapped.
-    #[expect(clippy::expect_used, reason = "the client has endpoints, and all nodes run")]
     async fn start(seed: u64, name: &'static str) -> Self {
         let net = Net::new(Rng::new(seed, name));
         let mut cluster = Cluster::new(seed, net.clone());
@@ -93,7 +91,6 @@ impl Site {
         self.net.start_machine(host)
     }
 
-    #[expect(clippy::expect_used, reason = "all nodes run")]
     async fn keys(&self) -> BTreeSet<String> {
         let items: Vec<_> = self.client.scan(Scan::all()).try_collect().await.expect("a scan");
         items.iter().map(|item| String::from_utf8_lossy(&item.key).into_owned()).collect()

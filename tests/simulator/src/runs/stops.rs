@@ -59,7 +59,6 @@ pub async fn stop_leaders(seed: u64) {
     crate::check::assert_same_contents(cluster.stop().await);
 }
 
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 fn client(seed: u64, net: &Net, host: Host, is_mapped: bool) -> Client {
     let builder = Client::builder().seed(seed ^ host).deadline(Duration::from_secs(60));
     let dialer = net.start_machine(host);
@@ -73,7 +72,6 @@ fn client(seed: u64, net: &Net, host: Host, is_mapped: bool) -> Client {
 }
 
 /// Writes and reads a key that no other task writes.
-#[expect(clippy::panic, reason = "the simulation fails if a call gets no answer")]
 async fn work(client: Client, key: String, end: CancellationToken) {
     for round in 0u64.. {
         if end.is_cancelled() {

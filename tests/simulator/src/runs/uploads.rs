@@ -51,7 +51,6 @@ pub struct Uploader {
 /// Each client uploads, also in numbered parts, interrupts, continues, touches and deletes a value with attributes, and reads
 /// those of all. At the end, the nodes
 /// keep only parts of live values.
-#[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn upload(seed: u64) {
     settings::OF_SCENARIO.get_or_init(|| SETTINGS);
     let (mut cluster, clients, watching) = start(seed).await;

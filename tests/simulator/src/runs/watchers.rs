@@ -50,7 +50,6 @@ struct Told {
     holder: Weak<Lock>,
 }
 
-#[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn follow(seed: u64) {
     settings::OF_SCENARIO.get_or_init(|| match seed % 4 {
         1 => &[SHORT_LIST],
@@ -115,7 +114,6 @@ pub struct WatchedChanges {
     pub locked_writes: usize,
 }
 
-#[expect(clippy::expect_used, reason = "all nodes run at the start and at the end")]
 impl WatchedKeys {
     /// Starts a watcher and a mirror for each number: stale if it is odd, and slow from 3 on. Each number below
     /// [`WRITERS`] also has a writer, and each other one a holder of the lock.
@@ -262,7 +260,6 @@ async fn watch_all(
 }
 
 /// Returns the revision of each key, as of the revision `last`.
-#[expect(clippy::expect_used, reason = "a mirror waits through all faults")]
 async fn mirror(
     client: Client,
     unit: &str,

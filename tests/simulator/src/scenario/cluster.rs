@@ -1,5 +1,4 @@
 //! A cluster as a test sees it.
-#![expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::BTreeSet;
 use std::fmt::Display;

@@ -41,7 +41,6 @@ const STACK_BYTES: usize = 64 << 20;
 /// ```
 ///
 /// A simulation replaces the clocks of its whole process, so the program starts itself again with only this test.
-#[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 pub fn simulate(scenario: impl AsyncFnOnce(World) + Send + 'static) {
     let test = name_of_test(type_name_of_val(&scenario));
     let seed = number_from_env("KV_SEED", 1);
@@ -72,7 +71,6 @@ fn name_of_test(closure: &str) -> &str {
     path.split_once("::").map_or(path, |(_, name)| name)
 }
 
-#[expect(clippy::expect_used, reason = "a test that cannot go on has failed")]
 fn run_in_own_process(test: &str, command: &str) {
     let mut process = Command::new(std::env::current_exe().expect("the path of this program"));
     process.args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads=1"]);

@@ -12,7 +12,6 @@
 //! - `steady-writes`: absences, a replaced node and a backup, while 10 MB/s overwrite 2 GiB. Fails if one misses its goal.
 //!
 //! The data goes to the directory for temporary files (`TMPDIR`); each node syncs as it does in production.
-#![expect(clippy::unwrap_used, reason = "a measurement that cannot go on has failed")]
 #![expect(clippy::print_stdout, reason = "prints the results")]
 
 mod churn;

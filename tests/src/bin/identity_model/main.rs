@@ -9,7 +9,6 @@
 //! Modules in reading order: [`log`] and [`state`] (data), [`admission`] (which messages count), [`raft`],
 //! [`bootstrap`] and [`disks`] (events), [`promises`] (invariants for acknowledged writes), [`actions`],
 //! [`search`], [`fingerprint`] (equality of states).
-#![expect(clippy::indexing_slicing, reason = "numbers of nodes and log indexes are below a constant")]
 
 mod actions;
 mod admission;

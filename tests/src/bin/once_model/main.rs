@@ -7,7 +7,6 @@
 //!
 //! Elections are not modelled. The log has only entries that will be committed. A request whose entry a new leader removes
 //! is one that never arrives, because nothing depends on an entry before it is committed.
-#![expect(clippy::indexing_slicing, clippy::unwrap_used, reason = "a model that cannot go on has failed")]
 
 mod state;
 mod steps;

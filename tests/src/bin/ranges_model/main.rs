@@ -16,7 +16,6 @@
 //! - if all movers and messages are lost now, new leaders reach a state with one owner, no open move, and no orphan.
 //!
 //! Then each rule is left out in turn, and the search must find a violation. States are compared by a hash of 64 bits.
-#![expect(clippy::indexing_slicing, clippy::expect_used, reason = "a model that cannot go on has failed")]
 
 mod clients;
 mod moves;

@@ -27,7 +27,7 @@ use Step::{Delete, Put, PutFor};
 
 /// Text that compresses well.
 pub fn text(key: &str, bytes: usize) -> Vec<u8> {
-    key.bytes().chain([b' ']).cycle().take(bytes).collect()
+    key.bytes().chain(*b" ").cycle().take(bytes).collect()
 }
 
 /// Bytes that do not compress.

@@ -202,7 +202,7 @@ const _: fn(&CompactReport) = |this| { let _: &u64 = &this.node_id; let _: &_ = 
 
 has_traits!(ContentHeader: Clone + Copy + Debug + PartialEq + Eq + PartialOrd + Ord + Send + Sync + Unpin + UnwindSafe + RefUnwindSafe + Serialize + serde::de::DeserializeOwned);
 const _: [ContentHeader; 6] = [ContentHeader::ContentType, ContentHeader::ContentEncoding, ContentHeader::ContentDisposition, ContentHeader::ContentLanguage, ContentHeader::CacheControl, ContentHeader::Expires];
-const _: &'static [ContentHeader] = ContentHeader::ALL;
+const _: &[ContentHeader] = ContentHeader::ALL;
 fn content_header_name(this: ContentHeader) { let _: &'static str = ContentHeader::name(this); }
 
 has_traits!(Conversion: Clone + Debug + Default + PartialEq + Eq + Send + Sync + Unpin + UnwindSafe + RefUnwindSafe);
@@ -384,7 +384,7 @@ fn tls_error_of(error: &std::io::Error) { let _: Option<&TlsError> = TlsError::o
 has_traits!(Token: Clone + Debug + Send + Sync + Unpin + UnwindSafe + RefUnwindSafe + FromStr);
 fn token_new(random: [u8; 32]) { let _: Token = Token::new(random); }
 fn token_bytes(this: &Token) { let _: &[u8; 32] = Token::bytes(this); }
-fn token_hash(this: &Token) { let _: _ = Token::hash(this); }
+fn token_hash(this: &Token) { let _ = Token::hash(this); }
 fn token_reveal(this: &Token) { let _: String = Token::reveal(this); }
 
 has_traits!(Transaction: Clone + Debug + Send + Sync + Unpin);

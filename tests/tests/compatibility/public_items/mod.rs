@@ -5,11 +5,7 @@
 //! neither crate exports is written as `_`. The modules `uses_*` are written as programs are.
 //!
 //! If a line no longer compiles, programs of users break, too. Change it only together with a step in `docs/upgrade.md`.
-#![expect(
-    dead_code,
-    clippy::needless_update,
-    reason = "the functions only have to compile, also after a struct of options gets another field"
-)]
+#![expect(dead_code, reason = "the functions only have to compile")]
 #![allow(
     clippy::type_complexity,
     clippy::needless_lifetimes,

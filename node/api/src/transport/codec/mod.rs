@@ -63,7 +63,7 @@ macro_rules! hot_methods {
     ($request:ident, $response:ident, {
         $($number:literal => $method:ident($($argument:ident),* $(; $more:ident)?) $(-> (_; $reply_more:ident))?,)+
     }) => {
-        #[allow(unused_parens, reason = "a reply without `more` is no tuple")]
+        #[allow(unused_parens, clippy::double_parens, reason = "a reply without `more` is no tuple")]
         const _: () = {
             use $crate::transport::codec::{self, Decode, Encode, EncodeError, Malformed};
 

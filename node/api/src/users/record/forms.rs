@@ -131,7 +131,8 @@ mod tests {
         let secret = [&[1][..], &TOKEN].concat();
         let scope = b"\x01\x01\x02a/";
         let password = b"\x0812345678";
-        let cases: [(&[&[u8]], &[&[u8]]); 5] = [
+        type Pieces<'a> = &'a [&'a [u8]];
+        let cases: [(Pieces<'_>, Pieces<'_>); 5] = [
             (&[&[0], &hash, scope], &[&[4], &hash, &[0], scope, &[0, 0, 0]]),
             (&[&[1], &TOKEN, scope], &[&[4], &hash, &secret, scope, &[0, 0, 0]]),
             (&[&[2], &hash, &[0], scope], &[&[4], &hash, &[0], scope, &[1, 0, 0]]),

@@ -115,7 +115,7 @@ impl Overviews {
         let (started, started_ms, mut steps) =
             (Instant::now(), clock.unix_ms(), interval(STEP / FIGURES_PER_STEP));
         steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for round in 0u64.. {
+        for round in 0..u64::MAX {
             steps.tick().await;
             self.raft.facts().set_figures(Figures {
                 started_ms,

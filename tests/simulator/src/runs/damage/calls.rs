@@ -51,7 +51,6 @@ impl Caller {
     }
 
     /// Writes the first value of a key. Also stores parts for a later join.
-    #[expect(clippy::expect_used, reason = "no disk is damaged yet")]
     pub async fn create(&self, name: KeyName) {
         let folder = &mut *self.model.lock(name).await;
         if name.kind == KeyKind::Joined {
@@ -64,7 +63,6 @@ impl Caller {
     }
 
     /// Changes a key in a random way.
-    #[expect(clippy::panic, reason = "a majority is always intact, and the client is patient")]
     pub async fn change(&self, name: KeyName) {
         let folder = &mut *self.model.lock(name).await;
         let (call, result) = match (name.kind, self.rng.range(0..10)) {

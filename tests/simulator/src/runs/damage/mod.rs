@@ -47,7 +47,6 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const ENTRY_MEETS_DAMAGE: &str = "another node must say whether a condition holds";
 
 /// Runs the scenario. Returns the numbers of its events.
-#[expect(clippy::expect_used, reason = "all nodes run at the end")]
 pub async fn flip_bits_under_entries(seed: u64) -> Tally {
     OF_SCENARIO.get_or_init(|| SETTINGS);
     vary_by_node(seed);
@@ -97,7 +96,6 @@ pub async fn flip_bits_under_entries(seed: u64) -> Tally {
 }
 
 /// Returns a patient client whose first endpoint is this node.
-#[expect(clippy::expect_used, reason = "the client has endpoints")]
 fn client_near(id: Host, seed: u64, net: &Net, host: Host) -> Client {
     let mut nodes = NODES;
     nodes.sort_by_key(|node| *node != id);

@@ -151,7 +151,6 @@ impl<'a> DamageRound<'a> {
     }
 
     /// Puts the keys into tables.
-    #[expect(clippy::expect_used, reason = "no node is damaged")]
     async fn rest(&mut self) {
         for id in NODES.into_iter().filter(|id| *id == self.victim || self.rng.one_in(2)) {
             let store = node(self.cluster, id).store.clone();
@@ -317,7 +316,6 @@ impl<'a> DamageRound<'a> {
     }
 
     /// Panics unless the damage of a running node is beyond the documented limits of healing.
-    #[expect(clippy::panic, reason = "the simulation fails if a node exits needlessly")]
     fn check_exit(&self, id: Host, why: &str) {
         let store = node(self.cluster, id).store.clone();
         let may_have_lost_parts =
@@ -340,7 +338,6 @@ impl<'a> DamageRound<'a> {
     }
 
     /// Returns the operator of a node, and the client that reads from it.
-    #[expect(clippy::expect_used, reason = "each node has them")]
     fn near(&self, id: Host) -> (Admin, Caller) {
         let (_, admin, caller) = self.callers.iter().find(|(near, ..)| *near == id).expect("a caller");
         (admin.clone().on(address(id)), caller.clone())

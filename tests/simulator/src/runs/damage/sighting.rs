@@ -51,7 +51,6 @@ pub struct Sighting {
 
 impl Sighting {
     /// Reads all keys of a snapshot. Panics if one is damaged, unless `may_be_damaged`.
-    #[expect(clippy::panic, reason = "the simulation fails if a read does")]
     pub fn take(what: String, store: &Store, snapshot: &Snapshot, may_be_damaged: bool) -> Self {
         let tolerate = |error: StoreError| {
             let is_lost = error.is_damage() || matches!(&error, StoreError::Io(why) if is_bad_sector(why));

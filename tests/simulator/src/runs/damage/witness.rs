@@ -32,7 +32,6 @@ impl Witness {
     }
 
     /// Compares the newest state of a node with the model, and a past one if the node keeps any.
-    #[expect(clippy::panic, reason = "the simulation fails if a node refuses a revision that it offers")]
     pub fn look(&mut self, node: &Shared, occasion: &str, may_be_damaged: bool) {
         let store = &node.store;
         let what = format!("node {} {occasion}", node.raft.id());
@@ -56,7 +55,6 @@ impl Witness {
     }
 
     /// Compares all nodes with the model and with each other, and ends the earlier comparisons. No node may be damaged.
-    #[expect(clippy::expect_used, reason = "no node is damaged")]
     pub async fn compare_all(&mut self, cluster: &Cluster) {
         check::converge(cluster.running()).await;
         let nodes = NODES.map(|id| node(cluster, id));
@@ -77,7 +75,6 @@ impl Witness {
 }
 
 /// Returns a running node.
-#[expect(clippy::expect_used, reason = "the scenario starts each node again at once")]
 pub fn node(cluster: &Cluster, id: Host) -> Arc<Shared> {
     cluster.running().lock().get(&id).expect("a running node").clone()
 }

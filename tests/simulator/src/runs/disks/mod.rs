@@ -11,7 +11,6 @@
 //! 3. No fault of a value disk causes an election, or ends a node.
 //! 4. Nothing is written below an empty mount point, or to an empty disk that the operator has not added.
 //! 5. After each round, all is refilled. In the end, the nodes have the same contents, and no unused object.
-#![expect(clippy::expect_used, reason = "the simulation fails if a node refuses what it must do")]
 
 mod archive;
 mod faults;

@@ -5,7 +5,6 @@
 //! has versions.
 //!
 //! [`writes`] has the load and the comparison with it, [`consumer`] the consumers, and [`groups`] the faults and the moves.
-#![expect(clippy::expect_used, reason = "the simulation fails if healed groups refuse a call")]
 
 mod consumer;
 mod groups;

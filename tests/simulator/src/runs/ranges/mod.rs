@@ -3,7 +3,6 @@
 //! The groups begin with very different log lengths and log times. The third group begins with one node. The seed also
 //! selects a [`Flavour`]. [`groups`] has the clusters and their faults, [`commands`] the operator, [`clients`] and
 //! [`constants`] the load with its checks, and [`owners`] the checks that look into the nodes. [`races`] follow the faults.
-#![expect(clippy::expect_used, reason = "the simulation fails if healed groups refuse a call")]
 
 mod clients;
 mod commands;

@@ -1,5 +1,4 @@
 //! The daily backup of one node. Like `kvadmin backup create`, it copies only new files, and releases each after its turn.
-#![expect(clippy::expect_used, reason = "files in memory can be written and read")]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -53,7 +53,6 @@ struct Weeks {
     figures: WeekFigures,
 }
 
-#[expect(clippy::expect_used, reason = "the tasks end the process if they panic")]
 pub async fn run(seed: u64) {
     machine::end_after(REAL_TIME_MAX);
     OF_SCENARIO.get_or_init(|| scale::SETTINGS);

@@ -1,5 +1,4 @@
 //! The client that writes all the time, and knows what each key must hold.
-#![expect(clippy::expect_used, reason = "the scenario fails if a write is refused")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
