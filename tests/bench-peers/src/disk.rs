@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use hdrhistogram::Histogram;
-use rand::RngCore as _;
+use rand::Rng as _;
 use rustix::fs::{OFlags, fcntl_setfl};
 
 /// Length of a preallocated log. After its last byte, writes continue at its start.

@@ -92,7 +92,8 @@ async fn compare(args: Args) -> anyhow::Result<()> {
     let build = if args.goals && args.programs.is_none() { Some(goals::Build::run().await?) } else { None };
     let programs = args.programs.clone().or(build.as_ref().map(goals::Build::programs));
     let programs = &programs.unwrap_or("target/dist".into());
-    let advice = "run `cargo build --profile dist` in the repository, and pass its target/dist with --programs";
+    let advice =
+        "run `cargo build --profile dist` in the repository, and pass its target/dist with --programs";
     let kvnode = version(&programs.join("kvnode"), advice).await?;
     version(&programs.join("kvadmin"), advice).await?;
     println!("{kvnode}; {etcd}\n");

@@ -8,7 +8,7 @@ use std::{fmt, fs};
 
 use anyhow::Context as _;
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{Engine, Kind};

@@ -7,7 +7,7 @@ use std::time::Instant;
 use etcd_client::Client;
 use hdrhistogram::Histogram;
 use rand::seq::SliceRandom;
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 
 use crate::load::{Kind, Load};
 
