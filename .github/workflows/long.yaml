@@ -25,8 +25,6 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends jq
-      - if: matrix.part == 'fuzz'
-        run: rustup toolchain install nightly --profile minimal
       - run: .ci/long ${{ matrix.part }}
       - if: failure() && matrix.part == 'fuzz'
         uses: actions/upload-artifact@v6
