@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
+use kv_api::error::error_chain;
 use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesStart, Event};
@@ -92,6 +93,10 @@ pub(super) fn malformed(why: impl Display) -> S3Error {
     S3Code::MalformedXML.because(format!("the XML in the body is not valid: {why}"))
 }
 
+fn unreadable(error: quick_xml::Error) -> S3Error {
+    malformed(error_chain(&error))
+}
+
 /// Refuses attributes other than those of namespaces and schemas: `<Filter Prefix="logs/"/>` would select everything.
 fn check_attributes(tag: &BytesStart<'_>, element: &str) -> Result<(), S3Error> {
     // The check for duplicates would take quadratic time.
@@ -136,7 +141,7 @@ pub(super) fn read_records(
     let mut elements = 0;
     let mut has_root = false;
     loop {
-        let text = match reader.read_event().map_err(malformed)? {
+        let text = match reader.read_event().map_err(unreadable)? {
             Event::Start(tag) => {
                 let name = tag.local_name().into_inner().to_owned();
                 if open.is_empty() && (name != root || std::mem::replace(&mut has_root, true)) {
@@ -179,7 +184,7 @@ pub(super) fn read_records(
             },
             Event::Text(text) => text.xml10_content(),
             Event::CData(text) => text.xml10_content(),
-            Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(malformed)? {
+            Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(unreadable)? {
                 Some(letter) => letter.to_string().into(),
                 None => resolve_xml_entity(&reference)
                     .ok_or_else(|| malformed("it has an unknown entity"))?
@@ -224,6 +229,13 @@ mod tests {
             keys("<s:Delete> <O>\n<Key><![CDATA[<]]>a<!-- -->&#98;</Key> </O></s:Delete>").unwrap(),
             ["<ab"]
         );
+    }
+
+    /// Catches: an answer that only calls the document ill-formed.
+    #[test]
+    fn error_says_what_is_wrong() {
+        let error = read_records(b"<Delete><O></Other></Delete>", "Delete", |_| Ok(())).unwrap_err();
+        assert!(format!("{error:?}").contains("</Other>"), "{error:?}");
     }
 
     #[test]
