@@ -160,7 +160,8 @@ async fn skip(client: &Client, name: &str, skips_all: bool, yes: bool) -> Result
     }
     let Some(change) = backlog.skip_failing().await.map_err(failure_of_change)? else {
         return Err(Failure::error(format!(
-            "no single change of the feed {name} fails, so nothing was skipped; --all skips all its changes. Its state is {state}"
+            "the consumer of the feed {name} has named no change that fails, so nothing was skipped: let it try once more. \
+             --all skips all changes. Its state is {state}"
         )));
     };
     let json =

@@ -172,8 +172,8 @@ pub enum PreambleError {
     Closed,
     /// The other side is a kvnode with another protocol version. Trying again does not help.
     #[error(
-        "speaks protocol version {theirs}, this side {ours}: rebuild an older application or install the new kvadmin; \
-         if a node is older, stop all nodes and upgrade them; see docs/upgrade.md"
+        "speaks protocol version {theirs}, this side {ours}: upgrade the older program, and for a node, stop all nodes \
+         first; see docs/upgrade.md"
     )]
     Version {
         /// Version of this side.
