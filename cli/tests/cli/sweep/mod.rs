@@ -21,6 +21,7 @@ use kv_lsm::key::RESERVED_PREFIX;
 use kv_manifest::names::{self, FileName};
 use kv_testkit::damage::{linked_copy, listing, replace, truncate};
 use kv_testkit::quick_or_long;
+use kv_vlog::format::OP_HEADER_BYTES;
 use kv_vlog::{SegmentScanner, USER_PREFIX};
 use serde_json::Value;
 
@@ -312,8 +313,17 @@ impl Sweep {
             }
             _ => self.groups(file).into_iter().find(|group| group.contains(&at)).unwrap_or(0..0),
         };
+        // Nothing confirms the entry with a cut, so only its values are listed.
+        let is_cut = matches!(damage, Damage::Cut(_)) && file.ends_with(".seg");
+        let cut_group =
+            is_cut.then(|| self.groups(file).into_iter().find(|group| group.contains(&at))).flatten();
+        let is_unconfirmed = |record: &ListedRecord| {
+            let has_value = record.bytes > u64::from(OP_HEADER_BYTES) + record.key.len() as u64;
+            !has_value && cut_group.as_ref().is_some_and(|group| group.contains(&record.at))
+        };
         let is_damaged = |record: &&ListedRecord| {
             record.at < damaged.end && damaged.start < record.at + record.bytes
+                || is_unconfirmed(record)
                 || file.ends_with(".sst") && is_in_ranges(&checked["unreadable_ranges"], &record.key)
         };
         let missing: Vec<_> = all.difference(&listed).filter(|record| !is_damaged(record)).collect();
