@@ -22,7 +22,7 @@ impl WantedValues {
     pub const BYTES_MAX: u64 = 4 << 20;
 }
 
-/// Answers for the first ones of some [`WantedValues`], in their order.
+/// Answers for the first ones of the wanted values, in their order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SentValues(#[serde(deserialize_with = "values")] pub Vec<SentValue>);
 
