@@ -173,3 +173,20 @@ fn delete_with_too_long_an_answer_is_refused_before_it_begins() {
         assert_eq!(s3.ask("HEAD /shop/k").await.status, 404);
     });
 }
+
+/// Catches: a name of a file outside of ASCII that is refused, or silently missing from the answer.
+#[test]
+fn headers_keep_text_outside_of_ascii() {
+    simulate(async |world| {
+        let (_node, s3) = node_with_bucket(world.nodes(1)).await;
+        let disposition = "attachment; filename=\"résumé.pdf\"";
+        s3.send("PUT /shop/k?x-amz-meta-by=Zo%C3%AB", &[("content-disposition", disposition)], "v")
+            .await
+            .ok();
+        let stored = s3.ask("GET /shop/k").await.ok();
+        assert_eq!(stored.header("content-disposition"), Some(disposition));
+        assert!(stored.header("x-amz-meta-by").is_some());
+        let replaced = s3.ask("GET /shop/k?response-content-disposition=%C3%BC").await.ok();
+        assert_eq!(replaced.header("content-disposition"), Some("ü"));
+    });
+}
