@@ -207,8 +207,8 @@ impl<'a> ValueParts<'a> {
 
     /// Returns the whole content if it is shorter than a part.
     pub(crate) fn take_short(&mut self) -> Option<ValuePart> {
-        let (is_ended, part_bytes) = (self.is_ended, self.lengths.usual() as usize);
-        self.first.take_if(|first| is_ended && first.bytes.len() < part_bytes)
+        let part_bytes = self.lengths.usual() as usize;
+        self.first.take_if(|first| self.is_ended && first.bytes.len() < part_bytes)
     }
 
     /// Returns all parts. None is empty.

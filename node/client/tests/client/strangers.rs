@@ -129,7 +129,9 @@ async fn bootstrapped(number: u64) -> Node {
 /// named.
 #[tokio::test]
 async fn another_cluster_with_the_same_list_is_refused() {
-    let (ours, theirs, unnumbered) = (bootstrapped(5).await, bootstrapped(6).await, bootstrapped(0).await);
+    let ours = bootstrapped(5).await;
+    let theirs = bootstrapped(6).await;
+    let unnumbered = bootstrapped(0).await;
     let client = builder([&ours.address]).build().unwrap();
     client.put("k", "v").await.unwrap();
     let flush = async |node: &Node| client.admin().on(&node.address).flush().await;
