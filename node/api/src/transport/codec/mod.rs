@@ -15,6 +15,7 @@
 //! 1. A method has one codec. A message in the other one is refused.
 //! 2. A reply may have unknown fields. A request with one is refused, unless its value is null or false.
 
+mod deserializer;
 mod methods;
 pub(super) mod named;
 

@@ -7,10 +7,10 @@ use std::{collections::BTreeMap, convert::Infallible, iter};
 
 use cbor4ii::core::dec::{self, Decode as _, IgnoredAny, Reference};
 use cbor4ii::core::{enc, major, marker, types};
-use cbor4ii::serde::{DecodeError, Deserializer, Serializer};
+use cbor4ii::serde::Serializer;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{EncodeError, Malformed};
+use super::{EncodeError, Malformed, deserializer::Deserializer};
 use crate::encoding::without_attachments;
 
 /// Maximum nesting of maps, lists and their items. It bounds the stack of the decoder.
@@ -69,13 +69,9 @@ fn check_shape(bytes: &[u8], items_max: usize) -> Result<(), Malformed> {
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    let mut deserializer = Deserializer::new(Reader::new(bytes));
-    let value = without_attachments(|| T::deserialize(&mut deserializer)).map_err(|error| match error {
-        // The text may quote the input.
-        DecodeError::Custom(why) => Malformed::new(format_args!("{why:.256}")),
-        DecodeError::Core(error) => Malformed::new(error),
-    })?;
-    deserializer.into_inner().finish()?;
+    let mut deserializer = Deserializer(Reader::new(bytes));
+    let value = without_attachments(|| T::deserialize(&mut deserializer)).map_err(Malformed::new)?;
+    deserializer.0.finish()?;
     Ok(value)
 }
 
@@ -123,7 +119,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
 }
 
 /// Input of the decoder. [`IgnoredAny`] steps into each item, so this type can count them.
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     rest: &'a [u8],
     depth_left: usize,
     items_left: usize,
@@ -133,6 +129,11 @@ impl<'a> Reader<'a> {
     /// Returns a reader without limits, for bytes whose shape is checked.
     fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, depth_left: usize::MAX, items_left: usize::MAX }
+    }
+
+    /// Returns the next byte, and leaves it unread.
+    pub(super) fn peek(&self) -> Option<u8> {
+        self.rest.first().copied()
     }
 
     fn finish(self) -> Result<(), Malformed> {
