@@ -3,6 +3,7 @@
 //! In text, printable UTF-8 characters stand for themselves, a backslash is `\\`, and every other byte is `\xNN` (two
 //! hex digits). The output can be typed back in a shell, in single quotes, and does not confuse a terminal.
 
+use kv_api::names::is_printable;
 use kv_client::{Client, Error, Scan, prefix_end};
 
 use crate::exit::{Exit, Failure};
@@ -64,6 +65,11 @@ pub fn as_argument(key: &[u8]) -> String {
     text.strip_prefix('-').map_or_else(|| text.clone(), |rest| format!(r"\x2d{rest}"))
 }
 
+/// Returns [`as_argument`] in quotes, for a command that a message advises.
+pub fn for_shell(key: &[u8]) -> String {
+    format!("'{}'", as_argument(key).replace('\'', r"\x27").replace('`', r"\x60"))
+}
+
 /// Returns the text form of `bytes`, cut to at most `width_max` characters. `...` at the end shows that
 /// something is left out.
 pub fn preview(bytes: &[u8], width_max: usize) -> String {
@@ -98,18 +104,6 @@ fn symbols(bytes: &[u8]) -> impl Iterator<Item = String> {
 
 fn escape(byte: u8) -> String {
     format!("\\x{byte:02x}")
-}
-
-/// Returns true for the space and for visible characters. Invisible characters, and those that change the
-/// direction of the text, get an escape.
-fn is_printable(c: char) -> bool {
-    let is_invisible = matches!(
-        c,
-        '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}' | '\u{180b}'..='\u{180f}'
-            | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}'
-            | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}'
-    );
-    c == ' ' || !(c.is_control() || c.is_whitespace() || is_invisible)
 }
 
 /// Parses a text form. Returns its bytes.

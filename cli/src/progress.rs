@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use indicatif::{ProgressBar, ProgressStyle};
+use kv_api::names::for_terminal;
 
 use crate::exit::Failure;
 use crate::output::Output;
@@ -17,7 +18,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writes a message. Ignores errors, so that a closed standard error does not stop the command.
 pub fn message(text: &str) {
-    let _ = writeln!(std::io::stderr(), "kvadmin: {text}");
+    let _ = writeln!(std::io::stderr(), "kvadmin: {}", for_terminal(text));
 }
 
 /// Prints each text as a warning.

@@ -92,7 +92,7 @@ pub(super) async fn advice_from_bucket(client: &Client, key: &[u8]) -> Option<St
     let folder = Bytes::from([key.strip_suffix(b"/").unwrap_or(key), b"/"].concat());
     calls.versioning(&folder).await.ok()??;
     let first = calls.list(BrowseVersions::prefix(folder.clone()).page_entries(1)).try_next().await.ok()?;
-    let folder = keys::as_argument(&folder);
+    let folder = keys::for_shell(&folder);
     Some(match first {
         Some(_) => format!(
             "it is a folder: `kvadmin ls {folder} --deleted` lists its deleted keys, and `kvadmin undo` brings them back"

@@ -212,7 +212,7 @@ async fn refuse_pattern(client: &Client, key: &[u8]) -> Result<(), Failure> {
     } else if start.is_empty() {
         "to delete all keys: --all".to_owned()
     } else {
-        format!("to delete all keys below it: --prefix '{}'", keys::format(start))
+        format!("to delete all keys below it: --prefix {}", keys::for_shell(start))
     };
     Err(Failure::new(Exit::NotFound, format!("there is no key {}; {advice}", keys::format(key))))
 }

@@ -5,6 +5,7 @@ mod table;
 use std::io::{BufWriter, ErrorKind, IsTerminal as _, Stdout, Write as _};
 
 use base64::Engine as _;
+use kv_api::names::for_terminal;
 use kv_api::ranges::GroupId;
 use serde::{Serialize, Serializer};
 
@@ -95,7 +96,7 @@ impl Output {
     /// # Errors
     /// As [`Self::bytes`].
     pub fn line(&mut self, line: &str) -> Result<(), Failure> {
-        self.attempt(|out| writeln!(out, "{line}"))
+        self.attempt(|out| writeln!(out, "{}", for_terminal(line)))
     }
 
     /// Writes lines of text, and breaks the long ones between words.

@@ -392,8 +392,9 @@ pub mod texts {
             Cause::QuotaReached,
             format!(
                 "the quota of the bucket {bucket} has no space for this write: {why}; delete objects (with versions: `kvadmin bucket \
-             prune {bucket}`), end unfinished uploads (`kvadmin uploads`), or raise it with `kvadmin bucket set {bucket} \
-             --quota SIZE`"
+             prune {word}`), end unfinished uploads (`kvadmin uploads`), or raise it with `kvadmin bucket set {word} \
+             --quota SIZE`",
+                word = crate::names::shell_word(bucket)
             ),
         ))
     }

@@ -35,6 +35,8 @@ pub mod listing;
 pub mod members;
 #[doc(hidden)]
 pub mod multipart;
+#[doc(hidden)]
+pub mod names;
 pub mod once;
 pub mod overview;
 #[doc(hidden)]

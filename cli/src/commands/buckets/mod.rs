@@ -8,6 +8,7 @@ mod view;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kv_api::buckets::{BUCKET_NAME_RULE, BucketChange, ExpirySums, is_bucket_name, prefix_of};
+use kv_api::names::shell_word;
 use kv_api::overview::short_size;
 use kv_client::manage::{
     BucketPlan, DueKind, bucket_changes, bucket_status, bucket_warnings, existing_bucket, mark_bucket,
@@ -114,7 +115,10 @@ async fn with_sizes(client: &Client, buckets: Vec<BucketStatus>) -> Vec<SizedBuc
 /// Refuses a bucket that does not exist, so that a misspelt name changes nothing.
 async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
     existing_bucket(client, name).await?.ok_or_else(|| {
-        let why = format!("there is no bucket {name}: create it with `kvadmin bucket create {name}`");
+        let why = format!(
+            "there is no bucket {name}: create it with `kvadmin bucket create {word}`",
+            word = shell_word(name)
+        );
         Failure::new(Exit::NotFound, why)
     })
 }
@@ -176,7 +180,10 @@ async fn change(
         confirm(&losses.join(", and ")).await?;
     }
     let warning = plan.commit(client).await.map_err(|error| {
-        failure_with_advice(error, &format!("`kvadmin bucket show {name}` shows which settings hold"))
+        failure_with_advice(
+            error,
+            &format!("`kvadmin bucket show {word}` shows which settings hold", word = shell_word(name)),
+        )
     })?;
     warn(warning.map(String::from));
     Ok(())

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use kv_api::feeds::ListedFeed;
+use kv_api::names::shell_word;
 use kv_client::{Cause, Client, Error, Feed, FeedBacklog, FeedChange, FeedMark};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -77,7 +78,8 @@ async fn prepare_restart(end: ConsumerEnd, client: &Client, listed: &ListedFeed)
         ConsumerEnd::Feed(Error::Compacted { .. } | Error::ForeignCluster { .. }) => {
             Err(Failure::error(format!(
                 "the feed {name} has a gap: its next changes are too old, or a restore or a repair has replaced them. Run \
-                 `kvadmin feed skip {name} --all`, and then let the consumer read all keys again"
+                 `kvadmin feed skip {word} --all`, and then let the consumer read all keys again",
+                word = shell_word(name)
             )))
         }
         ConsumerEnd::Feed(Error::Refused { .. }) => {

@@ -47,8 +47,7 @@ pub(super) async fn run(
 
 /// Returns the command that restores these keys, and no others.
 fn restore_command(lost: &SpanSet) -> String {
-    let option =
-        |name: &str, key: &[u8]| format!(" --{name} '{}'", keys::as_argument(key).replace('\'', r"\x27"));
+    let option = |name: &str, key: &[u8]| format!(" --{name} {}", keys::for_shell(key));
     let options = |KeySpan { from, to }: &KeySpan| {
         option("from", from) + &to.as_ref().map(|to| option("until", to)).unwrap_or_default()
     };

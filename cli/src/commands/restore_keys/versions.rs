@@ -11,6 +11,7 @@ use futures::stream::{self, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::buckets::{AclMark, BucketSettings, ObjectLabels, split_key};
 use kv_api::listing::ListedKey;
+use kv_api::names::shell_word;
 use kv_api::ranges::{KeySpan, STILL_LOST};
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, VersionTerms};
 use kv_client::{
@@ -66,7 +67,8 @@ pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
         };
         return Err(Failure::error(format!(
             "the bucket {name} has {lacking} in the backup, but not in the cluster: first run \
-             `kvadmin bucket set {name} {options}`. {ALTERNATIVE}"
+             `kvadmin bucket set {word} {options}`. {ALTERNATIVE}",
+            word = shell_word(name)
         )));
     }
     Ok(())

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{AclMark, BucketSettings, ObjectLabels, split_key};
+use kv_api::names::shell_word;
 use kv_api::overview::short_size;
 use kv_api::versions::{VersionChoice, VersionSubset};
 use kv_client::{Batch, BrowseVersions, BucketCalls, Cause, Client, Error, Expect, PutOptions, VersionCalls};
@@ -234,7 +235,7 @@ async fn settings_with_versions(client: &Client, bucket: &str) -> Result<BucketS
         listed => listed?.pop(),
     };
     let settings = listed.map(|status| status.settings).unwrap_or_default();
-    let set_up = format!("`kvadmin bucket set {bucket} --keep-versions 30d`");
+    let set_up = format!("`kvadmin bucket set {word} --keep-versions 30d`", word = shell_word(bucket));
     match settings.versioning {
         Some(versioning) if !versioning.is_suspended => Ok(settings),
         Some(_) => Err(Failure::error(format!(
@@ -256,8 +257,8 @@ struct Undoer {
 impl Undoer {
     fn command(&self, to: u64) -> String {
         format!(
-            "kvadmin undo '{}' --to {}{}{}",
-            keys::as_argument(&self.prefix).replace('\'', r"\x27"),
+            "kvadmin undo {} --to {}{}{}",
+            keys::for_shell(&self.prefix),
             views::seconds(to),
             if self.terms.ignores_checksums { " --ignore-checksums" } else { "" },
             if self.terms.accepts_gaps { " --accept-gaps" } else { "" }

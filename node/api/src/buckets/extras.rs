@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{AclMark, BucketSettings, PublicPolicy};
+use crate::names::shell_word;
 
 /// End of the name of the record. The name of a bucket has no slash.
 const NAME_END: &str = "/extras";
@@ -113,9 +114,8 @@ impl BucketExtras {
         }
         self.seal.filter(|_| self.allows_acls()).ok_or_else(|| {
             format!(
-                "the bucket {bucket} does not allow ACLs: `kvadmin bucket set {bucket} --allow-acls` lets its writers \
-                 publish single objects with public-read"
-            )
+                "the bucket {bucket} does not allow ACLs: `kvadmin bucket set {word} --allow-acls` lets its writers \
+                 publish single objects with public-read", word = shell_word(bucket))
         })
     }
 }
@@ -169,8 +169,9 @@ impl PublicAccessBlock {
     #[must_use]
     pub fn refusal(bucket: &str, what: &str) -> String {
         format!(
-            "the block of public access of the bucket {bucket} forbids {what}: `kvadmin bucket set {bucket} \
-             --no-block-public` removes the block"
+            "the block of public access of the bucket {bucket} forbids {what}: `kvadmin bucket set {word} \
+             --no-block-public` removes the block",
+            word = shell_word(bucket)
         )
     }
 }

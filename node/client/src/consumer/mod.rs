@@ -16,6 +16,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture};
+use kv_api::names::shell_word;
 use kv_api::{feeds::ListedFeed, watch::FeedChange};
 
 use self::reporter::{FeedMark, FeedReporter};
@@ -169,7 +170,7 @@ fn stored_position(feed: &ListedFeed) -> Result<StorePosition, Error> {
     feed.position.parse().map_err(|why| {
         Error::failed(format!(
             "the feed has no valid position ({why}): run `kvadmin feed skip {} --all`",
-            feed.name
+            shell_word(&feed.name)
         ))
     })
 }

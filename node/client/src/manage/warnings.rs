@@ -2,6 +2,7 @@
 //! follow a change that has succeeded, so a failed check is no error.
 
 use kv_api::buckets::{BucketSettings, LifecycleRule, prefix_of, split_key};
+use kv_api::names::shell_word;
 use kv_api::users::ListedUser;
 
 use super::{KeepVersions, UserExtras, WantedSettings};
@@ -161,7 +162,8 @@ fn gaps(bucket: &str, names: &[u8], settings: &BucketSettings) -> Vec<String> {
             if settings.versioning.is_some() { "has suspended its versioning" } else { "keeps no versions" };
         return vec![format!(
             "the bucket {bucket} {state}, so a put or a delete still destroys the value: run `kvadmin bucket set \
-             {bucket} --keep-versions 30d`"
+             {} --keep-versions 30d`",
+            shell_word(bucket)
         )];
     };
     let weakness = |rule: &LifecycleRule| {

@@ -1,6 +1,7 @@
 //! The ownership controls of a bucket, and its block of public access.
 
 use kv_api::buckets::{BucketChange, BucketExtras, ObjectOwnership, PublicAccessBlock, PublicPolicy};
+use kv_api::names::shell_word;
 use kv_client::{BucketCalls, Error};
 
 use super::call::S3Call;
@@ -80,7 +81,7 @@ pub(super) async fn require_ownership(call: &S3Call, ownership: ObjectOwnership)
     }
     Err(S3Code::BucketAlreadyExists.because(format!(
         "the bucket exists, and keeps its ownership controls: see `kvadmin bucket set {} --allow-acls` and --no-acls",
-        call.request.bucket
+        shell_word(&call.request.bucket)
     )))
 }
 

@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{BUCKET_NAME_RULE, BUCKET_TAGS_MAX, BucketChange, PublicPolicy, Tags, is_bucket_name};
 use kv_api::cause::texts;
+use kv_api::names::shell_word;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
 use kv_client::manage::mark_bucket;
 use kv_client::{
@@ -175,8 +176,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
     if is_public && exists && !public::is_open(&*call.api.newest_settings().await?, bucket) {
         return Err(S3Code::BucketAlreadyExists.because(format!(
-            "the bucket exists, and stays private: see `kvadmin bucket set {bucket} --public PREFIX`, or --allow-acls"
-        )));
+            "the bucket exists, and stays private: see `kvadmin bucket set {word} --public PREFIX`, or --allow-acls", word = shell_word(bucket))));
     }
     let mut response = Response::default();
     set(&mut response, LOCATION, format!("/{}", url_encoded(bucket)));
@@ -224,8 +224,10 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     call.check_may_write(&marker)?;
     refuse_objects_only(call).await?;
     let not_empty = || {
-        S3Code::BucketNotEmpty
-            .because(format!("the bucket has keys, which `kvadmin ls {bucket}/` lists: delete them first"))
+        S3Code::BucketNotEmpty.because(format!(
+            "the bucket has keys, which `kvadmin ls {word}/` lists: delete them first",
+            word = shell_word(bucket)
+        ))
     };
     let first =
         call.client.browse_stored(Browse::prefix(marker.clone()).limit(2)).try_collect::<Vec<_>>().await?;
@@ -248,14 +250,12 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     // Otherwise a user could drop the quota by creating the bucket again.
     if call.user.is_some() && settings.as_ref().is_some_and(|it| it.quota_bytes.is_some() || it.is_paused) {
         return Err(S3Code::AccessDenied.because(format!(
-            "the bucket has a quota or a pause, which an administrator must remove first: see `kvadmin bucket show {bucket}`"
-        )));
+            "the bucket has a quota or a pause, which an administrator must remove first: see `kvadmin bucket show {word}`", word = shell_word(bucket))));
     }
     if call.user.is_some() && settings.as_ref().is_some_and(|it| it.retention_max.is_some()) {
         return Err(S3Code::AccessDenied.because(format!(
-            "the bucket has a limit of retentions, which an administrator must remove first: `kvadmin bucket set {bucket} \
-             --no-retention-max`"
-        )));
+            "the bucket has a limit of retentions, which an administrator must remove first: `kvadmin bucket set {word} \
+             --no-retention-max`", word = shell_word(bucket))));
     }
     // Before the delete, so that no upload of a new bucket with this name is among them.
     let uploads_max = call.api.host().upload_space().multiparts_max as usize;

@@ -8,6 +8,7 @@ use kv_api::buckets::{
     PublicAccessBlock, PublicGrant, PublicPolicy,
 };
 use kv_api::host::BucketLookup;
+use kv_api::names::shell_word;
 use kv_client::{Attributes, Client, UserRole};
 
 use super::api::{S3Api, S3Identity};
@@ -235,8 +236,7 @@ pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
             == Some(ObjectOwnership::BucketOwnerEnforced)
         {
             return Err(S3Code::AccessControlListNotSupported.because(format!(
-                "the bucket has the ownership BucketOwnerEnforced: use a policy, or `kvadmin bucket set {bucket} --public PREFIX`"
-            )));
+                "the bucket has the ownership BucketOwnerEnforced: use a policy, or `kvadmin bucket set {word} --public PREFIX`", word = shell_word(bucket))));
         }
         return settings::change(call, BucketChange::Policy(PublicPolicy::text_of_acl(bucket))).await;
     }

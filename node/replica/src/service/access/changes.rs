@@ -154,6 +154,10 @@ async fn put_record(
     // Fails on other nodes than the leader.
     call.raft.log_time().await?;
     call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    // Otherwise the order of the names would decide whose rights the token has, and its removal would revoke nothing.
+    if current_users(call).await?.with_token(&record.token_hash()).is_some_and(|owner| owner.name != name) {
+        return Err(KvError::Invalid("another user has this token: make a new, random one".into()));
+    }
     // A disk that is too full for puts takes it: a stolen token must be replaced at once.
     call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
     Ok(matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. }))

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use kv_api::buckets::{BucketSettings, split_key};
 use kv_api::cause::texts;
+use kv_api::names::shell_word;
 use kv_api::once::{AtomicWrite, KeyChange};
 use kv_api::users::record::UserFlags;
 use kv_api::versions::{ObjectRetention, VersionEdit};
@@ -122,8 +123,9 @@ async fn check_retentions(call: &ClientCall, write: &AtomicWrite) -> Result<(), 
         {
             return Err(KvError::denied(format!(
                 "user {} needs the role admin to set a retention of more than {limit} in the bucket {bucket}: choose an \
-                 earlier date, or see `kvadmin bucket set {bucket} --retention-max TIME`",
-                call.user_name()
+                 earlier date, or see `kvadmin bucket set {word} --retention-max TIME`",
+                call.user_name(),
+                word = shell_word(bucket)
             )));
         }
     }

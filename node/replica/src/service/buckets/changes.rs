@@ -11,6 +11,7 @@ use kv_api::buckets::{
 };
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
+use kv_api::names::shell_word;
 use kv_api::ranges::KeySpan;
 use kv_api::transport::run_to_end;
 use kv_vlog::BUCKET_PREFIX;
@@ -160,7 +161,8 @@ fn check_opening(
     if after.extras.blocked().ignore_public_acls && has_acl(before) && !has_acl(after) && keeps_grant {
         return Err(KvError::denied(format!(
             "this policy would open all of the bucket {name}, because it repeats the ACL public-read that IgnorePublicAcls \
-             suspends: first remove that with `kvadmin bucket set {name} --private ''`"
+             suspends: first remove that with `kvadmin bucket set {word} --private '*'`",
+            word = shell_word(name)
         )));
     }
     Ok(())

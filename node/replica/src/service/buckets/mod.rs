@@ -31,6 +31,7 @@ use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning, prefix_of};
 use kv_api::host::BucketLookup as _;
+use kv_api::names::shell_word;
 use kv_lsm::keeping::KeepRules;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -204,9 +205,10 @@ impl Buckets {
             if table.stored().lost().contains(name) {
                 let message = format!(
                     "the bucket {name} has a keep rule, but has lost its settings. Its versions and locks still hold. Set its \
-                     lifecycle, quota, policy, --retention-max and --object-lock anew with `kvadmin bucket set {name}`, or \
+                     lifecycle, quota, policy, --retention-max and --object-lock anew with `kvadmin bucket set {word}`, or \
                      confirm it as it is with --keep-versions {}",
-                    if settings.versioning.is_some_and(|it| it.is_suspended) { "off" } else { "forever" }
+                    if settings.versioning.is_some_and(|it| it.is_suspended) { "off" } else { "forever" },
+                    word = shell_word(name)
                 );
                 add("settings-lost", message);
             }
@@ -239,8 +241,9 @@ impl Buckets {
             if settings.quota_bytes.is_some() && self.uses.has_failed(name) {
                 let message = format!(
                     "node {} cannot count the bucket {name}, so deletes free none of its quota, and puts may fail: its log has \
-                     the cause. Mend that, or run `kvadmin bucket set {name} --no-quota`",
-                    call.raft.id()
+                     the cause. Mend that, or run `kvadmin bucket set {word} --no-quota`",
+                    call.raft.id(),
+                    word = shell_word(name)
                 );
                 add("quota-uncounted", message);
             } else if let Some(what) = settings.quota_bytes.and_then(|quota| self.quotas.used_up(name, quota))

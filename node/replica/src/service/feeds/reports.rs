@@ -5,6 +5,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::feeds::{BEHIND_AFTER, FeedRecord, FeedState};
+use kv_api::names::shell_word;
 use tokio::time::timeout;
 
 use super::table::{self, StoredFeed};
@@ -47,8 +48,9 @@ async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
             FeedState::Gap => (
                 "feed-gap",
                 format!(
-                    "has stopped, because its next changes are lost: run `kvadmin feed skip {name} --all`, and then let \
-                     its consumer read all keys again"
+                    "has stopped, because its next changes are lost: run `kvadmin feed skip {word} --all`, and then let \
+                     its consumer read all keys again",
+                    word = shell_word(name)
                 ),
             ),
             _ if behind <= BEHIND_AFTER => continue,
