@@ -1,5 +1,5 @@
 # Three nodes of kvnode. Needs Kubernetes 1.28 or later, and the image of deploy/Dockerfile.
-# Clients use http://kvnode-client:7400. For an S3 key and buckets, create this Secret before the pods start:
+# Clients use http://kvnode-client:7400. The pods wait for this Secret, whose key closes the store:
 #
 #     kubectl create secret generic kvnode-s3 \
 #         --from-literal=access-key=app --from-literal=secret-key="$SECRET" --from-literal=buckets=shop
@@ -112,9 +112,9 @@ spec:
                 kvnode-client.$(NAMESPACE).svc.cluster.local,\
                 kvnode,kvnode.$(NAMESPACE),kvnode.$(NAMESPACE).svc,kvnode.$(NAMESPACE).svc.cluster.local"
             - name: KVNODE_S3_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: kvnode-s3, key: access-key, optional: true}}
+              valueFrom: {secretKeyRef: {name: kvnode-s3, key: access-key}}
             - name: KVNODE_S3_SECRET_KEY
-              valueFrom: {secretKeyRef: {name: kvnode-s3, key: secret-key, optional: true}}
+              valueFrom: {secretKeyRef: {name: kvnode-s3, key: secret-key}}
             - name: KVNODE_S3_BUCKETS
               valueFrom: {secretKeyRef: {name: kvnode-s3, key: buckets, optional: true}}
           args:

@@ -41,7 +41,7 @@ fi
 # Keys are always set, so that no other source of credentials is asked.
 export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=testtest AWS_REGION=us-east-1
 export AWS_ENDPOINT=http://127.0.0.1:$port AWS_ALLOW_HTTP=true NO_PROXY=127.0.0.1
-export MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest MINIO_BROWSER=off MINIO_UPDATE=off
+export MINIO_BROWSER=off MINIO_UPDATE=off
 
 for step; do
     for_store=() for_node=()
@@ -51,7 +51,8 @@ for step; do
         for_store=(taskset -c 0) for_node=(taskset -c "1-$(($(nproc) - 1))")
     fi
     mkdir "$dir/s3/bucket"
-    "${for_store[@]}" "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" \
+    MINIO_ROOT_USER=test MINIO_ROOT_PASSWORD=testtest \
+        "${for_store[@]}" "${MINIO:-minio}" server --quiet --certs-dir "$dir/certs" --address "127.0.0.1:$port" "$dir/s3" \
         >"$dir/s3.log" 2>&1 &
     server=$!
     until curl -sf "$AWS_ENDPOINT/minio/health/cluster"; do

@@ -189,11 +189,6 @@ fn from_variable(
     };
     let origin = Origin::Environment(name);
     match value.into_string() {
-        // `${UNSET}` in a script or a Compose file must not turn encryption off.
-        Ok(text) if spec.key == "cold.key_file" && unquoted(&text).is_empty() => {
-            let why = "is empty: name a key file, or unset the variable for plain cold files".into();
-            Err(ConfigError::Value { at: origin, key: spec.key, why })
-        }
         // `user_text::directory` removes quotes around a directory later: they may be part of its name. In a
         // password, they always are.
         Ok(text) if matches!(spec.kind, SettingKind::Directory | SettingKind::Secret) => {

@@ -43,7 +43,7 @@ use value::{Raw, SettingValue};
 
 /// Variables that give MinIO its access key. An operator who has only changed the image still has them.
 const MINIO_KEYS: [&str; 4] =
-    ["MINIO_ROOT_USER", "MINIO_ROOT_USER_FILE", "MINIO_ACCESS_KEY", "MINIO_ACCESS_KEY_FILE"];
+    ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
 
 /// Settings with the origin of each value. Not yet validated: see [`Loaded::validate`].
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub struct Loaded {
     /// Source of each setting.
     pub origins: Origins,
     /// Warning if `data_dir` is used exactly as typed, although it has quotes, blanks, `~` or a pattern. Also if it
-    /// overrides another directory, or if only a variable of MinIO names an access key.
+    /// overrides another directory.
     pub warning: Option<String>,
 }
 
@@ -113,7 +113,11 @@ fn merge_layers(
 ) -> Result<Loaded, ConfigError> {
     let env: Vec<_> = env.into_iter().collect();
     let home = env.iter().find(|(name, _)| name == "HOME").map(|(_, home)| PathBuf::from(home));
-    let minio_key = MINIO_KEYS.into_iter().find(|minio| env.iter().any(|(name, _)| name == minio));
+    let minio_key = env
+        .iter()
+        .filter_map(|(name, _)| name.to_str())
+        .find(|name| MINIO_KEYS.contains(&name.trim_end_matches("_FILE")))
+        .map(String::from);
     let mut assignments = match file {
         Some(file) => file.assignments()?,
         None => Vec::new(),
@@ -167,18 +171,21 @@ fn merge_layers(
         read_secret(key, file, secret).map_err(invalid)?;
     }
     if *origins.of("require_tokens") == Origin::Default {
+        if let Some(name) = minio_key.filter(|_| settings.s3.access_key.is_none()) {
+            let why = "is not set, and this variable of MinIO has no effect, so a new store would be open to everyone: set \
+                       KVNODE_S3_ACCESS_KEY and KVNODE_S3_SECRET_KEY, or unset the variables of MinIO";
+            return Err(ConfigError::Value {
+                key: "s3.access_key",
+                at: Origin::Environment(name),
+                why: why.into(),
+            });
+        }
         // The data directory may close the node, too: see `server/closure.rs`.
         settings.require_tokens = settings.s3.access_key.is_some();
     } else {
         settings.stays_open = !settings.require_tokens;
     }
-    let unused_key = minio_key.filter(|_| !settings.require_tokens && settings.s3.access_key.is_none()).map(|name| {
-        format!(
-            "{name} has no effect, and without an access key a new store is open to everyone: set KVNODE_S3_ACCESS_KEY \
-             and KVNODE_S3_SECRET_KEY"
-        )
-    });
-    let warning = [warning, overridden, unused_key]
+    let warning = [warning, overridden]
         .into_iter()
         .chain(missing_units.into_values())
         .flatten()
@@ -259,7 +266,7 @@ Variables that Kubernetes creates for a service called `kvnode` are ignored.
 
 Names contain their unit. `_bytes` takes a number, or a text such as `\"64KiB\"` or `\"1.5G\"`. KB, MB, GB and TB are powers
 of 1000; K, Ki, KiB and the like are powers of 1024. `_ms` takes milliseconds, or a text such as `\"5s\"`. Ranges are inclusive.
-Where the default is *not set*, an empty text unsets the setting.
+Where the default is *not set*, an empty text unsets the setting; for the access key, TLS and key files, it is an error.
 
 Without [TLS](security.md), a node listens only on loopback addresses, unless `insecure_plaintext` is set.
 ";

@@ -74,6 +74,19 @@ pub(super) struct Assignment {
     pub origin: Origin,
 }
 
+/// Settings that an empty text does not unset: `${UNSET}` in a template must not open a store, or turn encryption off.
+const PROTECTIONS: [&str; 9] = [
+    "s3.access_key",
+    "s3.secret_key",
+    "s3.secret_key_file",
+    "tls.cert",
+    "tls.key",
+    "tls.ca",
+    "tls.public_cert",
+    "tls.public_key",
+    "cold.key_file",
+];
+
 impl Assignment {
     /// Returns a warning if a size seems to lack its unit. Thresholds and the lengths of keys are rightly small.
     pub fn missing_unit(&self) -> Option<String> {
@@ -91,6 +104,12 @@ impl Assignment {
     /// Converts the raw value and stores it in `settings`. Records its source in `origins`.
     pub fn apply(self, settings: &mut Settings, origins: &mut Origins) -> Result<(), ConfigError> {
         let Self { spec, raw, origin } = self;
+        if matches!(&raw, Raw::Word(text) | Raw::Text(text) if text.is_empty())
+            && PROTECTIONS.contains(&spec.key)
+        {
+            let why = "is empty: give it a value, or remove it to do without this protection".into();
+            return Err(ConfigError::Value { at: origin, key: spec.key, why });
+        }
         match (spec.field_mut)(settings).set(spec.kind, raw) {
             Ok(()) => origins.by_key.insert(spec.key, origin),
             Err(why) => return Err(ConfigError::Value { at: origin, key: spec.key, why }),

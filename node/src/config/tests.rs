@@ -176,6 +176,31 @@ fn number_and_names_of_webhooks_are_limited() {
     assert_eq!([0, 64, 65].map(|bytes| is_valid("a".repeat(bytes) + "=x")), [false, true, false]);
 }
 
+/// Catches: a node that starts open, or without encryption, because a template has an unset variable.
+#[test]
+fn empty_protection_is_refused_in_each_layer() {
+    let protects = |key: &str| key.starts_with("tls.") || key.contains("_key") || key.ends_with("key_file");
+    for spec in all().filter(|spec| protects(spec.key) && spec.kind.value_name() != "SIZE") {
+        let mut errors =
+            vec![error_of("", &[(&spec.variable(), "")], &[]), file_error(&format!("{} = ''", spec.key))];
+        errors.extend(spec.flag.map(|flag| error_of("", &[], &[&format!("--{flag}=")])));
+        assert!(errors.iter().all(|error| error.contains(&format!("{}: is empty", spec.key))), "{errors:?}");
+    }
+}
+
+/// Catches: an open store for an operator who has only changed the image.
+#[test]
+fn variable_of_minio_needs_a_key_or_a_decision() {
+    for name in ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD_FILE", "MINIO_SECRET_KEY"] {
+        let minio = [(name, "app")];
+        assert!(
+            error_of("", &minio, &[]).starts_with(&format!("environment {name}: s3.access_key: is not set"))
+        );
+        loaded("", &[&minio[..], &KEY].concat(), &[]);
+        loaded("require_tokens = false", &minio, &[]);
+    }
+}
+
 #[test]
 fn incomplete_key_and_invalid_names_are_refused() {
     assert!(error_of("", &KEY[..1], &[]).starts_with("s3.secret_key (default): is not set"));

@@ -10,6 +10,7 @@ use kv_manifest::names::ADMIN_TOKEN;
 use kv_replica::service::Shared;
 use kv_replica::{ConfiguredKey, Provision, Provisioner};
 use kv_vfs::Vfs;
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +33,8 @@ pub(super) struct FirstStart {
     has_admin_token: bool,
     /// Cancelled when the node need not wait any longer.
     waiting: CancellationToken,
+    /// Reason why the key cannot be applied at this start.
+    conflict: Arc<SetOnce<String>>,
 }
 
 impl FirstStart {
@@ -66,7 +69,7 @@ impl FirstStart {
             );
         }
         let provision = (key.is_some() || !buckets.is_empty()).then_some(Provision { key, buckets });
-        Ok(Self { provision, has_admin_token, waiting: CancellationToken::new() })
+        Ok(Self { provision, has_admin_token, waiting: CancellationToken::new(), conflict: Arc::default() })
     }
 
     /// Returns true if the data directory has the token of an administrator.
@@ -86,31 +89,47 @@ impl FirstStart {
         }
     }
 
-    /// Runs until aborted.
+    /// Returns once the key has proved impossible to apply. The node must end: its operator takes the former key for replaced.
+    pub(super) async fn refused(&self) -> ExitError {
+        ExitError::config(format!("s3.access_key cannot be applied: {}", self.conflict.wait().await))
+    }
+
+    /// Runs until aborted, or until the key is refused.
     pub(super) async fn run(self, shared: Arc<Shared>) {
         let Some(provision) = &self.provision else { return };
         while super::check_serves(&shared.raft).is_err() {
             sleep(SHORT_PAUSE).await;
         }
         let provisioner = shared.ranges.provisioner();
+        let mut admin = provisioner.admin_name();
+        if let Some(conflict) = self.apply(provisioner, provision).await {
+            // The job stays pending, so that the node does not report that it is ready.
+            _ = self.conflict.set(conflict);
+            return;
+        }
+        self.waiting.cancel();
         loop {
-            let admin = provisioner.admin_name();
-            self.apply(provisioner, provision).await;
-            self.waiting.cancel();
             // `group add` replaces the users of a cluster by those of the first group.
             while provisioner.admin_name() == admin {
                 sleep(LONG_PAUSE).await;
             }
+            admin = provisioner.admin_name();
+            // An exit would end all nodes of the new group at once.
+            if let Some(conflict) = self.apply(provisioner, provision).await {
+                tracing::error!(
+                    "s3.access_key cannot be applied, so this node would not start again: {conflict}"
+                );
+            }
         }
     }
 
-    async fn apply(&self, provisioner: &Provisioner, provision: &Provision) {
+    /// Returns the reason if the key cannot be applied.
+    async fn apply(&self, provisioner: &Provisioner, provision: &Provision) -> Option<String> {
         let since = Instant::now();
         let mut last_logged: Option<KvError> = None;
         loop {
             match provisioner.request(provision).await {
-                Ok(None) => return,
-                Ok(Some(conflict)) => return tracing::error!("s3.secret_key is not applied: {conflict}"),
+                Ok(conflict) => return conflict,
                 Err(_) if since.elapsed() < PATIENCE => sleep(SHORT_PAUSE).await,
                 Err(error) => {
                     if last_logged.as_ref() != Some(&error) {

@@ -143,6 +143,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     let dismissed = tokio::select! {
         () = shutdown.wait() => None,
         why = node.dismissed() => Some(why),
+        why = node.first_start.refused() => Some(why),
         () = announcing => None,
         () = sampling => None,
         () = follow_files(tls, &settings.tls, clock, &node.shared.raft) => None,

@@ -92,14 +92,14 @@ fn store_whose_users_are_lost_is_closed() {
     administer(&with_key(&path("again")).start(), "user list");
 }
 
-/// Catches: users or configured buckets that close a store; a silent start with only the variables of MinIO.
+/// Catches: users or configured buckets that close a store.
 #[test]
 fn store_without_a_key_stays_open() {
     let dir = tempfile::tempdir().unwrap();
     let [data, repaired] = ["data", "repaired"].map(|name| dir.path().join(name));
-    let node = Launch::new(&data).setting("s3.buckets", "shop").env("MINIO_ROOT_USER", "app").start();
+    let node = Launch::new(&data).setting("s3.buckets", "shop").start();
     node.kvadmin("user add root --role admin".split(' ')).expect_code(0);
-    assert!(node.terminate().stderr.contains("MINIO_ROOT_USER has no effect"));
+    node.terminate().expect_code(0);
     let report = offline(dir.path(), "repair DIR/data --into DIR/repaired", 0);
     assert!(report.contains("is open to everyone unless"), "{report}");
     for data in [data, repaired] {

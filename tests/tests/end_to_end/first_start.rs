@@ -87,3 +87,20 @@ fn version_names_the_commit() {
         assert!(shown.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " (commit ")), "{shown}");
     }
 }
+
+/// Catches: a node that serves although the former secret of its access key still works.
+#[test]
+fn key_that_cannot_be_applied_ends_the_node_and_the_advice_cures_that() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let node = Node::start(&data);
+    node.kvadmin("user add app --s3 --role read".split(' ')).expect_code(0);
+    node.terminate().expect_code(0);
+    let refused = Launch::new(&data).setting("s3.access_key", "app").setting("s3.secret_key", PASSWORD).run();
+    assert!(!refused.stdout.starts_with(b"ready"), "{refused:?}");
+    refused.fails_with_code(2, &["cannot be applied", "`kvadmin user remove app`"]);
+    let node = Node::start(&data);
+    inside(&node, "user remove app").expect_code(0);
+    node.terminate().expect_code(0);
+    assert!(inside(&start(&data), "user list").expect_code(0).contains("write"));
+}

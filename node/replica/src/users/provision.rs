@@ -148,8 +148,8 @@ impl ConfiguredKey {
                 former == Some(name) && users.record(name).is_some_and(|it| has_configured_rights(&it));
             if users.value(name).is_some() && !is_own {
                 return Err(format!(
-                    "there is already a user {name}: choose another s3.access_key, or run `kvadmin user remove {name}`, \
-                     and restart this node"
+                    "there is already a user {name}: choose another s3.access_key. Or start this node without it, run \
+                     `kvadmin user remove {name}`, and set it again"
                 ));
             }
             // After `user rotate`, the former user has no password, and belongs to the operator.

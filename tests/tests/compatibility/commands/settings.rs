@@ -56,8 +56,8 @@ fn settings_and_their_variables_stay() {
     let variable_of = |key: &str| format!("KVNODE_{}", key.replace('.', "_").to_ascii_uppercase());
     let environment: Vec<(String, String)> = include_str!("settings.txt")
         .lines()
-        // It has no default, and an empty name is refused.
-        .filter(|key| *key != "cold.key_file")
+        // These have no default, and an empty text is refused.
+        .filter(|key| !key.starts_with("tls.") && !key.ends_with("_key") && !key.ends_with("key_file"))
         .filter_map(|key| settings.iter().find(|setting| setting.key == key))
         .map(|setting| (variable_of(&setting.key), setting.value.clone().unwrap_or_default()))
         .collect();
