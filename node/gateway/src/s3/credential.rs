@@ -81,7 +81,12 @@ impl Credential {
     }
 
     pub(super) fn is_presigned(&self) -> bool {
-        matches!(self, Self::Signature(Ok(signature)) if signature.is_presigned())
+        self.url_end().is_some()
+    }
+
+    /// See [`Signature::url_end`].
+    pub(super) fn url_end(&self) -> Option<u64> {
+        if let Self::Signature(Ok(signature)) = self { signature.url_end() } else { None }
     }
 
     pub(super) fn access_key(&self) -> Option<&str> {

@@ -59,6 +59,12 @@ pub(super) async fn receive(
     if request.operation != S3Operation::PostObject || head.headers.contains_key(CONTENT_ENCODING) {
         return Err(S3Error::not_implemented("a form with this parameter, or with a Content-Encoding"));
     }
+    // They would become headers of the put, but the policy checks only fields.
+    if request.has_header_parameters() {
+        return Err(S3Code::AccessDenied.because(
+            "the URL of a form cannot have x-amz-* parameters: send them as fields that its policy allows",
+        ));
+    }
     // These headers are not signed, and become nothing. But none may promise something.
     request = request.with_headers(head.headers.clone())?;
     if lock_in(&request)?.is_some() {

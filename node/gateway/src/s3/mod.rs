@@ -136,7 +136,9 @@ impl S3Connection {
                     let identity =
                         api.authenticate(&head, signature, sender.as_deref(), &self.last_key, is_invited)?;
                     audit.verify();
-                    (identity, request?.with_headers(head.headers)?, None)
+                    let request = request?;
+                    signature.check_selectors(request.selectors())?;
+                    (identity, request.with_headers(head.headers)?, None)
                 }
                 Credential::Form => {
                     let (identity, request, form) =
@@ -163,7 +165,7 @@ impl S3Connection {
             // A get shows only what the service has read with the token of its sender.
             let reader =
                 sender.filter(|_| call.request.is_read() && call.request.operation != S3Operation::GetObject);
-            let answer = self.run(call, form, body, &mut timer, &audit).await;
+            let answer = self.run(call, form, credential.url_end(), body, &mut timer, &audit).await;
             if let Some(reader) = reader {
                 Box::pin(api.confirm(&reader)).await?;
             }
@@ -200,6 +202,7 @@ impl S3Connection {
         &self,
         mut call: S3Call,
         form: Option<Box<ReceivedForm>>,
+        url_end: Option<u64>,
         body: &mut RequestBody,
         timer: &mut Option<RequestTimer>,
         audit: &S3Audit,
@@ -225,7 +228,7 @@ impl S3Connection {
             GetSetting(ref setting) => Box::pin(call.answer.build(|| settings::get(&call, *setting))),
             PutSetting(setting) => Box::pin(audit.of_bucket(settings::put(&mut call, body, setting))),
             DeleteSetting(setting) => Box::pin(audit.of_bucket(settings::delete(&call, setting))),
-            ListenBucketNotification => Box::pin(notifications::listen(&call, self.stop.clone())),
+            ListenBucketNotification => Box::pin(notifications::listen(&call, self.stop.clone(), url_end)),
             GetObjectAcl => Box::pin(public::get_object_acl(&call)),
             PutObjectAcl => Box::pin(public::put_object_acl(&mut call, body)),
             GetObjectTagging => Box::pin(tags::get_object_tagging(&call)),

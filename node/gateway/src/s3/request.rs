@@ -371,6 +371,15 @@ impl S3Request {
         self.route.method.is_safe()
     }
 
+    /// Returns the parameters that have chosen the operation.
+    pub(super) fn selectors(&self) -> &'static [&'static str] {
+        self.route.selectors
+    }
+
+    pub(super) fn has_header_parameters(&self) -> bool {
+        self.parameters.keys().any(|name| is_header_parameter(name))
+    }
+
     /// Returns the bucket as the request names it.
     pub(super) fn named_bucket(&self) -> &str {
         if let BucketView::Past { name, .. } = &self.view { name } else { &self.bucket }

@@ -64,6 +64,8 @@ pub(crate) enum SignatureError {
     // Some clients change their version when they read the last sentence.
     #[error("this kind of signature is not supported. Please use AWS4-HMAC-SHA256.")]
     Algorithm,
+    #[error("version 2 of the signature does not cover the parameter {0}. Please use AWS4-HMAC-SHA256.")]
+    UnsignedSelector(&'static str),
     #[error(
         "the request is signed for another service than s3: kvnode has only the S3 API, without IAM and STS"
     )]
@@ -113,7 +115,9 @@ impl SignatureError {
             Self::MalformedQuery(_) | Self::Parameter(_) | Self::TooLong => {
                 ("AuthorizationQueryParametersError", StatusCode::BAD_REQUEST)
             }
-            Self::Algorithm | Self::NoBodyHash => ("InvalidRequest", StatusCode::BAD_REQUEST),
+            Self::Algorithm | Self::UnsignedSelector(_) | Self::NoBodyHash => {
+                ("InvalidRequest", StatusCode::BAD_REQUEST)
+            }
             Self::Service => ("NotImplemented", StatusCode::NOT_IMPLEMENTED),
             Self::SeveralCredentials => ("InvalidArgument", StatusCode::BAD_REQUEST),
             Self::NoTime | Self::NotYetValid(_) | Self::Expired(_) | Self::Unsigned(_) => {
@@ -173,11 +177,22 @@ impl Signature {
         matches!(&self.version, SignatureVersion::Four(it) if it.scope.rsplit('/').nth(1) == Some(NATIVE_SERVICE))
     }
 
-    /// Returns true if the signature is in the query.
-    pub(crate) fn is_presigned(&self) -> bool {
+    /// Returns the end of a presigned URL, in seconds since 1970; `None` if the signature is in the header.
+    pub(crate) fn url_end(&self) -> Option<u64> {
         match &self.version {
-            SignatureVersion::Two(version) => version.is_presigned,
-            SignatureVersion::Four(version) => version.url_seconds.is_some(),
+            SignatureVersion::Two(version) => version.is_presigned.then_some(version.seconds),
+            SignatureVersion::Four(version) => Some(version.seconds + version.url_seconds?),
+        }
+    }
+
+    /// Fails unless the signature covers the parameters that have chosen the operation. Otherwise the holder of a link
+    /// could add one, and run another operation.
+    pub(crate) fn check_selectors(&self, selectors: &[&'static str]) -> Result<(), SignatureError> {
+        // `list-type` only chooses the form of the same list.
+        let is_covered = |name: &str| is_amz(name) || name == "list-type" || is_subresource(name.as_bytes());
+        match (&self.version, selectors.iter().find(|name| !is_covered(name))) {
+            (SignatureVersion::Two(_), Some(name)) => Err(SignatureError::UnsignedSelector(name)),
+            _ => Ok(()),
         }
     }
 
@@ -205,6 +220,10 @@ impl Signature {
 /// Returns true if this parameter of a query belongs to a signature, and not to the operation.
 pub(crate) fn is_signature_parameter(name: &str) -> bool {
     PARAMETERS.split(' ').any(|known| known.eq_ignore_ascii_case(name))
+}
+
+fn is_subresource(name: &[u8]) -> bool {
+    SUBRESOURCES.split(' ').any(|known| known.as_bytes() == name)
 }
 
 /// Time of a signature, such as `20260131T235959Z`.
@@ -515,8 +534,7 @@ impl Version2 {
         if let Some(bucket) = host_bucket {
             push_all(&mut before, [b"/", bucket.as_bytes()]);
         }
-        let is_signed = |name: &[u8]| SUBRESOURCES.split(' ').any(|known| known.as_bytes() == name);
-        let mut subresources: Vec<_> = query.0.iter().filter(|(name, _)| is_signed(name)).collect();
+        let mut subresources: Vec<_> = query.0.iter().filter(|(name, _)| is_subresource(name)).collect();
         subresources.sort_by_key(|(name, _)| name);
         let mut after = if subresources.is_empty() { Vec::new() } else { vec![b'?'] };
         push_joined(&mut after, subresources, b'&', |text, (name, value)| {

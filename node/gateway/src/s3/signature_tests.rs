@@ -121,7 +121,7 @@ fn examples_of_aws_are_accepted_with_their_secret_only() {
         assert_eq!(verdict(&text, now, None).as_deref(), Ok("AKIAIOSFODNN7EXAMPLE"), "{text}");
         let head = head(&text).unwrap();
         let signature = Signature::parse(&head).unwrap().unwrap();
-        assert_eq!(signature.is_presigned(), !text.contains("authorization"));
+        assert_eq!(signature.url_end().is_some(), !text.contains("authorization"));
         assert_eq!(
             signature
                 .verify(&head, "other", now, None, &RememberedKey::default())

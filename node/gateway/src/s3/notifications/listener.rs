@@ -16,7 +16,7 @@ use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_client::{ChangeKind, Client, DetailedWatch, Error, Scan};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::event::{ObjectEvent, is_sent};
@@ -60,8 +60,13 @@ struct EventListener {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Sends the event of each change after the head of the answer, until `stop` is cancelled, or until an error.
-pub(in crate::s3) async fn listen(call: &S3Call, stop: CancellationToken) -> Result<Response, S3Error> {
+/// Sends the event of each change after the head of the answer, until `stop` is cancelled, or until an error. A presigned URL
+/// allows that only up to `url_end`, in seconds since 1970.
+pub(in crate::s3) async fn listen(
+    call: &S3Call,
+    stop: CancellationToken,
+    url_end: Option<u64>,
+) -> Result<Response, S3Error> {
     let request = &call.request;
     let text = |name| request.parameter(name).unwrap_or_default();
     // `mc watch` always asks for reads, too.
@@ -84,8 +89,10 @@ pub(in crate::s3) async fn listen(call: &S3Call, stop: CancellationToken) -> Res
         Some((Ok(listener.next_lines().await.ok()?), listener))
     });
     let broken = stream::once(ready(Err(io::Error::other("the events of a listener have ended"))));
-    let mut response =
-        Response::new(Body::from_stream(lines.take_until(stop.cancelled_owned()).chain(broken)));
+    let time_left =
+        url_end.map_or(Duration::MAX, |end| Duration::from_secs(end.saturating_sub(call.api.now())));
+    let lines = lines.take_until(timeout(time_left, stop.cancelled_owned()));
+    let mut response = Response::new(Body::from_stream(lines.chain(broken)));
     set(&mut response, CONTENT_TYPE, "application/x-ndjson");
     // Otherwise nginx would collect the events.
     set(&mut response, HeaderName::from_static("x-accel-buffering"), "no");
