@@ -12,6 +12,7 @@
 //! Object `K` of bucket `B` is the key `B/K`.
 
 mod access_controls;
+mod acl_document;
 mod api;
 mod audit;
 mod bucket_list;

@@ -11,6 +11,7 @@ use kv_api::host::BucketLookup;
 use kv_api::names::shell_word;
 use kv_client::{Attributes, Client, UserRole};
 
+use super::acl_document;
 use super::api::{S3Api, S3Identity};
 use super::call::S3Call;
 use super::error::{S3Code, S3Error};
@@ -20,18 +21,16 @@ use super::request::{BucketView, ListForm, S3Operation, S3Request};
 use super::settings::{self, BucketSetting};
 use super::tags::relabel;
 use super::versions::{describe_object, with_id};
-use super::xml_writer::XmlWriter;
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 
 /// Header with a canned ACL.
 pub(super) const ACL: &str = "x-amz-acl";
-const PUBLIC_READ: &str = "public-read";
+pub(super) const PUBLIC_READ: &str = "public-read";
 /// Canned ACLs that a block of public access refuses.
 const PUBLIC_ACLS: [&str; 3] = [PUBLIC_READ, "public-read-write", "authenticated-read"];
 /// Maximum number of current versions that one request makes private.
 const UNMARK_ATTEMPTS_MAX: u32 = 8;
-const INSTANCE: &str = r#"xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance""#;
 
 /// Returns a client of the public, if a policy allows the request, or the ACL of its object may.
 fn client_for(api: &S3Api, buckets: &dyn BucketLookup, request: &S3Request) -> Option<Client> {
@@ -179,15 +178,27 @@ pub(super) async fn get_object_acl(call: &S3Call) -> Result<Response, S3Error> {
     let has_mark = request.view.time().is_none()
         && buckets.honours_acls(&request.bucket)
         && buckets.get(&request.bucket).is_some_and(|settings| settings.has_public_acl(attributes));
-    Ok(acl_document(has_mark || is_public_without_mark(&*buckets, request)).into_response())
+    Ok(acl_document::write(has_mark || is_public_without_mark(&*buckets, request)).into_response())
 }
 
 pub(super) async fn put_object_acl(call: &mut S3Call, body: &mut RequestBody) -> Result<Response, S3Error> {
     call.check_may_write(&call.request.key())?;
-    check_is_canned(&call.read_document(body, BodyRole::Document).await?)?;
+    let document = call.read_document(body, BodyRole::Document).await?;
+    acl_document::adopt(&mut call.request, &document)?;
     describe_object(call).await?;
     let buckets = call.api.newest_settings().await?;
-    if asked_seal(call, &*buckets)?.is_some() {
+    let seal = asked_seal(call, &*buckets).map_err(|error| {
+        // s3cmd gives each copy the ACL of its source, which may only show a policy. It goes on only after this code.
+        if error.is(S3Code::AccessControlListNotSupported) && !document.is_empty() {
+            S3Error::unsupported(
+                "a public ACL in this bucket",
+                "see `kvadmin bucket set BUCKET --allow-acls`",
+            )
+        } else {
+            error
+        }
+    })?;
+    if seal.is_some() {
         return Ok(with_id(Response::default(), relabel(call, &LabelEdit::PublicRead).await?));
     }
     if asks_for_public(&call.request)? {
@@ -221,11 +232,6 @@ async fn remove_mark(call: &S3Call) -> Result<Option<String>, S3Error> {
     Err(S3Code::SlowDown.because("other clients keep writing public versions of the object: try again"))
 }
 
-pub(super) fn check_is_canned(document: &[u8]) -> Result<(), S3Error> {
-    let advice = "send the header x-amz-acl with private or public-read, or a bucket policy";
-    if document.is_empty() { Ok(()) } else { Err(S3Error::unsupported("an ACL with grants", advice)) }
-}
-
 /// Sets the policy for the ACL `public-read`. A private ACL removes a policy with the same grants, in any spelling. It leaves a
 /// policy that the ACL does not show, because tools set both one after the other.
 pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
@@ -256,19 +262,4 @@ pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
 /// Returns true if the ACL of a bucket has a grant for everyone. For a bucket, `READ` means its list.
 pub(super) fn shows_everyone(buckets: &dyn BucketLookup, bucket: &str) -> bool {
     buckets.policy(bucket).is_some_and(|policy| policy.allows_list(b""))
-}
-
-pub(super) fn acl_document(is_public: bool) -> XmlWriter {
-    let mut xml = XmlWriter::new("AccessControlPolicy");
-    xml.owner("Owner").element("AccessControlList", |xml| {
-        if is_public {
-            let everyone =
-                |xml: &mut XmlWriter| _ = xml.field("URI", "http://acs.amazonaws.com/groups/global/AllUsers");
-            let grantee = format!(r#"Grantee {INSTANCE} xsi:type="Group""#);
-            xml.element("Grant", |xml| _ = xml.element(&grantee, everyone).field("Permission", "READ"));
-        }
-        let grantee = format!(r#"Grantee {INSTANCE} xsi:type="CanonicalUser""#);
-        xml.element("Grant", |xml| _ = xml.owner(&grantee).field("Permission", "FULL_CONTROL"));
-    });
-    xml
 }

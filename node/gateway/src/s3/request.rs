@@ -13,13 +13,14 @@ use bytes::Bytes;
 use percent_encoding::utf8_percent_encode;
 
 use super::access_controls::OWNERSHIP;
+use super::acl_document::{GRANT_READ, names_everyone};
 use super::delete::FORCE_DELETE;
 use super::encryption::ENCRYPTION;
 use super::error::{S3Code, S3Error};
 use super::locks::{BUCKET_LOCK, LOCK_HEADERS};
 use super::metadata::CHECKSUM_TYPE;
 use super::notifications::EVENTS;
-use super::public::ACL;
+use super::public::{ACL, PUBLIC_READ};
 use super::refusals::{check_archives, check_header, check_parameter, is_of_link};
 use super::settings::BucketSetting;
 use super::signature::is_signature_parameter;
@@ -358,6 +359,11 @@ impl S3Request {
                 None => _ = headers.try_insert(name, header).map_err(|_| invalid())?,
             }
         }
+        let mut readers = headers.get_all(GRANT_READ).iter().peekable();
+        if readers.peek().is_some() && readers.all(names_everyone) && !headers.contains_key(ACL) {
+            headers.remove(GRANT_READ);
+            headers.insert(ACL, HeaderValue::from_static(PUBLIC_READ));
+        }
         for (name, value) in headers.iter().filter(|(name, _)| !self.allows(name.as_str())) {
             check_header(name.as_str(), value, self.route.method.is_safe())?;
         }
@@ -558,6 +564,15 @@ mod tests {
         }
         let harmless = [("x-amz-acl", "private"), ("x-amz-storage-class", "GLACIER"), ("if-none-match", "*")];
         assert_eq!(parse("PUT", "/b/k?x-id=PutObject", &harmless).unwrap().name, "PutObject");
+    }
+
+    #[test]
+    fn grant_for_everyone_is_the_acl_public_read() {
+        let everyone = (GRANT_READ, r#"uri="http://acs.amazonaws.com/groups/global/AllUsers""#);
+        assert_eq!(parse("PUT", "/b/k", &[everyone]).unwrap().header(ACL), Some(PUBLIC_READ));
+        for other in [(GRANT_READ, "id=ann"), (ACL, "private")] {
+            assert_eq!(parse("PUT", "/b/k", &[everyone, other]).err(), Some("NotImplemented"));
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::call::{S3Call, empty_response};
 use super::error::{S3Code, S3Error};
 use super::notifications::rules;
 use super::xml_writer::XmlWriter;
-use super::{access_controls, cors, encryption, lifecycle, public, tags, versioning};
+use super::{access_controls, acl_document, cors, encryption, lifecycle, public, tags, versioning};
 use crate::body::RequestBody;
 use crate::body::coding::BodyRole;
 use crate::reply::json_body;
@@ -78,7 +78,7 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
         Acl | PolicyStatus => {
             let buckets = call.api.newest_settings().await?;
             if setting == Acl {
-                public::acl_document(public::shows_everyone(&*buckets, &call.request.bucket))
+                acl_document::write(public::shows_everyone(&*buckets, &call.request.bucket))
             } else {
                 with_field("PolicyStatus", "IsPublic", buckets.policy(&call.request.bucket).is_some())
             }
@@ -155,7 +155,7 @@ pub(super) async fn put(
             rules::store(call, rules::parse(&document, &known)?).await?;
         }
         BucketSetting::Acl => {
-            public::check_is_canned(&document)?;
+            acl_document::adopt(&mut call.request, &document)?;
             public::set_bucket_acl(call).await?;
         }
         BucketSetting::Encryption => encryption::check_document(call, &document)?,

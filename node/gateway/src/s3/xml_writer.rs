@@ -14,6 +14,8 @@ use crate::connection::answer_memory::AnswerMemory;
 use crate::reply::set;
 
 pub(super) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
+/// Id and name of the owner of all buckets and objects.
+pub(super) const OWNER: &str = "kvnode";
 const NAMESPACE: &str = " xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"";
 
 /// Document of an answer. Names come from this program; all texts are escaped.
@@ -89,7 +91,7 @@ impl XmlWriter {
 
     /// Adds the one owner of all buckets and objects.
     pub(super) fn owner(&mut self, tag: &str) -> &mut Self {
-        self.element(tag, |xml| _ = xml.field("ID", "kvnode").field("DisplayName", "kvnode"))
+        self.element(tag, |xml| _ = xml.field("ID", OWNER).field("DisplayName", OWNER))
     }
 
     /// Returns the document, which begins with [`DECLARATION`].
