@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use kv_api::buckets::{CorsRule, DefaultRetention, RetentionLimit};
-use kv_client::manage::{KeepVersions, WantedSettings, checked_prefix};
+use kv_client::manage::{KeepVersions, WantedSettings, parse_name_prefix, stored_prefix};
 
 use super::keys::large_size;
 use super::versions::{age, default_retention, keep_versions, retention_limit};
@@ -48,8 +48,8 @@ pub struct PruneBucket {
     /// The bucket.
     #[command(flatten)]
     pub bucket: NamedBucket,
-    /// Only versions of the objects with this prefix in the bucket.
-    #[arg(long, value_parser = checked_prefix)]
+    /// Only versions of the objects with this prefix in the bucket, such as img/ or 'img*'.
+    #[arg(long, value_parser = parse_name_prefix)]
     pub prefix: Option<String>,
     /// Only versions that were replaced or deleted at least so long ago, such as 12h.
     #[arg(long, value_name = "TIME", value_parser = age)]
@@ -59,7 +59,8 @@ pub struct PruneBucket {
     pub yes: bool,
 }
 
-/// Changes of the settings of a bucket. Each prefix is one within the bucket; `''` stands for all of it.
+/// Changes of the settings of a bucket. Each prefix is one within the bucket: `img/` is a folder, `img*` all that begins with
+/// `img`, and `*` everything.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
 #[command(override_usage = "kvadmin bucket set <BUCKET> <OPTIONS>")]
@@ -86,16 +87,16 @@ pub struct SetBucket {
     /// Give new versions no retention. Existing ones keep theirs.
     #[arg(long, group = "change", conflicts_with = "default_retention")]
     pub no_default_retention: bool,
-    /// Let everyone read the objects with this prefix in the bucket, without a key. '' is the whole bucket.
-    #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change")]
+    /// Let everyone read the objects with this prefix in the bucket, without a key: img/, 'img*', or '*' for all.
+    #[arg(long, value_name = "PREFIX", value_parser = parse_name_prefix, group = "change")]
     pub public: Vec<String>,
     /// Also let everyone list these objects.
     #[arg(long, requires = "public")]
     pub listable: bool,
-    /// Remove this prefix from the policy. Objects with the ACL public-read stay public.
-    #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change")]
+    /// Remove this prefix from the policy. '*' also ends all ACLs; another prefix asks if the bucket allows ACLs.
+    #[arg(long, value_name = "PREFIX", group = "change")]
     pub private: Vec<String>,
-    /// Let each writer publish single objects with the ACL public-read of S3.
+    /// Let each writer publish single objects with the ACL public-read of S3. Asks if earlier ACLs would return.
     #[arg(long, group = "change")]
     pub allow_acls: bool,
     /// Refuse that ACL, and ignore the stored ones until --allow-acls.
@@ -114,7 +115,7 @@ pub struct SetBucket {
     #[arg(long, value_name = "ORIGIN", group = "change")]
     pub remove_origin: Vec<String>,
     /// Delete the objects with this prefix --days after their last write. First shows how much is due now.
-    #[arg(long, value_name = "PREFIX", value_parser = checked_prefix, group = "change", requires = "days")]
+    #[arg(long, value_name = "PREFIX", value_parser = parse_name_prefix, group = "change", requires = "days")]
     pub expire: Vec<String>,
     /// Number of days for --expire.
     #[arg(long, requires = "expire")]
@@ -128,7 +129,8 @@ pub struct SetBucket {
     /// Remove the quota.
     #[arg(long, group = "change", conflicts_with = "quota")]
     pub no_quota: bool,
-    /// Do not ask if a rule deletes objects or old versions now, if versioning ends, or if it begins beside times to live.
+    /// Do not ask if a rule deletes objects or old versions now, if versioning ends or begins beside times to live, or about
+    /// a prefix or ACLs.
     #[arg(long)]
     pub yes: bool,
 }
@@ -145,7 +147,7 @@ impl SetBucket {
             no_default_retention: self.no_default_retention,
             public: self.public,
             listable: self.listable,
-            private: self.private,
+            private: self.private.iter().map(|typed| stored_prefix(typed)).collect(),
             allow_acls: self.allow_acls,
             no_acls: self.no_acls,
             block_public: self.block_public,
@@ -154,7 +156,7 @@ impl SetBucket {
             remove_origin: self.remove_origin,
             expire: self.expire,
             days: self.days,
-            keep: self.keep,
+            keep: self.keep.iter().map(|typed| stored_prefix(typed)).collect(),
             quota: self.quota,
             no_quota: self.no_quota,
         }

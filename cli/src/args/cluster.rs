@@ -201,8 +201,8 @@ pub enum User {
         /// Rights of the user. Each role includes those before it.
         #[arg(long, value_enum)]
         role: Role,
-        /// Limit the rights to keys with this prefix. Can be given several times. [default: all keys]
-        #[arg(long = "prefix", value_name = "PREFIX", value_parser = key())]
+        /// Limit the rights to a bucket or a folder, such as shop/, or to all keys that begin alike, such as 'team-*'. Can be given several times. [default: all keys]
+        #[arg(long = "prefix", value_name = "PREFIX", value_parser = super::keys::granted_prefix())]
         prefixes: Vec<Key>,
         /// Write the token to a new file that only you can read, instead of printing it.
         #[arg(long, value_name = "FILE")]
@@ -258,7 +258,7 @@ pub struct SetUser {
     #[arg(long, value_enum, group = "change")]
     pub role: Option<Role>,
     /// Limit the rights to keys with this prefix, in place of all former prefixes. Can be given several times.
-    #[arg(long = "prefix", value_name = "PREFIX", value_parser = key(), group = "change")]
+    #[arg(long = "prefix", value_name = "PREFIX", value_parser = super::keys::granted_prefix(), group = "change")]
     pub prefixes: Vec<Key>,
     /// Extend the rights to all keys.
     #[arg(long, group = "change", conflicts_with = "prefixes")]

@@ -25,6 +25,11 @@ pub(super) fn key() -> impl clap::builder::TypedValueParser<Value = Key> {
         .try_map(|text| -> Result<Key, BadEscape> { keys::parse(text.as_bytes()).map(Key) })
 }
 
+/// Parser for a prefix of a user, which must say where it ends. The empty result stands for all keys.
+pub(super) fn granted_prefix() -> impl clap::builder::TypedValueParser<Value = Key> {
+    key().try_map(|Key(typed)| kv_client::manage::parse_prefix(&typed).map(|start| Key(start.into())))
+}
+
 /// Returns the bytes of a value. Values have no escapes.
 pub fn literal(value: OsString) -> Vec<u8> {
     value.into_vec()

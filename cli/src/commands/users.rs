@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use kv_api::users::UserChange;
-use kv_client::manage::{UserExtras, demotes, last_administrator, user_warnings};
+use kv_client::manage::{UserExtras, demotes, last_administrator, user_prefixes, user_warnings};
 use kv_client::{Client, Token, User, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
@@ -74,7 +74,7 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
     match command {
         args::User::Add { name, role, prefixes, out, s3, bypass_governance, objects_only } => {
             let extras = UserExtras { s3, bypass_governance, objects_only };
-            let prefixes = prefixes.into_iter().map(|prefix| prefix.0.into()).collect();
+            let prefixes = user_prefixes(prefixes.into_iter().map(|prefix| prefix.0.into()).collect());
             let user = User { name, role: role.into(), prefixes };
             match out.filter(|path| path.as_os_str() != "-") {
                 Some(path) => add_with_file(&client, &user, extras, &path, context).await,
@@ -112,7 +112,7 @@ async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Res
     let change = UserChange {
         role: args.role.map(UserRole::from),
         replaces_prefixes: args.all_keys || !args.prefixes.is_empty(),
-        prefixes: args.prefixes.into_iter().map(|prefix| prefix.0.into()).collect(),
+        prefixes: user_prefixes(args.prefixes.into_iter().map(|prefix| prefix.0.into()).collect()),
         bypasses_governance: switch(args.bypass_governance, args.no_bypass_governance),
         is_objects_only: switch(args.objects_only, args.no_objects_only),
     };
@@ -266,8 +266,10 @@ fn role_text(user: &User, extras: UserExtras) -> String {
     format!("{}{bypass}{limit}", user.role)
 }
 
+/// Formats the prefixes as `--prefix` takes them.
 fn prefixes_text(user: &User) -> String {
-    let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| keys::format(prefix)).collect();
+    let typed = |prefix: &[u8]| keys::format(prefix) + if prefix.ends_with(b"/") { "" } else { "*" };
+    let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| typed(prefix)).collect();
     if prefixes.is_empty() { "all keys".into() } else { prefixes.join(", ") }
 }
 

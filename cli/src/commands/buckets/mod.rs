@@ -11,8 +11,8 @@ use kv_api::buckets::{BUCKET_NAME_RULE, BucketChange, ExpirySums, is_bucket_name
 use kv_api::names::shell_word;
 use kv_api::overview::short_size;
 use kv_client::manage::{
-    BucketPlan, DueKind, bucket_changes, bucket_status, bucket_warnings, existing_bucket, mark_bucket,
-    prefix_warning,
+    BucketPlan, DueKind, bucket_changes, bucket_questions, bucket_status, bucket_warnings, existing_bucket,
+    mark_bucket,
 };
 use kv_client::{BucketCalls, BucketStatus, Client, Error};
 
@@ -48,14 +48,13 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
             let before = find(&client, &args.bucket.name).await?;
             let is_confirmed = args.yes;
             let options = args.options();
-            warn(
-                options
-                    .public
-                    .iter()
-                    .chain(&options.expire)
-                    .filter_map(|it| prefix_warning(&before.name, it)),
-            );
             let changes = bucket_changes(&options, &before.name, &before.settings)?;
+            for question in bucket_questions(&before, &options) {
+                message(&question.reason);
+                if !is_confirmed {
+                    confirm(question.action).await?;
+                }
+            }
             change(&client, &before, changes, is_confirmed, style).await?;
             warn(bucket_warnings(&client, &before, &options).await);
             before.name

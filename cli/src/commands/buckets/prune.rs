@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{AgedVersion, DAY_SECONDS, VersionAges};
 use kv_api::overview::short_size;
 use kv_api::versions::{ObjectLock, ObjectVersion, VersionSubset};
-use kv_client::manage::prefix_warning;
+use kv_client::manage::misplaced_prefix;
 use kv_client::{Client, Error};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
@@ -110,7 +110,7 @@ impl PruneScope {
 
 /// Runs `bucket prune`.
 pub(super) async fn run(args: &PruneBucket, context: &mut Context) -> Result<Exit, Failure> {
-    warn(args.prefix.as_ref().and_then(|prefix| prefix_warning(&args.bucket.name, prefix)));
+    warn(args.prefix.as_ref().and_then(|prefix| misplaced_prefix(&args.bucket.name, prefix)));
     let client = context.patient_client()?;
     let scope = PruneScope {
         prefix: format!("{}/{}", args.bucket.name, args.prefix.as_deref().unwrap_or_default()),

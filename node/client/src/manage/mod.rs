@@ -1,20 +1,24 @@
 //! Changes of buckets and users as a person asks for them: checks, previews and warnings. `kvadmin` and the data browser share
 //! them, so that both refuse and ask alike.
 //!
-//! The path of a change: [`WantedSettings`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews -> [`BucketPlan::commit`].
+//! The path of a change: [`WantedSettings`] -> [`bucket_changes`] -> [`BucketPlan`] -> its previews, and [`bucket_questions`] -> [`BucketPlan::commit`].
 
 mod options;
 mod plan;
+mod prefixes;
+mod questions;
 mod users;
 mod warnings;
 
 use futures::TryStreamExt as _;
 use kv_api::buckets::{BucketSettings, prefix_of};
 
-pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes, checked_prefix};
+pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes};
 pub use self::plan::{BucketPlan, DueKind};
+pub use self::prefixes::{misplaced_prefix, parse_name_prefix, parse_prefix, stored_prefix, user_prefixes};
+pub use self::questions::{BucketQuestion, bucket_questions};
 pub use self::users::{UserExtras, demotes, last_administrator};
-pub use self::warnings::{bucket_warnings, prefix_warning, user_warnings};
+pub use self::warnings::{bucket_warnings, user_warnings};
 use crate::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 
 /// Returns the settings of a bucket, which need not exist.

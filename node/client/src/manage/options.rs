@@ -10,7 +10,8 @@ const EXPOSED_HEADERS: [&str; 4] = ["ETag", "Content-Range", "Accept-Ranges", "x
 /// Time for which a browser remembers that its origin is allowed.
 const MAX_AGE_SECONDS: u32 = 600;
 
-/// Wanted changes of a bucket. Each field means what the option of `kvadmin bucket set` with its name does.
+/// Wanted changes of a bucket. Each field means what the option of `kvadmin bucket set` with its name does. Its
+/// prefixes are parsed, so the empty one is the whole bucket.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "`kvadmin bucket set --help` describes them")]
 pub struct WantedSettings {
@@ -36,6 +37,13 @@ pub struct WantedSettings {
     pub no_quota: bool,
 }
 
+impl WantedSettings {
+    /// Returns true if no ACL is to have an effect any more.
+    pub(super) fn ends_acls(&self) -> bool {
+        self.no_acls || self.private.contains(&String::new()) && !self.allow_acls
+    }
+}
+
 /// Time for which a bucket keeps old versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeepVersions {
@@ -59,17 +67,6 @@ pub enum EditRefusal {
     /// Another setting would defeat it.
     #[error("{0}")]
     Conflict(String),
-}
-
-/// Checks a prefix within a bucket, as a person has typed it.
-///
-/// # Errors
-/// The advice, if it ends with a wildcard.
-pub fn checked_prefix(text: &str) -> Result<String, String> {
-    if text.ends_with('*') {
-        return Err("a prefix needs no *: leave it out, or give '' for the whole bucket".into());
-    }
-    Ok(text.into())
 }
 
 /// Returns one change for each setting that the options name.
@@ -134,7 +131,7 @@ fn access(
     }
     let mut changes = Vec::new();
     let allows_acls = before.extras.allows_acls();
-    if args.allow_acls && !allows_acls || args.no_acls && allows_acls {
+    if args.allow_acls && !allows_acls || args.ends_acls() && allows_acls {
         changes
             .push(BucketChange::Ownership(args.allow_acls.then_some(ObjectOwnership::BucketOwnerPreferred)));
     }
@@ -201,10 +198,11 @@ fn grants(args: &WantedSettings, before: &BucketSettings) -> Result<Vec<PublicGr
         let is_affected = |grant: &PublicGrant| is_within(grant, prefix) || covers(grant, prefix);
         if !before.policy.iter().flat_map(PublicPolicy::grants).any(is_affected)
             && !args.public.iter().any(|new| prefix.starts_with(new))
+            && !(args.ends_acls() && before.extras.allows_acls())
         {
             let why = format!(
                 "nothing with the prefix '{prefix}' is public in this bucket{}: see `kvadmin bucket show`",
-                if before.honours_acls() { ", except by its ACL" } else { "" }
+                if before.honours_acls() { ", except by its ACL, which --no-acls ends" } else { "" }
             );
             return Err(EditRefusal::Missing(why));
         }

@@ -1,5 +1,4 @@
-//! Warnings: of a prefix with a slip, and where a stolen token could still destroy versions, or lock them for ever. The latter
-//! follow a change that has succeeded, so a failed check is no error.
+//! Warnings where a stolen token could still destroy versions. They follow a change that has succeeded, so a failed check is no error.
 
 use kv_api::buckets::{BucketSettings, LifecycleRule, prefix_of, split_key};
 use kv_api::names::shell_word;
@@ -10,27 +9,6 @@ use crate::{BucketCalls, BucketStatus, Client, Error, User, UserRole};
 
 /// Maximum number of users that a warning names.
 const NAMED_MAX: usize = 10;
-
-/// Returns a warning for a prefix within a bucket that probably selects other objects than the person means.
-#[must_use]
-pub fn prefix_warning(bucket: &str, prefix: &str) -> Option<String> {
-    let path =
-        prefix.strip_prefix("s3://").or(prefix.strip_prefix("./")).unwrap_or(prefix).trim_start_matches('/');
-    let within = path.strip_prefix(bucket).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-    let meant = within.unwrap_or(path).trim_start_matches('/');
-    if meant != prefix {
-        return Some(format!(
-            "a prefix is within the bucket, so '{prefix}' selects the keys that begin with {bucket}/{prefix}: \
-             for {bucket}/{meant}, write '{meant}'"
-        ));
-    }
-    (!prefix.is_empty() && !prefix.ends_with('/')).then(|| {
-        format!(
-            "'{prefix}' has no slash at its end, so it also selects names such as {prefix}-private/a: for a \
-             folder, write '{prefix}/'"
-        )
-    })
-}
 
 /// Returns the warnings after these options have changed a bucket.
 pub async fn bucket_warnings(
@@ -45,19 +23,6 @@ pub async fn bucket_warnings(
     if options.object_lock && options.retention_max.or(before.settings.retention_max).is_none() {
         warnings.push(unlimited_locks(&before.name));
     }
-    if !options.private.is_empty()
-        && before.settings.honours_acls()
-        && !options.no_acls
-        && !options.block_public
-    {
-        warnings.push(
-            "the bucket allows ACLs, so objects with the ACL public-read stay public: --no-acls ends that"
-                .into(),
-        );
-    }
-    if options.allow_acls && !before.settings.extras.allows_acls() && before.settings.extras.seal.is_some() {
-        warnings.push("the objects that have the ACL public-read from earlier are public again".into());
-    }
     warnings
 }
 
@@ -68,18 +33,8 @@ pub async fn user_warnings(
     extras: UserExtras,
     shown: fn(&[u8]) -> String,
 ) -> Vec<String> {
-    let open_prefixes = user.prefixes.iter().filter(|prefix| extras.s3 && !prefix.contains(&b'/'));
-    let mut warnings = Vec::from_iter(open_prefixes.map(|prefix| shown(prefix)).map(|prefix| {
-        format!(
-            "the prefix {prefix} also opens buckets such as {prefix}-private; for one bucket, run `kvadmin user set {} \
-             --prefix {prefix}/`",
-            user.name
-        )
-    }));
-    if extras.objects_only && user.role == UserRole::Write {
-        warnings.extend(gaps_of(client, user, shown).await);
-    }
-    warnings
+    let is_limited_writer = extras.objects_only && user.role == UserRole::Write;
+    if is_limited_writer { gaps_of(client, user, shown).await } else { Vec::new() }
 }
 
 /// Names the users who can remove the versions of a bucket, other than administrators.

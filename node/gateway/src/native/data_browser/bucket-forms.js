@@ -2,9 +2,9 @@
 
 import { hasStatus, pathOf } from "./api.js";
 import { bar, count, element, errorBox, field, fill, openDialog, refresh, size, whileBusy } from "./dom.js";
-import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf } from "./forms.js";
+import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf, warningBoxes } from "./forms.js";
 import { keyOfText, listLink } from "./keys.js";
-import { filesWith, listInWords, readInWords, ruleInWords, selectsAll } from "./words.js";
+import { ACLS_IN_WORDS, filesWith, listInWords, readInWords, ruleInWords, selectsAll } from "./words.js";
 
 /**
  * @typedef {import("./dom.js").Child} Child
@@ -14,7 +14,7 @@ import { filesWith, listInWords, readInWords, ruleInWords, selectsAll } from "./
  * @typedef {{ content: Child[], change: () => object }} Fields
  * @typedef {{ count: number, bytes: number, read: number, complete: boolean }} Due
  * @typedef {{ due_objects?: Due, due_versions?: Due, ended_reads?: string[], ended_lists?: string[],
- *   ended_rules?: import("./words.js").Rule[], rewrites_policy?: boolean }} Question
+ *   ended_rules?: import("./words.js").Rule[], rewrites_policy?: boolean, ends_acls?: boolean, doubts?: string[] }} Question
  */
 
 const DAY_SECONDS = 86_400;
@@ -25,10 +25,11 @@ const UNITS = ["MiB", "GiB", "TiB"];
 function prefixFields(outlook, more) {
   const scope = choice({ folder: "One folder", all: "The whole bucket", ...more }, "folder");
   const folder = element("input", { required: true, autocapitalize: "none", placeholder: "images/" });
-  const prefix = () => (scope.value === "all" ? "" : folder.value);
+  // Without its slash, the folder `tmp` would include `tmp-important/`.
+  const prefix = () => (scope.value === "all" ? "*" : folder.value.replace(/(?<![/*])$/, "/"));
   const status = element("p", { role: "status" });
-  scope.oninput = folder.oninput = () => fill(status, (scope.value === "all" || folder.value) && outlook(filesWith(prefix())));
-  const named = shownIf(scope, () => scope.value === "folder", field("Folder", folder, "Without the name of the bucket, and with a slash at its end."));
+  scope.oninput = folder.oninput = () => fill(status, (scope.value === "all" || folder.value) && outlook(filesWith(prefix().replace(/\*$/, ""))));
+  const named = shownIf(scope, () => scope.value === "folder", field("Folder", folder, "Without the name of the bucket."));
   return { scope, prefix, content: [field("Files", scope), named], status };
 }
 
@@ -38,9 +39,7 @@ export function publicFields() {
   const { scope, prefix, content, status } = prefixFields(outlook, { acls: "Allow public files one by one" });
   const listable = checkbox("Also let anyone list them", false, "Otherwise a reader must know the name of a file.");
   const byAcls = () => scope.value === "acls";
-  const acls =
-    "Each writer can then make a file public with an S3 client, by the ACL `public-read`, as Strapi and Ghost do. " +
-    "Files that got this ACL earlier become public again.";
+  const acls = "Each writer can then make a file public with an S3 client, by the ACL `public-read`, as Strapi and Ghost do.";
   return {
     content: [...content, shownIf(scope, () => !byAcls(), listable.label, status), shownIf(scope, byAcls, prose(acls))],
     change: () => (byAcls() ? { allow_acls: true } : { public: prefix(), listable: listable.input.checked }),
@@ -165,14 +164,16 @@ function dueInWords({ count: number, bytes, read, complete }, noun, fate) {
 }
 
 /** @param {Shown} shown @param {Question} question @returns {Child[]} */
-function questionInWords({ bucket }, { due_objects, due_versions, ended_reads = [], ended_lists = [], ended_rules = [], rewrites_policy }) {
+function questionInWords({ bucket }, question) {
+  const { due_objects, due_versions, ended_reads = [], ended_lists = [], ended_rules = [], rewrites_policy, ends_acls, doubts = [] } = question;
   const list = (/** @type {string} */ title, /** @type {string[]} */ lines) =>
     lines.length ? [element("p", {}, title), element("ul", {}, ...lines.map(line => element("li", {}, line)))] : [];
   const fate = bucket.versioning === "enabled" ? "deleted (the bucket keeps old versions)" : "deleted permanently";
   return [
+    ...warningBoxes(doubts),
     due_objects && prose(dueInWords(due_objects, "file", fate), "warning"),
     due_versions && prose(dueInWords(due_versions, "old version", "removed permanently"), "warning"),
-    ...list("This public access ends:", [...ended_reads.map(readInWords), ...ended_lists.map(listInWords)]),
+    ...list("This public access ends:", [...ended_reads.map(readInWords), ...ended_lists.map(listInWords), ...(ends_acls ? [ACLS_IN_WORDS] : [])]),
     ...list("These rules change or end:", ended_rules.map(rule => `${rule.id}: ${ruleInWords(rule)}`)),
     rewrites_policy && prose("An S3 client has set this bucket's policy. All other access stays, but the text of the policy is written anew."),
     (rewrites_policy || ended_rules.length > 0) && prose("If a tool such as Terraform manages this bucket, its next run may undo the change.", "soft"),

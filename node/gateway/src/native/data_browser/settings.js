@@ -44,7 +44,7 @@ class BucketSections {
     const { bucket } = this.#shown;
     const noted = (/** @type {string} */ text, /** @type {boolean} */ isIgnored) => (isIgnored ? `Blocked: ${text}` : text);
     const line = (/** @type {string} */ text, /** @type {string} */ pattern) =>
-      this.#line(noted(text, ignoresPolicy(bucket)), "Make private", { private: pattern.replace(/\*$/, "") });
+      this.#line(noted(text, ignoresPolicy(bucket)), "Make private", { private: pattern });
     const lines = [...bucket.public_reads.map(it => line(readInWords(it), it)), ...bucket.public_lists.map(it => line(listInWords(it), it))];
     if (bucket.acls) {
       const end = explained("Files that are public by their ACL become private, and uploads with such an ACL are refused.", { no_acls: true });
@@ -91,7 +91,7 @@ class BucketSections {
   expiry() {
     const { rules, paused } = this.#shown.bucket;
     const others = rules.filter(rule => rule.noncurrent_days === null || deletesFiles(rule));
-    const lines = others.map(rule => this.#line(ruleInWords(rule), "Keep files", deletesFiles(rule) ? { keep: rule.prefix } : undefined));
+    const lines = others.map(rule => this.#line(ruleInWords(rule), "Keep files", deletesFiles(rule) ? { keep: `${rule.prefix}*` } : undefined));
     return section(
       "Expiry",
       rules.some(deletesFiles) ? lines : [this.#line("No rule deletes files"), ...lines],

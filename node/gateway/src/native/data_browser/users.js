@@ -21,8 +21,11 @@ const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Arra
 /** Returns true if the node may have made a change, although its request has failed. @param {unknown} error */
 const mayHaveHappened = error => [0, 502, 504].some(status => hasStatus(error, status));
 
-/** Blanks at the ends become \xNN, because the form drops typed ones. @param {Rights} rights */
-const prefixesOf = ({ prefixes }) => prefixes.map(prefix => shown(keyOf(prefix)).replace(/^\s|\s$/g, blank => keyOfText(blank).replace(/[^]/g, byte => `\\x${hex(byte)}`)));
+/** Returns a prefix as the node takes it. @param {string} key */
+const withEnd = key => (key.endsWith("/") ? key : `${key}*`);
+
+/** A blank at the start becomes \xNN, because the form drops a typed one. @param {Rights} rights */
+const prefixesOf = ({ prefixes }) => prefixes.map(prefix => shown(withEnd(keyOf(prefix))).replace(/^\s/, blank => keyOfText(blank).replace(/[^]/g, byte => `\\x${hex(byte)}`)));
 
 /** Reverses `shown`. @param {string} text */
 const typedKey = text => keyOfText(text).replace(/\\(?:\\|x([\da-f]{2}))/gi, (_, digits) => (digits ? String.fromCharCode(parseInt(digits, 16)) : "\\"));
@@ -45,7 +48,7 @@ function rightsFields(former, isLimited) {
   lines.value = prefixesOf(former).join("\n");
   const limits = { usual: "May change them", objects_only: "Objects-only: may not", bypass: "May also bypass governance" };
   const limit = choice(limits, former.objects_only ? "objects_only" : former.bypass_governance ? "bypass" : "usual");
-  const hint = "One on each line, with a slash at its end.";
+  const hint = "One on each line, with a slash at its end. With a * instead, it stands for all names that begin so.";
   const content = [
     field("Role", role),
     field("Access to", scope),

@@ -9,8 +9,8 @@ use kv_api::buckets::{
 };
 use kv_api::versions::LockMode;
 use kv_client::manage::{
-    BucketPlan, DueKind, EditRefusal, KeepVersions, WantedSettings, bucket_changes, bucket_status,
-    bucket_warnings, checked_prefix, existing_bucket, mark_bucket, prefix_warning,
+    BucketPlan, DueKind, EditRefusal, KeepVersions, WantedSettings, bucket_changes, bucket_questions,
+    bucket_status, bucket_warnings, existing_bucket, mark_bucket, parse_name_prefix, stored_prefix,
 };
 use kv_client::{BucketStatus, Error};
 use serde::Deserialize;
@@ -119,7 +119,7 @@ impl JsonBucketChange {
         let checked = |prefix: &Option<String>| {
             prefix
                 .iter()
-                .map(|text| checked_prefix(text).map_err(HttpError::invalid))
+                .map(|text| parse_name_prefix(text).map_err(HttpError::invalid))
                 .collect::<Result<_, _>>()
         };
         let retention = |JsonRetention { mode, days }: &JsonRetention| {
@@ -142,14 +142,14 @@ impl JsonBucketChange {
             no_default_retention: self.no_default_retention,
             public: checked(&self.public)?,
             listable: self.listable,
-            private: checked(&self.private)?,
+            private: self.private.as_deref().map(stored_prefix).into_iter().collect(),
             allow_acls: self.allow_acls,
             no_acls: self.no_acls,
             block_public: self.block_public,
             no_block_public: self.no_block_public,
             expire: checked(&self.expire)?,
             days: self.days,
-            keep: self.keep.iter().cloned().collect(),
+            keep: self.keep.as_deref().map(stored_prefix).into_iter().collect(),
             quota: self.quota_bytes,
             no_quota: self.no_quota,
             ..WantedSettings::default()
@@ -192,6 +192,9 @@ pub(super) async fn create(
     }
     let before = BucketStatus { name: name.into(), settings: BucketSettings::default(), used_bytes: None };
     let changes = bucket_changes(&options, name, &before.settings)?;
+    if let Some(doubts) = doubts(&before, &options).filter(|_| !change.yes) {
+        return Ok(Managed::Question(Map::from_iter([doubts]).into()));
+    }
     // A user who may not change settings can still create a bucket without any.
     if changes.is_empty() {
         let is_new = mark_bucket(manager.client, name).await?;
@@ -222,6 +225,7 @@ pub(super) async fn set(
     if !change.yes {
         let mut question = losses(&before, plan.after());
         question.extend(previews(manager, &plan).await?);
+        question.extend(doubts(&before, &options));
         if !question.is_empty() {
             question.insert("basis".into(), basis.into());
             return Ok(Managed::Question(question.into()));
@@ -274,7 +278,17 @@ fn losses(
     if before.policy != after.policy && before.policy.as_ref().is_some_and(is_foreign) {
         losses.insert("rewrites_policy".into(), true.into());
     }
+    if before.policy != after.policy && before.extras.allows_acls() && !after.extras.allows_acls() {
+        losses.insert("ends_acls".into(), true.into());
+    }
     losses
+}
+
+/// Returns the field of a question with the reasons why the options may do something else than the person means.
+fn doubts(before: &BucketStatus, options: &WantedSettings) -> Option<(String, Value)> {
+    let reasons =
+        Vec::from_iter(bucket_questions(before, options).into_iter().map(|question| question.reason));
+    (!reasons.is_empty()).then(|| ("doubts".into(), reasons.into()))
 }
 
 /// Returns each preview that has found something due, or has not ended in time.
@@ -311,9 +325,7 @@ async fn commit(
         }
         committed => committed?,
     };
-    let prefixes = options.public.iter().chain(&options.expire);
-    let mut warnings = Vec::from_iter(prefixes.filter_map(|prefix| prefix_warning(&before.name, prefix)));
-    warnings.extend(suspension.map(String::from));
+    let mut warnings = Vec::from_iter(suspension.map(String::from));
     // These name users and limits, which S3 does not show.
     if !manager.sender.is_signed() {
         warnings.extend(bucket_warnings(client, before, &options).await);

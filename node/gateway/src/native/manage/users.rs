@@ -5,7 +5,9 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use kv_api::users::{ListedUser, OwnUser, UserChange};
-use kv_client::manage::{UserExtras, demotes, last_administrator, user_warnings};
+use kv_client::manage::{
+    UserExtras, demotes, last_administrator, parse_prefix, user_prefixes, user_warnings,
+};
 use kv_client::{Client, Token, User, UserRole};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -145,7 +147,11 @@ fn decoded(prefixes: Vec<JsonPrefix>) -> Result<Vec<Bytes>, HttpError> {
             .map(Bytes::from)
             .map_err(|error| HttpError::invalid(error).at("key_base64")),
     };
-    prefixes.into_iter().map(bytes).collect()
+    let parsed = |prefix| {
+        let typed: Bytes = bytes(prefix)?;
+        parse_prefix(&typed).map(Bytes::copy_from_slice).map_err(HttpError::invalid)
+    };
+    prefixes.into_iter().map(parsed).collect::<Result<_, _>>().map(user_prefixes)
 }
 
 fn parsed(token: &str) -> Result<Token, HttpError> {
