@@ -18,6 +18,9 @@ pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
         lines.push(("versions", versions(bucket)));
         lines.extend(versioning.default_retention.map(|retention| ("retention", retention.to_string())));
     }
+    let pins = [settings.pins_versioning().then_some("versioning"), settings.pins_block().then_some("block")];
+    let pins = Vec::from_iter(pins.into_iter().flatten());
+    lines.extend((!pins.is_empty()).then(|| ("pinned", pins.join(", "))));
     lines.extend(
         settings
             .retention_max
@@ -39,18 +42,17 @@ pub fn bucket_lines(bucket: &BucketStatus) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// Returns name and text of the ownership controls and the block of public access, as far as they are set.
+/// Returns name and text of the ownership controls, the ACL and the block of public access, as far as they are set.
 pub fn access_lines(extras: &BucketExtras) -> Vec<(&'static str, String)> {
     let state = if extras.allows_acls() { "allowed" } else { "off" };
     let acls = extras.ownership.map(|ownership| ("acls", format!("{state} ({})", ownership.name())));
-    acls.into_iter().chain(extras.block.map(|block| ("block", block.to_string()))).collect()
+    let own = extras.is_listable.then(|| ("acl", "public-read".to_owned()));
+    acls.into_iter().chain(own).chain(extras.block.map(|block| ("block", block.to_string()))).collect()
 }
 
 /// Formats what everyone may read and list.
 pub fn public(BucketStatus { settings, .. }: &BucketStatus) -> String {
-    let by_acls = settings.honours_acls().then(|| "read objects with the ACL public-read".to_owned());
-    let grants = settings.effective_policy().map(ToString::to_string).into_iter().chain(by_acls);
-    grants.reduce(|all, more| format!("{all}, {more}")).unwrap_or_else(|| "no".into())
+    settings.public_access().unwrap_or_else(|| "no".into())
 }
 
 /// Formats how long old versions are kept.

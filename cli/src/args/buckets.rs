@@ -72,13 +72,13 @@ pub struct SetBucket {
     /// keeps no further ones.
     #[arg(long, value_name = "TIME", value_parser = keep_versions, group = "change")]
     pub keep_versions: Option<KeepVersions>,
-    /// Let S3 clients lock versions. Afterwards, neither this nor versioning can be turned off. Also set --retention-max.
+    /// Let S3 clients lock versions. Afterwards, neither this nor versioning can be turned off.
     #[arg(long, group = "change")]
     pub object_lock: bool,
-    /// Let only administrators lock a version for longer than this time, such as 90d.
+    /// Let only administrators lock a version for longer than this time, such as 90d. [default: 366d for compliance]
     #[arg(long, value_name = "TIME", value_parser = retention_limit, group = "change")]
     pub retention_max: Option<RetentionLimit>,
-    /// Remove that limit.
+    /// Return to that default.
     #[arg(long, group = "change", conflicts_with = "retention_max")]
     pub no_retention_max: bool,
     /// Lock each new version that has no retention of its own, such as governance:30d or compliance:1y. Needs object lock.
@@ -99,7 +99,7 @@ pub struct SetBucket {
     /// Let each writer publish single objects with the ACL public-read of S3. Asks if earlier ACLs would return.
     #[arg(long, group = "change")]
     pub allow_acls: bool,
-    /// Refuse that ACL, and ignore the stored ones until --allow-acls.
+    /// Refuse that ACL, and ignore the stored ones until --allow-acls. Also ends that of the bucket itself.
     #[arg(long, group = "change", conflicts_with = "allow_acls")]
     pub no_acls: bool,
     /// Block all public access, by policy and by ACL. Both stay stored.
@@ -129,6 +129,10 @@ pub struct SetBucket {
     /// Remove the quota.
     #[arg(long, group = "change", conflicts_with = "quota")]
     pub no_quota: bool,
+    /// Let writers remove versions, change versioning and the block of public access, and delete the bucket. An
+    /// administrator's next --keep-versions or --block-public pins that setting again.
+    #[arg(long, group = "change")]
+    pub unpin: bool,
     /// Do not ask if a rule deletes objects or old versions now, if versioning ends or begins beside times to live, or about
     /// a prefix or ACLs.
     #[arg(long)]
@@ -159,6 +163,7 @@ impl SetBucket {
             keep: self.keep.iter().map(|typed| stored_prefix(typed)).collect(),
             quota: self.quota,
             no_quota: self.no_quota,
+            unpin: self.unpin,
         }
     }
 }

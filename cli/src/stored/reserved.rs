@@ -111,7 +111,10 @@ fn bucket(name: &[u8], value: Option<&[u8]>) -> Option<String> {
         return Some(format!("bucket {}; retention at most {limit}", keys::format(bucket.as_bytes())));
     }
     if let Some(bucket) = str::from_utf8(name).ok().and_then(BucketExtras::bucket_of) {
-        let lines = access_lines(&BucketExtras::decode(value)?);
+        let extras = BucketExtras::decode(value)?;
+        let mut lines = access_lines(&extras);
+        lines.extend(extras.unpinned.versioning.then(|| ("unpinned", "versioning".into())));
+        lines.extend(extras.unpinned.block.then(|| ("unpinned", "block".into())));
         let texts = String::from_iter(lines.iter().map(|(name, text)| format!("; {name} {text}")));
         return Some(format!("bucket {}; further settings{texts}", keys::format(bucket.as_bytes())));
     }

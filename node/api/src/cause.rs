@@ -428,6 +428,16 @@ pub mod texts {
         ))
     }
 
+    /// Returns the refusal for a writer who would weaken a pinned setting.
+    #[must_use]
+    pub fn pinned(user: &str, bucket: &str, action: &str) -> KvError {
+        KvError::denied(format!(
+            "user {user} may not {action}, because the protection of the bucket {bucket} is pinned: ask an administrator, who \
+             can also hand it to writers with `kvadmin bucket set {} --unpin`",
+            crate::names::shell_word(bucket)
+        ))
+    }
+
     /// Returns the error for the change of a missing version.
     #[must_use]
     pub fn no_such_version() -> KvError {

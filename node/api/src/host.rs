@@ -115,6 +115,14 @@ pub trait BucketLookup: Send + Sync {
     /// Returns true if the ACL `public-read` of an object in this bucket has an effect on this node.
     fn honours_acls(&self, bucket: &str) -> bool;
 
+    /// Returns true if the ACL `public-read` of this bucket lets everyone list it on this node.
+    fn is_listable_by_acl(&self, bucket: &str) -> bool;
+
+    /// Returns true if everyone may read or list anything in this bucket on this node.
+    fn is_open(&self, bucket: &str) -> bool {
+        self.policy(bucket).is_some() || self.honours_acls(bucket) || self.is_listable_by_acl(bucket)
+    }
+
     /// Returns the seal for the mark of an object that gets the ACL `public-read` now.
     ///
     /// # Errors

@@ -145,8 +145,15 @@ fn ownership_and_block_keep_their_bytes() {
             block: Some(block),
             seal: Some(7),
             lifecycle_spelling: "s".into(),
+            ..BucketExtras::default()
         };
-        let pieces: [&[u8]; 3] = [&[0x41, 1, number, 1], &flags.map(u8::from), b"\x01\x07\x01s"];
+        let fields = [&[1, number, 1][..], &flags.map(u8::from), b"\x01\x07\x01s"].concat();
+        // The first format has no marks, so all is pinned.
+        assert_eq!(BucketExtras::decode(&[&[0x41], &fields[..]].concat()).as_ref(), Some(&extras));
+        let [is_listable, versioning, block] = [0, 1, 2].map(|flag| flag == number);
+        let unpinned = kv_api::buckets::Unpinned { versioning, block };
+        let extras = BucketExtras { is_listable, unpinned, ..extras };
+        let pieces: [&[u8]; 3] = [&[0x42], &fields, &[is_listable, versioning, block].map(u8::from)];
         assert_frozen(&extras, &pieces, |it| it.encode().unwrap().into(), BucketExtras::decode);
     }
 }

@@ -11,7 +11,7 @@ use kv_api::buckets::{BUCKET_NAME_RULE, BucketChange, ExpirySums, is_bucket_name
 use kv_api::names::shell_word;
 use kv_api::overview::short_size;
 use kv_client::manage::{
-    BucketPlan, DueKind, bucket_changes, bucket_questions, bucket_status, bucket_warnings, existing_bucket,
+    BucketPlan, DueKind, bucket_changes, bucket_questions, bucket_status, bucket_warning, existing_bucket,
     mark_bucket,
 };
 use kv_client::{BucketCalls, BucketStatus, Client, Error};
@@ -56,7 +56,7 @@ pub async fn run(command: args::Bucket, context: &mut Context) -> Result<Exit, F
                 }
             }
             change(&client, &before, changes, is_confirmed, style).await?;
-            warn(bucket_warnings(&client, &before, &options).await);
+            warn(bucket_warning(&client, &before.name, &options).await);
             before.name
         }
         args::Bucket::Prune(args) => {

@@ -44,6 +44,9 @@ struct BucketJson<'a> {
     public_acls: bool,
     ownership: Option<ObjectOwnership>,
     public_access_block: Option<PublicAccessBlock>,
+    /// True if writers cannot weaken this setting.
+    pins_versioning: bool,
+    pins_block: bool,
 }
 
 #[derive(Serialize)]
@@ -64,7 +67,7 @@ impl<'a> BucketJson<'a> {
     fn new(SizedBucket { status, size }: &'a SizedBucket) -> Self {
         let BucketStatus { name, settings, used_bytes } = status;
         let mut public_reads = Vec::new();
-        let mut public_lists = Vec::new();
+        let mut public_lists = Vec::from_iter(settings.is_listable_by_acl().then(|| "*".to_owned()));
         for grant in settings.effective_policy().into_iter().flat_map(PublicPolicy::grants) {
             match grant {
                 PublicGrant::Read(names) => public_reads.push(names.to_string()),
@@ -84,7 +87,7 @@ impl<'a> BucketJson<'a> {
         };
         Self {
             name,
-            public: settings.effective_policy().is_some() || settings.honours_acls(),
+            public: settings.is_open(),
             public_reads,
             public_lists,
             cors: &settings.cors,
@@ -101,6 +104,8 @@ impl<'a> BucketJson<'a> {
             public_acls: settings.honours_acls(),
             ownership: settings.extras.ownership,
             public_access_block: settings.extras.block,
+            pins_versioning: settings.pins_versioning(),
+            pins_block: settings.pins_block(),
         }
     }
 }

@@ -7,13 +7,15 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{AclMark, BucketSettings, PublicPolicy};
+use super::{AclMark, BucketSettings, PublicPolicy, Unpinned};
 use crate::names::shell_word;
 
 /// End of the name of the record. The name of a bucket has no slash.
 const NAME_END: &str = "/extras";
 /// First byte of the record. No other record of a bucket begins with it.
-const FORMAT: u8 = 0x41;
+const FORMAT: u8 = 0x42;
+/// First byte of a record that ends before [`BucketExtras::is_listable`].
+const FIRST_FORMAT: u8 = 0x41;
 /// Maximum length of [`BucketExtras::lifecycle_spelling`].
 pub(super) const SPELLING_BYTES_MAX: usize = 16 << 10;
 
@@ -31,6 +33,10 @@ pub struct BucketExtras {
     pub seal: Option<u64>,
     /// Form in which the lifecycle rules were sent. Only the gateway reads it.
     pub lifecycle_spelling: Bytes,
+    /// True if the bucket itself has the ACL `public-read`, which lets everyone list it.
+    pub is_listable: bool,
+    /// Protections that writers may weaken.
+    pub unpinned: Unpinned,
 }
 
 /// Ownership controls of S3. All objects have one owner here, so they only decide whether objects have ACLs.
@@ -83,7 +89,12 @@ impl BucketExtras {
     /// Decodes the result of [`BucketExtras::encode`]; `None` for another format.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        super::decode(bytes.strip_prefix(&[FORMAT])?).ok()
+        match bytes {
+            [FORMAT, fields @ ..] => super::decode(fields).ok(),
+            // The three later flags are false.
+            [FIRST_FORMAT, fields @ ..] => super::decode(&[fields, &[0; 3]].concat()).ok(),
+            _ => None,
+        }
     }
 
     /// [`BucketExtras::decode`] by which a record of an unknown format blocks all public access.
@@ -199,7 +210,34 @@ impl BucketSettings {
     /// Returns true if the ACL `public-read` of an object has an effect.
     #[must_use]
     pub fn honours_acls(&self) -> bool {
-        self.extras.allows_acls() && !self.extras.blocked().ignore_public_acls
+        self.extras.allows_acls() && !self.ignores_acls()
+    }
+
+    /// Returns true if the bucket has the ACL `public-read`, and that has an effect.
+    #[must_use]
+    pub fn is_listable_by_acl(&self) -> bool {
+        self.extras.is_listable && !self.ignores_acls()
+    }
+
+    /// Returns true if everyone may read or list anything.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.effective_policy().is_some() || self.honours_acls() || self.is_listable_by_acl()
+    }
+
+    /// As with AWS, `RestrictPublicBuckets` closes all of a bucket that has a public policy.
+    fn ignores_acls(&self) -> bool {
+        let block = self.extras.blocked();
+        block.ignore_public_acls || block.restrict_public_buckets && self.policy.is_some()
+    }
+
+    /// Describes all that everyone may do, such as `read img/*`; `None` if that is nothing.
+    #[must_use]
+    pub fn public_access(&self) -> Option<String> {
+        let by_policy = self.effective_policy().map(ToString::to_string);
+        let by_bucket = self.is_listable_by_acl().then(|| "list * by the ACL of the bucket".to_owned());
+        let by_objects = self.honours_acls().then(|| "read objects with the ACL public-read".to_owned());
+        [by_policy, by_bucket, by_objects].into_iter().flatten().reduce(|all, more| format!("{all}, {more}"))
     }
 
     /// Returns true if a version with these encoded attributes has the ACL `public-read`, and that has an effect.
@@ -228,12 +266,13 @@ mod tests {
             ownership: Some(ObjectOwnership::ObjectWriter),
             block: Some(PublicAccessBlock { block_public_policy: true, ..PublicAccessBlock::default() }),
             seal: Some(7),
-            lifecycle_spelling: Bytes::new(),
+            unpinned: Unpinned { versioning: false, block: true },
+            ..BucketExtras::default()
         };
         let record = extras.encode().unwrap();
-        assert_eq!(*record, [0x41, 1, 2, 1, 0, 0, 1, 0, 1, 7, 0]);
+        assert_eq!(*record, [0x42, 1, 2, 1, 0, 0, 1, 0, 1, 7, 0, 0, 0, 1]);
         assert_eq!(BucketExtras::decode(&record), Some(extras));
         assert!(BucketSettings::decode(&record).is_err());
-        assert_eq!(BucketExtras::decode_or_block(&[0x42]).block, Some(PublicAccessBlock::ALL));
+        assert_eq!(BucketExtras::decode_or_block(&[0x43]).block, Some(PublicAccessBlock::ALL));
     }
 }

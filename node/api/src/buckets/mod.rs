@@ -7,6 +7,7 @@ mod extras;
 mod labels;
 mod lifecycle;
 mod old_versions;
+mod pins;
 mod policy;
 mod retention_limit;
 mod size;
@@ -29,6 +30,7 @@ pub use self::lifecycle::{
     is_outside_of_xml,
 };
 pub use self::old_versions::{AgedVersion, VersionAges};
+pub use self::pins::Unpinned;
 pub use self::policy::{NamePattern, PolicyError, PublicGrant, PublicPolicy};
 pub use self::retention_limit::RetentionLimit;
 pub use self::size::{BucketSize, SIZES_MAX};
@@ -128,6 +130,10 @@ pub enum BucketChange {
     PublicBlock(Option<PublicAccessBlock>),
     /// See [`BucketExtras::lifecycle_spelling`]. Each [`BucketChange::Lifecycle`] clears it.
     LifecycleSpelling(Bytes),
+    /// See [`BucketExtras::is_listable`].
+    PublicAcl(bool),
+    /// Lets writers weaken the versioning and the block of public access. It needs an administrator.
+    Unpin,
 }
 
 /// Changes of one bucket, which all take effect, or none.
@@ -234,7 +240,8 @@ impl BucketSettings {
         })
     }
 
-    /// Returns the settings of `bucket` after a change. `now`: the time in seconds since 1970.
+    /// Returns the settings of `bucket` after a change of an administrator; see also [`BucketSettings::edited_by_writer`].
+    /// `now`: the time in seconds since 1970.
     ///
     /// # Errors
     /// [`KvError::Invalid`] if the change breaks a rule or a limit.
@@ -261,14 +268,21 @@ impl BucketSettings {
             BucketChange::Reset => self = Self { versioning: self.versioning, ..Self::default() },
             BucketChange::Versioning(is_enabled) => {
                 self.versioning = Some(Versioning::switched(self.versioning, !is_enabled, now)?);
+                self.extras.unpinned.versioning = false;
             }
             BucketChange::ObjectLock(retention) => {
                 self.versioning = Some(Versioning::locked(self.versioning, retention)?);
+                self.extras.unpinned.versioning = false;
             }
             BucketChange::Delete => self = Self::default(),
             BucketChange::RetentionMax(limit) => self.retention_max = limit,
             BucketChange::Ownership(ownership) => self.extras.ownership = ownership,
-            BucketChange::PublicBlock(block) => self.extras.block = block,
+            BucketChange::PublicBlock(block) => {
+                self.extras.block = block;
+                self.extras.unpinned.block = false;
+            }
+            BucketChange::PublicAcl(is_listable) => self.extras.is_listable = is_listable,
+            BucketChange::Unpin => self.unpin(true, true),
             BucketChange::LifecycleSpelling(spelling) if spelling.len() > extras::SPELLING_BYTES_MAX => {
                 let max = extras::SPELLING_BYTES_MAX;
                 return Err(KvError::invalid(format!(
@@ -283,8 +297,14 @@ impl BucketSettings {
     /// Returns the reason if the default retention exceeds the limit. Each put would then lock its version for too long.
     #[must_use]
     pub fn retention_conflict(&self) -> Option<String> {
-        let retention = self.versioning?.default_retention?;
-        let limit = self.retention_max.filter(|limit| retention.period.seconds() > limit.seconds)?;
+        self.default_retention_above(self.retention_max?)
+    }
+
+    /// [`BucketSettings::retention_conflict`] for another limit.
+    #[must_use]
+    pub fn default_retention_above(&self, limit: RetentionLimit) -> Option<String> {
+        let retention =
+            self.versioning?.default_retention.filter(|it| it.period.seconds() > limit.seconds)?;
         Some(format!(
             "the default retention, {retention}, would exceed the limit of {limit}: choose a shorter one, or a higher limit \
              with `kvadmin bucket set BUCKET --default-retention MODE:TIME --retention-max TIME`"
@@ -322,6 +342,12 @@ impl BucketEdit {
         self.changes
             .into_iter()
             .try_fold(before.clone(), |settings, change| settings.changed(bucket, change, now))
+    }
+
+    /// Returns true if the edit has [`BucketChange::Unpin`].
+    #[must_use]
+    pub fn unpins(&self) -> bool {
+        self.changes.contains(&BucketChange::Unpin)
     }
 
     /// Checks the length and the number of the changes.
@@ -389,6 +415,9 @@ impl fmt::Display for BucketChange {
             Self::PublicBlock(Some(block)) => write!(f, "set the block of public access: {block}"),
             Self::PublicBlock(None) => f.write_str("remove the block of public access"),
             Self::LifecycleSpelling(_) => f.write_str("keep the spelling of the lifecycle rules"),
+            Self::PublicAcl(true) => f.write_str("set the ACL public-read"),
+            Self::PublicAcl(false) => f.write_str("set the ACL private"),
+            Self::Unpin => f.write_str("unpin versioning and the block of public access"),
         }
     }
 }

@@ -165,14 +165,14 @@ impl PublicPolicy {
         (!grants.is_empty()).then(|| json!({"Version": "2012-10-17", "Statement": statements}).to_string())
     }
 
-    /// Returns the JSON of the policy for which the ACL `public-read` of a bucket stands.
-    #[must_use]
-    pub fn text_of_acl(bucket: &str) -> Option<String> {
+    /// Returns the JSON of the policy that stands for the ACL `public-read` in the settings of commit 77e30fb1.
+    fn text_of_acl(bucket: &str) -> Option<String> {
         let all = || NamePattern::starting_with("");
         Self::text_of(bucket, &[PublicGrant::Read(all()), PublicGrant::List(all()), PublicGrant::Locate])
     }
 
-    /// Returns true if the policy has exactly the text of [`PublicPolicy::text_of_acl`].
+    /// Returns true if the policy may stand for the ACL `public-read` of its bucket. What ends or suspends that ACL must
+    /// do the same to this policy.
     #[must_use]
     pub fn is_acl(&self) -> bool {
         let bucket = self.text.split_once(ARN).and_then(|(_, rest)| rest.split_once('/'));

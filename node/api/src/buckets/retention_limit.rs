@@ -7,7 +7,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::DAY_SECONDS;
+use super::{BucketSettings, DAY_SECONDS};
+use crate::versions::LockMode;
 
 /// End of the name of the record. The name of a bucket has no slash.
 const NAME_END: &str = "/retention-max";
@@ -15,6 +16,9 @@ const NAME_END: &str = "/retention-max";
 const FORMAT: u8 = 0x40;
 /// Maximum time by which the clock of a client may be ahead, as for a signature of S3.
 const CLOCK_LEAD_SECONDS_MAX: u64 = 900;
+
+/// Limit for compliance in a bucket without a limit of its own. Not even an administrator can lift such a lock.
+const COMPLIANCE_MAX: RetentionLimit = RetentionLimit { seconds: 366 * DAY_SECONDS };
 
 /// Longest retention, counted from the request that sets it.
 ///
@@ -60,6 +64,14 @@ impl RetentionLimit {
     }
 }
 
+impl BucketSettings {
+    /// Returns the longest retention of this mode that others than administrators may set.
+    #[must_use]
+    pub fn retention_limit(&self, mode: LockMode) -> Option<RetentionLimit> {
+        self.retention_max.or((mode == LockMode::Compliance).then_some(COMPLIANCE_MAX))
+    }
+}
+
 impl fmt::Display for RetentionLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (length, unit) = [(DAY_SECONDS, "day"), (3_600, "hour"), (60, "minute")]
@@ -74,7 +86,6 @@ impl fmt::Display for RetentionLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::buckets::BucketSettings;
 
     #[test]
     fn date_may_exceed_the_limit_only_by_the_lead_of_a_clock() {

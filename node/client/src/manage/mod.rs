@@ -18,7 +18,7 @@ pub use self::plan::{BucketPlan, DueKind};
 pub use self::prefixes::{misplaced_prefix, parse_name_prefix, parse_prefix, stored_prefix, user_prefixes};
 pub use self::questions::{BucketQuestion, bucket_questions};
 pub use self::users::{UserExtras, demotes, last_administrator};
-pub use self::warnings::{bucket_warnings, user_warnings};
+pub use self::warnings::{bucket_warning, user_warnings};
 use crate::{Batch, Browse, BucketCalls, BucketStatus, Client, Error, Expect};
 
 /// Returns the settings of a bucket, which need not exist.

@@ -35,6 +35,7 @@ pub struct WantedSettings {
     pub keep: Vec<String>,
     pub quota: Option<u64>,
     pub no_quota: bool,
+    pub unpin: bool,
 }
 
 impl WantedSettings {
@@ -109,6 +110,8 @@ pub fn bucket_changes(
     if args.retention_max.is_some() || args.no_retention_max && before.retention_max.is_some() {
         changes.push(BucketChange::RetentionMax(args.retention_max));
     }
+    // Last, because the changes above pin.
+    changes.extend(args.unpin.then_some(BucketChange::Unpin));
     Ok(changes)
 }
 
@@ -134,6 +137,12 @@ fn access(
     if args.allow_acls && !allows_acls || args.ends_acls() && allows_acls {
         changes
             .push(BucketChange::Ownership(args.allow_acls.then_some(ObjectOwnership::BucketOwnerPreferred)));
+    }
+    if before.extras.is_listable && args.ends_acls() {
+        changes.push(BucketChange::PublicAcl(false));
+    } else if before.extras.is_listable && !args.private.is_empty() {
+        let why = "the ACL of the bucket would still let everyone list these objects: add --no-acls";
+        return Err(EditRefusal::Conflict(why.into()));
     }
     if args.block_public || args.no_block_public && before.extras.block.is_some() {
         changes.push(BucketChange::PublicBlock(args.block_public.then_some(PublicAccessBlock::ALL)));
@@ -198,7 +207,7 @@ fn grants(args: &WantedSettings, before: &BucketSettings) -> Result<Vec<PublicGr
         let is_affected = |grant: &PublicGrant| is_within(grant, prefix) || covers(grant, prefix);
         if !before.policy.iter().flat_map(PublicPolicy::grants).any(is_affected)
             && !args.public.iter().any(|new| prefix.starts_with(new))
-            && !(args.ends_acls() && before.extras.allows_acls())
+            && !(args.ends_acls() && (before.extras.allows_acls() || before.extras.is_listable))
         {
             let why = format!(
                 "nothing with the prefix '{prefix}' is public in this bucket{}: see `kvadmin bucket show`",

@@ -1,29 +1,21 @@
 //! Warnings where a stolen token could still destroy versions. They follow a change that has succeeded, so a failed check is no error.
 
-use kv_api::buckets::{BucketSettings, LifecycleRule, prefix_of, split_key};
+use kv_api::buckets::{BucketSettings, LifecycleRule, split_key};
 use kv_api::names::shell_word;
-use kv_api::users::ListedUser;
 
-use super::{KeepVersions, UserExtras, WantedSettings};
-use crate::{BucketCalls, BucketStatus, Client, Error, User, UserRole};
+use super::{KeepVersions, UserExtras, WantedSettings, bucket_status};
+use crate::{BucketCalls, Client, Error, User, UserRole};
 
-/// Maximum number of users that a warning names.
-const NAMED_MAX: usize = 10;
-
-/// Returns the warnings after these options have changed a bucket.
-pub async fn bucket_warnings(
-    client: &Client,
-    before: &BucketStatus,
-    options: &WantedSettings,
-) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if options.keep_versions.is_some_and(|time| time != KeepVersions::Off) {
-        warnings.extend(removers(client, &before.name).await);
-    }
-    if options.object_lock && options.retention_max.or(before.settings.retention_max).is_none() {
-        warnings.push(unlimited_locks(&before.name));
-    }
-    warnings
+/// Returns the warning after these options have made a bucket keep versions that writers can still remove.
+pub async fn bucket_warning(client: &Client, bucket: &str, options: &WantedSettings) -> Option<String> {
+    options.keep_versions.filter(|time| *time != KeepVersions::Off)?;
+    let is_pinned = bucket_status(client, bucket).await.ok()?.settings.pins_versioning();
+    (!is_pinned).then(|| {
+        format!(
+            "the versioning of {bucket} is not pinned, so its writers can remove versions, unless they are objects-only: an \
+             administrator pins it with --keep-versions"
+        )
+    })
 }
 
 /// Returns the warnings after a user has got these rights. `shown` gives a key its form as text.
@@ -35,39 +27,6 @@ pub async fn user_warnings(
 ) -> Vec<String> {
     let is_limited_writer = extras.objects_only && user.role == UserRole::Write;
     if is_limited_writer { gaps_of(client, user, shown).await } else { Vec::new() }
-}
-
-/// Names the users who can remove the versions of a bucket, other than administrators.
-async fn removers(client: &Client, bucket: &str) -> Option<String> {
-    let can_remove = |listed: &ListedUser| writes_in(&listed.user, bucket) && !listed.objects_only;
-    let users = client.admin().listed_users().await;
-    let who = match users.map(|users| Vec::from_iter(users.into_iter().filter(can_remove))) {
-        Ok(users) if users.is_empty() => return None,
-        Ok(users) => {
-            let mut names =
-                Vec::from_iter(users.iter().take(NAMED_MAX).map(|listed| listed.user.name.as_str()));
-            names.extend((users.len() > NAMED_MAX).then_some("..."));
-            format!("these users can still remove versions of {bucket}: {}", names.join(", "))
-        }
-        Err(_) => {
-            format!("each user who may write in {bucket} can remove its versions, unless it is objects-only")
-        }
-    };
-    Some(format!("{who}. To prevent that, run `kvadmin user set NAME --objects-only`"))
-}
-
-fn writes_in(user: &User, bucket: &str) -> bool {
-    let start = prefix_of(bucket);
-    let overlaps = |prefix: &[u8]| prefix.starts_with(&start) || start.starts_with(prefix);
-    user.role == UserRole::Write && (user.prefixes.is_empty() || user.prefixes.iter().any(|it| overlaps(it)))
-}
-
-/// Returns the warning for object lock without a limit of retentions.
-fn unlimited_locks(bucket: &str) -> String {
-    format!(
-        "each writer of {bucket} can lock versions until the year 9999, and no administrator can then remove them: \
-         set a limit with `kvadmin bucket set {bucket} --retention-max TIME`"
-    )
 }
 
 /// Names the buckets in which an objects-only user can still do lasting harm.
@@ -112,7 +71,7 @@ async fn gaps_below(
 
 /// Returns the warnings for the objects of a bucket whose names have this start.
 fn gaps(bucket: &str, names: &[u8], settings: &BucketSettings) -> Vec<String> {
-    let Some(versioning) = settings.versioning.filter(|it| !it.is_suspended) else {
+    if settings.versioning.is_none_or(|it| it.is_suspended) {
         let state =
             if settings.versioning.is_some() { "has suspended its versioning" } else { "keeps no versions" };
         return vec![format!(
@@ -120,7 +79,7 @@ fn gaps(bucket: &str, names: &[u8], settings: &BucketSettings) -> Vec<String> {
              {} --keep-versions 30d`",
             shell_word(bucket)
         )];
-    };
+    }
     let weakness = |rule: &LifecycleRule| {
         let own = rule.filter.prefix.as_bytes();
         let removes_versions = rule.is_enabled && rule.noncurrent_days.is_some();
@@ -136,8 +95,5 @@ fn gaps(bucket: &str, names: &[u8], settings: &BucketSettings) -> Vec<String> {
         };
         Some(format!("a lifecycle rule of {bucket} {how}: {rule}"))
     };
-    let mut warnings = Vec::from_iter(settings.lifecycle.iter().filter_map(weakness));
-    warnings
-        .extend((versioning.has_locks && settings.retention_max.is_none()).then(|| unlimited_locks(bucket)));
-    warnings
+    settings.lifecycle.iter().filter_map(weakness).collect()
 }

@@ -1,6 +1,8 @@
 //! The ownership controls of a bucket, and its block of public access.
 
-use kv_api::buckets::{BucketChange, BucketExtras, ObjectOwnership, PublicAccessBlock, PublicPolicy};
+use kv_api::buckets::{
+    BucketChange, BucketExtras, BucketSettings, ObjectOwnership, PublicAccessBlock, PublicPolicy,
+};
 use kv_api::names::shell_word;
 use kv_client::{BucketCalls, Error};
 
@@ -48,8 +50,9 @@ pub(super) async fn put_ownership(call: &S3Call, document: &[u8]) -> Result<(), 
     })?;
     let [ownership] = rules[..] else { return Err(malformed("it needs exactly one Rule")) };
     let buckets = call.api.newest_settings().await?;
-    let policy = buckets.get(&call.request.bucket).and_then(|settings| settings.policy.as_ref());
-    check_bucket_acl(ownership, policy.is_some_and(PublicPolicy::is_acl))?;
+    let has_public_acl =
+        |it: &BucketSettings| it.extras.is_listable || it.policy.as_ref().is_some_and(PublicPolicy::is_acl);
+    check_bucket_acl(ownership, buckets.get(&call.request.bucket).is_some_and(has_public_acl))?;
     settings::change(call, BucketChange::Ownership(Some(ownership))).await
 }
 

@@ -8,7 +8,9 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use kv_api::buckets::{BUCKET_NAME_RULE, BUCKET_TAGS_MAX, BucketChange, PublicPolicy, Tags, is_bucket_name};
+use kv_api::buckets::{
+    BUCKET_NAME_RULE, BUCKET_TAGS_MAX, BucketChange, ObjectOwnership, Tags, is_bucket_name,
+};
 use kv_api::cause::texts;
 use kv_api::names::shell_word;
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
@@ -147,7 +149,11 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
     }
     let mut changes = Vec::from_iter((!exists && !tags.is_empty()).then_some(BucketChange::Tags(tags)));
     if is_public && !exists {
-        changes.push(BucketChange::Policy(PublicPolicy::text_of_acl(bucket)));
+        changes.push(BucketChange::PublicAcl(true));
+        // A tool that gives its bucket an ACL also gives one to its objects.
+        changes.extend(
+            ownership.is_none().then_some(BucketChange::Ownership(Some(ObjectOwnership::ObjectWriter))),
+        );
     }
     match ownership {
         Some(ownership) if exists => access_controls::require_ownership(call, ownership).await?,
@@ -174,7 +180,7 @@ pub(super) async fn create_bucket(call: &mut S3Call, body: &mut RequestBody) -> 
         call.api.buckets.add(bucket, asked_at);
     }
     // Tools with the ACL `public-read` for their objects create the bucket before each upload. That must not open all of it.
-    if is_public && exists && !public::is_open(&*call.api.newest_settings().await?, bucket) {
+    if is_public && exists && !call.api.newest_settings().await?.is_open(bucket) {
         return Err(S3Code::BucketAlreadyExists.because(format!(
             "the bucket exists, and stays private: see `kvadmin bucket set {word} --public PREFIX`, or --allow-acls", word = shell_word(bucket))));
     }
@@ -246,6 +252,12 @@ pub(super) async fn delete_bucket(call: &S3Call) -> Result<Response, S3Error> {
     if has_versioning && VersionCalls::new(&call.client).list(versions).try_next().await?.is_some() {
         return Err(S3Code::BucketNotEmpty
             .because("the bucket has old versions or delete markers: delete each by its id first"));
+    }
+    if let Some(user) = &call.user
+        && settings.as_ref().is_some_and(|it| it.pins_versioning() || it.pins_block())
+    {
+        let refusal = texts::pinned(&user.name, bucket, "delete the bucket");
+        return Err(S3Code::AccessDenied.because(refusal.denied_reason().unwrap_or_default()));
     }
     // Otherwise a user could drop the quota by creating the bucket again.
     if call.user.is_some() && settings.as_ref().is_some_and(|it| it.quota_bytes.is_some() || it.is_paused) {

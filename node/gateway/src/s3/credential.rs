@@ -51,7 +51,7 @@ impl Credential {
             .then_some(Self::Anonymous)
     }
 
-    /// Returns `None` unless the request reads a bucket that has a policy or allows ACLs, even if a block suspends them. Or an
+    /// Returns `None` unless the request reads a bucket that has a policy or ACLs, even if a block suspends them. Or an
     /// SDK of S3 has sent it to a closed node: it could not read the refusal of the native API.
     pub(crate) async fn of_public(api: &S3Api, head: &Parts) -> Option<Self> {
         if is_unsigned_of_sdk(head) && api.host().requires_tokens() {
@@ -61,7 +61,9 @@ impl Credential {
         if !is_read(head) || !api.options.allows_public_buckets {
             return None;
         }
-        let may_open = |settings: &BucketSettings| settings.policy.is_some() || settings.extras.allows_acls();
+        let may_open = |settings: &BucketSettings| {
+            settings.policy.is_some() || settings.extras.allows_acls() || settings.extras.is_listable
+        };
         api.find_setting(|buckets| {
             buckets.get(&bucket).is_some_and(may_open).then(|| Self::Public(buckets.clone()))
         })

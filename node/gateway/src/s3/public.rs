@@ -1,11 +1,11 @@
 //! Reads of everyone, and the canned ACLs that allow them. The service checks each of these reads again.
 //!
-//! The ACL `public-read` of an object is a [mark](AclMark) of its version. That of a bucket stands for a policy.
+//! The ACL `public-read` of an object is a [mark](AclMark) of its version. That of a bucket allows only lists.
 
 use axum::response::Response;
 use kv_api::buckets::{
-    AclMark, BucketChange, BucketExtras, LabelEdit, NamePattern, ObjectLabels, ObjectOwnership,
-    PublicAccessBlock, PublicGrant, PublicPolicy,
+    AclMark, BucketChange, BucketExtras, LabelEdit, ObjectLabels, ObjectOwnership, PublicAccessBlock,
+    PublicGrant, PublicPolicy,
 };
 use kv_api::host::BucketLookup;
 use kv_api::names::shell_word;
@@ -41,8 +41,11 @@ fn client_for(api: &S3Api, buckets: &dyn BucketLookup, request: &S3Request) -> O
             request.version.is_none()
                 && (is_readable(buckets, request) || buckets.honours_acls(&request.bucket))
         }
-        S3Operation::ListObjects(ListForm::V1 | ListForm::V2) | S3Operation::HeadBucket => policy
-            .is_some_and(|it| it.allows_list(request.parameter("prefix").unwrap_or_default().as_bytes())),
+        S3Operation::ListObjects(ListForm::V1 | ListForm::V2) | S3Operation::HeadBucket => {
+            let prefix = request.parameter("prefix").unwrap_or_default();
+            buckets.is_listable_by_acl(&request.bucket)
+                || policy.is_some_and(|it| it.allows_list(prefix.as_bytes()))
+        }
         S3Operation::GetSetting(BucketSetting::Location) => {
             policy.is_some_and(|it| it.grants().contains(&PublicGrant::Locate))
         }
@@ -119,11 +122,6 @@ pub(super) fn admit_acl(buckets: &dyn BucketLookup, request: &S3Request) -> Resu
 
 fn extras_of<'a>(buckets: &'a dyn BucketLookup, bucket: &str) -> Option<&'a BucketExtras> {
     buckets.get(bucket).map(|settings| &settings.extras)
-}
-
-/// Returns true if anything in a bucket can be public.
-pub(super) fn is_open(buckets: &dyn BucketLookup, bucket: &str) -> bool {
-    buckets.policy(bucket).is_some() || buckets.honours_acls(bucket)
 }
 
 /// Returns the seal for the mark of the request's object. `None`: it asks for no mark, or its bucket allows no ACLs, and the policy
@@ -232,8 +230,7 @@ async fn remove_mark(call: &S3Call) -> Result<Option<String>, S3Error> {
     Err(S3Code::SlowDown.because("other clients keep writing public versions of the object: try again"))
 }
 
-/// Sets the policy for the ACL `public-read`. A private ACL removes a policy with the same grants, in any spelling. It leaves a
-/// policy that the ACL does not show, because tools set both one after the other.
+/// Sets the ACL of a bucket. That is independent of its policy, as with AWS, unless the policy stands for an ACL.
 pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
     let bucket = &call.request.bucket;
     let buckets = call.api.newest_settings().await?;
@@ -244,22 +241,19 @@ pub(super) async fn set_bucket_acl(call: &S3Call) -> Result<(), S3Error> {
             return Err(S3Code::AccessControlListNotSupported.because(format!(
                 "the bucket has the ownership BucketOwnerEnforced: use a policy, or `kvadmin bucket set {word} --public PREFIX`", word = shell_word(bucket))));
         }
-        return settings::change(call, BucketChange::Policy(PublicPolicy::text_of_acl(bucket))).await;
+        return settings::change(call, BucketChange::PublicAcl(true)).await;
     }
-    let stored = buckets.get(bucket).and_then(|settings| settings.policy.as_ref());
-    let all = || NamePattern::starting_with("");
-    let has_grant = |grant| stored.is_some_and(|policy| policy.grants().contains(&grant));
-    if has_grant(PublicGrant::Read(all())) && has_grant(PublicGrant::List(all())) {
-        return settings::change(call, BucketChange::Policy(None)).await;
-    }
-    if shows_everyone(&*buckets, bucket) {
-        let advice = "the policy of the bucket lets everyone list it: change or delete that policy";
-        return Err(S3Error::unsupported("a private ACL beside this policy", advice));
-    }
-    Ok(())
+    let Some(stored) = buckets.get(bucket) else { return Ok(()) };
+    let changes = [
+        stored.extras.is_listable.then_some(BucketChange::PublicAcl(false)),
+        stored.policy.as_ref().filter(|policy| policy.is_acl()).map(|_| BucketChange::Policy(None)),
+    ];
+    let changes = Vec::from_iter(changes.into_iter().flatten());
+    // Only if there is one, because a change needs more rights.
+    if changes.is_empty() { Ok(()) } else { settings::change(call, changes).await }
 }
 
 /// Returns true if the ACL of a bucket has a grant for everyone. For a bucket, `READ` means its list.
 pub(super) fn shows_everyone(buckets: &dyn BucketLookup, bucket: &str) -> bool {
-    buckets.policy(bucket).is_some_and(|policy| policy.allows_list(b""))
+    buckets.is_listable_by_acl(bucket) || buckets.policy(bucket).is_some_and(PublicPolicy::is_acl)
 }

@@ -80,7 +80,12 @@ pub(super) async fn get(call: &S3Call, setting: BucketSetting) -> Result<Respons
             if setting == Acl {
                 acl_document::write(public::shows_everyone(&*buckets, &call.request.bucket))
             } else {
-                with_field("PolicyStatus", "IsPublic", buckets.policy(&call.request.bucket).is_some())
+                let bucket = &call.request.bucket;
+                with_field(
+                    "PolicyStatus",
+                    "IsPublic",
+                    buckets.policy(bucket).is_some() || buckets.is_listable_by_acl(bucket),
+                )
             }
         }
         Policy => {

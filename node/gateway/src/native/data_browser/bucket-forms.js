@@ -98,7 +98,7 @@ export function lockFields(shown, isAdmin) {
       !shown?.bucket.object_lock && prose("Afterwards, neither object lock nor versions can be turned off.", "warning"),
       field("Lock of each new version", mode, "An administrator can lift a governance lock, but not a compliance lock."),
       shownIf(mode, () => mode.value !== "none", field("Days of this lock", days)),
-      isAdmin && field("Longest lock, in days", limit, "Only administrators may exceed it. Without it, each writer can lock a version forever."),
+      isAdmin && field("Longest lock, in days", limit, "Only administrators may exceed it. Without it, only compliance is limited, to 366 days."),
     ],
     change: () => ({ object_lock: true, ...newRetention(), ...(limit.value === formerLimit ? {} : newLimit()) }),
   };

@@ -46,9 +46,9 @@ class BucketSections {
     const line = (/** @type {string} */ text, /** @type {string} */ pattern) =>
       this.#line(noted(text, ignoresPolicy(bucket)), "Make private", { private: pattern });
     const lines = [...bucket.public_reads.map(it => line(readInWords(it), it)), ...bucket.public_lists.map(it => line(listInWords(it), it))];
-    if (bucket.acls) {
-      const end = explained("Files that are public by their ACL become private, and uploads with such an ACL are refused.", { no_acls: true });
-      lines.push(element("li", {}, element("span", {}, noted(ACLS_IN_WORDS, ignoresAcls(bucket))), this.#opener("End this", () => end, "Confirm")));
+    const end = explained("All that is public by an ACL becomes private, and uploads with such an ACL are refused.", { no_acls: true });
+    for (const text of [bucket.listable_by_acl && listInWords("*"), bucket.acls && ACLS_IN_WORDS]) {
+      if (text) lines.push(element("li", {}, element("span", {}, noted(text, ignoresAcls(bucket))), this.#opener("End this", () => end, "Confirm")));
     }
     const block = explained("No file is public then, and none can be made public, until the block is removed.", { block_public: true });
     const unblock = explained("All that these settings mark as blocked becomes public again, and writers can make files public.", { no_block_public: true });
@@ -59,6 +59,7 @@ class BucketSections {
         ...(lines.length ? lines : [this.#line("Nothing is public")]),
         bucket.public_off && this.#line("This node serves no public files: see its settings s3.public_buckets and s3.enabled"),
         bucket.block.length > 0 && this.#line(isClosed ? "All public access is blocked" : `Public access is partly blocked: ${bucket.block.join(", ")}`),
+        bucket.pins_block && this.#line("Only administrators may remove this block"),
       ],
       bar(
         !isClosed && !bucket.public_off && this.#opener("Make files public", publicFields, "Make public"),
@@ -73,6 +74,7 @@ class BucketSections {
     const lines = [
       versionsInWords(bucket),
       ...bucket.rules.filter(rule => rule.noncurrent_days !== null && !deletesFiles(rule)).map(ruleInWords),
+      bucket.pins_versioning && "Only administrators may remove versions, or change how they are kept",
       bucket.object_lock && "Object lock is on",
       bucket.default_retention && `Each new version is locked: ${bucket.default_retention}`,
       limit !== null && `Only administrators may lock a version for more than ${limit < 86_400 ? `${limit} s` : count(limit / 86_400, "day")}`,

@@ -9,7 +9,8 @@ import { keyOfText, shown } from "./keys.js";
  *   noncurrent_days: number | null, noncurrent_versions: number | null }} Rule
  * @typedef {{ name: string, public_reads: string[], public_lists: string[], origins: string[], rules: Rule[], paused: boolean,
  *   quota_bytes: number | null, used_bytes: number | null, versioning: "enabled" | "suspended" | null, object_lock: boolean,
- *   default_retention: string | null, policy_ignored: boolean, public_off: boolean, acls: boolean, block: string[] }} Settings
+ *   default_retention: string | null, policy_ignored: boolean, public_off: boolean, acls: boolean, block: string[],
+ *   listable_by_acl: boolean, pins_versioning: boolean, pins_block: boolean }} Settings
  */
 
 /** Number of grants or rules from which on a summary only counts them. */
@@ -36,7 +37,7 @@ export const listInWords = pattern => `Anyone can list ${filesWith(pattern.repla
 export const ACLS_IN_WORDS = "Writers can make single files public";
 
 /** Returns true if the block of public access takes the effect from ACLs. @param {Settings} settings */
-export const ignoresAcls = ({ block, public_off }) => public_off || block.includes("IgnorePublicAcls");
+export const ignoresAcls = ({ block, public_off, policy_ignored }) => public_off || policy_ignored || block.includes("IgnorePublicAcls");
 
 /** @param {Settings} settings */
 export const ignoresPolicy = ({ policy_ignored, public_off }) => public_off || policy_ignored;
@@ -86,6 +87,7 @@ export function summaryOf(settings) {
   const rules = settings.rules.filter(rule => rule.enabled);
   return [
     ...(grants.length < MANY ? grants : ["Partly public"]),
+    settings.listable_by_acl && !ignoresAcls(settings) && listInWords("*"),
     settings.acls && !ignoresAcls(settings) && ACLS_IN_WORDS,
     quota_bytes !== null && `Quota of ${size(quota_bytes)}`,
     versioning && versionsInWords(settings),

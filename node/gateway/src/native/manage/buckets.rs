@@ -10,7 +10,7 @@ use kv_api::buckets::{
 use kv_api::versions::LockMode;
 use kv_client::manage::{
     BucketPlan, DueKind, EditRefusal, KeepVersions, WantedSettings, bucket_changes, bucket_questions,
-    bucket_status, bucket_warnings, existing_bucket, mark_bucket, parse_name_prefix, stored_prefix,
+    bucket_status, bucket_warning, existing_bucket, mark_bucket, parse_name_prefix, stored_prefix,
 };
 use kv_client::{BucketStatus, Error};
 use serde::Deserialize;
@@ -55,6 +55,8 @@ pub(super) struct JsonBucketChange {
     quota_bytes: Option<u64>,
     #[serde(default)]
     no_quota: bool,
+    #[serde(default)]
+    unpin: bool,
     /// See [`basis_of`].
     basis: Option<String>,
     #[serde(default)]
@@ -152,6 +154,7 @@ impl JsonBucketChange {
             keep: self.keep.as_deref().map(stored_prefix).into_iter().collect(),
             quota: self.quota_bytes,
             no_quota: self.no_quota,
+            unpin: self.unpin,
             ..WantedSettings::default()
         })
     }
@@ -326,10 +329,7 @@ async fn commit(
         committed => committed?,
     };
     let mut warnings = Vec::from_iter(suspension.map(String::from));
-    // These name users and limits, which S3 does not show.
-    if !manager.sender.is_signed() {
-        warnings.extend(bucket_warnings(client, before, &options).await);
-    }
+    warnings.extend(bucket_warning(client, &before.name, &options).await);
     Ok(Managed::Done(json!({ "warnings": warnings })))
 }
 

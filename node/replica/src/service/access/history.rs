@@ -1,5 +1,5 @@
-//! The rights that protect the history of objects, for all APIs: objects-only users, the bypass of governance, and the limit
-//! of retentions. They depend on the content of a request, so the leader checks them in its handler.
+//! The rights that protect the history of objects, for all APIs: objects-only users, pinned versioning, the bypass of
+//! governance, and the limit of retentions. They depend on the content of a request, so the leader checks them in its handler.
 //!
 //! Under a keep rule, the engine turns each put, touch, addition and delete into a new version, and refuses a time to live. So
 //! only the edit of a version, or a change of the settings, can destroy one. The exceptions are the marker of the bucket, and
@@ -42,6 +42,24 @@ pub(in crate::service) async fn refuse_objects_only(call: &ClientCall, action: &
     }
 }
 
+/// Fails unless the caller may destroy versions of this key. The right to bypass governance includes that.
+pub(in crate::service) async fn check_may_destroy(
+    call: &ClientCall,
+    key: &[u8],
+    action: &str,
+) -> Result<(), KvError> {
+    refuse_objects_only(call, action).await?;
+    if KeepRules::of(&call.store).rule_of(key).is_none() || may_bypass_governance(call).await? {
+        return Ok(());
+    }
+    // The keep rule decides that there is something to protect, so lost settings leave it pinned.
+    let table = call.buckets.current(call).await?;
+    if table.of_key(key).is_some_and(|(_, settings)| settings.extras.unpinned.versioning) {
+        return Ok(());
+    }
+    Err(texts::pinned(call.user_name(), split_key(key).map_or("", |(bucket, _)| bucket), action))
+}
+
 /// Refuses a write that destroys a version, or locks one for too long, without the right to do so.
 pub(in crate::service) async fn check_history_rights(
     call: &ClientCall,
@@ -58,12 +76,12 @@ pub(in crate::service) async fn check_history_rights(
         // Fails on other nodes than the leader. Waits for the entries of earlier leaders, which may have changed the rights.
         call.raft.log_time().await?;
         let rules = KeepRules::of(&call.store);
-        let mut kept = write.changes.iter().filter(|change| rules.rule_of(change.key()).is_some());
-        let action = write.changes.iter().find_map(destructive_edit).or_else(|| {
-            kept.any(leaves_no_version).then_some("delete a key that is too long to keep versions")
-        });
-        if let Some(action) = action {
-            refuse_objects_only(call, action).await?;
+        for change in &write.changes {
+            let is_lost = leaves_no_version(change) && rules.rule_of(change.key()).is_some();
+            let action = is_lost.then_some("delete a key that is too long to keep versions");
+            if let Some(action) = destructive_edit(change).or(action) {
+                check_may_destroy(call, change.key(), action).await?;
+            }
         }
         check_markers(call, write, &rules).await?;
         check_retentions(call, write).await
@@ -85,9 +103,11 @@ fn is_marker(key: &[u8]) -> bool {
 async fn check_markers(call: &ClientCall, write: &AtomicWrite, rules: &KeepRules) -> Result<(), KvError> {
     let keys = write.changes.iter().map(KeyChange::key);
     for key in BTreeSet::from_iter(keys.filter(|key| rules.by_prefix().contains_key(*key)).cloned()) {
-        let marker = call.read_store(move |store| store.find(&key)).await?;
+        let wanted = key.clone();
+        let marker = call.read_store(move |store| store.find(&wanted)).await?;
         if marker.is_some_and(|item| item.slot.value_bytes() > 0) {
-            refuse_objects_only(call, "change the value of the key BUCKET/, which keeps no versions").await?;
+            check_may_destroy(call, &key, "change the value of the key BUCKET/, which keeps no versions")
+                .await?;
         }
     }
     Ok(())
@@ -118,7 +138,7 @@ async fn check_retentions(call: &ClientCall, write: &AtomicWrite) -> Result<(), 
     for change in &write.changes {
         if let Some(retention) = retention_of(change)
             && let Some((bucket, settings)) = table.of_key(change.key())
-            && let Some(limit) = settings.retention_max
+            && let Some(limit) = settings.retention_limit(retention.mode)
             && !limit.allows(retention.until, now)
         {
             return Err(KvError::denied(format!(
@@ -145,7 +165,12 @@ pub(in crate::service) fn check_retention_settings(
             call.user_name()
         )));
     }
-    match after.retention_conflict() {
+    let default_of = |settings: &BucketSettings| settings.versioning?.default_retention;
+    // An administrator may have set a default above the limit of writers, which must not stop their other edits.
+    let new_default =
+        default_of(after).filter(|_| !call.is_admin() && default_of(after) != default_of(before));
+    let limit = new_default.and_then(|default| after.retention_limit(default.mode)).or(after.retention_max);
+    match limit.and_then(|limit| after.default_retention_above(limit)) {
         None => Ok(()),
         Some(why) if call.is_admin() => Err(KvError::invalid(why)),
         Some(why) => Err(KvError::denied(why)),

@@ -28,8 +28,8 @@ use tokio::time::{sleep, timeout};
 pub(super) use changes::{add_user, change_user, remove_user, rotate_user};
 pub(super) use guard::Guard;
 pub(super) use history::{
-    asks_for_bypass, check_history_rights, check_retention_settings, explain_refused_bypass,
-    may_bypass_governance, refuse_objects_only,
+    asks_for_bypass, check_history_rights, check_may_destroy, check_retention_settings,
+    explain_refused_bypass, may_bypass_governance, refuse_objects_only,
 };
 pub(super) use public::{find_for_public, is_public};
 pub use rules::AccessRules;

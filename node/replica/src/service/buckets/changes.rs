@@ -9,6 +9,7 @@ use kv_api::audit::AuditTopic;
 use kv_api::buckets::{
     BucketEdit, BucketSettings, ListedBucket, PublicAccessBlock, PublicGrant, PublicPolicy, check_name,
 };
+use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::names::shell_word;
@@ -109,7 +110,18 @@ async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), Kv
     let table = leading(call).await?;
     refuse_objects_only(call, "change the settings of a bucket").await?;
     let before = table.get(name).cloned().unwrap_or_default();
+    if edit.unpins() && !call.is_admin() {
+        return Err(KvError::denied(format!(
+            "user {} needs the role admin to unpin a bucket",
+            call.user_name()
+        )));
+    }
     let mut after = edit.apply(name, &before, call.store.unix_ms() / 1000)?;
+    if !call.is_admin() {
+        after = after
+            .edited_by_writer(&before)
+            .map_err(|action| texts::pinned(call.user_name(), name, action))?;
+    }
     check_opening(call, name, &before, &after)?;
     // This also keeps a user from dropping a quota by deleting its bucket.
     if (after.quota_bytes, after.is_paused) != (before.quota_bytes, before.is_paused) && !call.is_admin() {
@@ -148,8 +160,12 @@ fn check_opening(
         [before, after].map(|it| it.policy.as_ref().map_or(&[][..], PublicPolicy::grants));
     let has_new_grant = new_grants.iter().any(|grant| !old_grants.contains(grant));
     let has_new_acls = after.extras.allows_acls() && !before.extras.allows_acls();
-    if !call.buckets.options.allows_public && (has_new_grant || has_new_acls) {
+    let has_new_list = after.extras.is_listable && !before.extras.is_listable;
+    if !call.buckets.options.allows_public && (has_new_grant || has_new_acls || has_new_list) {
         return Err(KvError::denied(PUBLIC_IS_OFF));
+    }
+    if has_new_list && after.extras.blocked().block_public_acls {
+        return Err(KvError::denied(PublicAccessBlock::refusal(name, "a public ACL")));
     }
     if has_new_grant && after.extras.blocked().block_public_policy {
         return Err(KvError::denied(PublicAccessBlock::refusal(name, "a public policy")));

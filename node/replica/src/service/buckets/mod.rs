@@ -212,13 +212,8 @@ impl Buckets {
                 );
                 add("settings-lost", message);
             }
-            let by_policy = table.policy(name).map(|policy| policy.to_string().chars().take(200).collect());
-            let by_acls =
-                table.honours_acls(name).then(|| "read the objects with the ACL public-read".to_owned());
-            if let Some(grants) =
-                by_policy.into_iter().chain(by_acls).reduce(|all, more| format!("{all}, and {more}"))
-            {
-                add("public-bucket", format!("the bucket {name} is public: everyone may {grants}"));
+            if let Some(grants) = settings.public_access().filter(|_| table.is_open(name)) {
+                add("public-bucket", format!("the bucket {name} is public: everyone may {grants:.300}"));
             }
             if settings.is_paused {
                 add(
@@ -256,8 +251,7 @@ impl Buckets {
 
     pub(crate) fn metrics(&self, metrics: &mut Metrics<'_>) {
         let table = self.recent();
-        let public =
-            table.iter().filter(|(name, _)| table.policy(name).is_some() || table.honours_acls(name)).count();
+        let public = table.iter().filter(|(name, _)| table.is_open(name)).count();
         metrics.gauge(
             "kvnode_public_buckets",
             "Buckets in which everyone may read something.",

@@ -81,7 +81,8 @@ impl BucketTable {
     pub(in crate::service) fn is_listable(&self, prefix: &[u8]) -> bool {
         let Some((bucket, start)) = split_key(prefix) else { return false };
         let covers = |grant: &PublicGrant| matches!(grant, PublicGrant::List(it) if start.starts_with(it.text.as_bytes()));
-        self.policy(bucket).is_some_and(|policy| policy.grants().iter().any(covers))
+        self.is_listable_by_acl(bucket)
+            || self.policy(bucket).is_some_and(|policy| policy.grants().iter().any(covers))
     }
 }
 
@@ -100,6 +101,10 @@ impl BucketLookup for BucketTable {
 
     fn honours_acls(&self, bucket: &str) -> bool {
         self.public.is_some() && self.get(bucket).is_some_and(BucketSettings::honours_acls)
+    }
+
+    fn is_listable_by_acl(&self, bucket: &str) -> bool {
+        self.public.is_some() && self.get(bucket).is_some_and(BucketSettings::is_listable_by_acl)
     }
 
     fn seal_for_new_acl(&self, bucket: &str) -> Result<u64, String> {

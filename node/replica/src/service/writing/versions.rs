@@ -17,7 +17,7 @@ use kv_vlog::Op;
 
 use super::acl_marks;
 use super::lost_versions::{LossRemedy, admit_lost};
-use crate::service::access::{may_bypass_governance, refuse_objects_only};
+use crate::service::access::{check_may_destroy, may_bypass_governance};
 use crate::service::call::ClientCall;
 use crate::service::lost_keys::is_among_lost;
 use crate::service::versions::{engine_lock, engine_retention, engine_stamp};
@@ -137,7 +137,7 @@ async fn retagged(call: &ClientCall, key: Bytes, id: &mut u64, edit: &[u8]) -> R
     let stamp = VersionStamp::of(&item);
     if stamp.replaced_at.is_some() && matches!(edit, LabelEdit::Tags(_)) {
         // No undo brings tags back, and a lifecycle rule may select by them.
-        refuse_objects_only(call, "change the tags of an old version").await?;
+        check_may_destroy(call, &key, "change the tags of an old version").await?;
     }
     *id = stamp.id;
     let before = Attributes::decode(&item.attributes()).map_err(KvError::failed)?;
