@@ -18,9 +18,7 @@ pub fn check(command: &Command) -> Result<(), String> {
     for (name, value) in std::env::vars_os() {
         let name = name.to_string_lossy();
         if name == KEY_FILE && value.is_empty() {
-            return Err(format!(
-                "{KEY_FILE} is empty: name a key file, or unset the variable for plain backups"
-            ));
+            return Err(format!("{KEY_FILE} is empty: name a key file, or unset the variable"));
         }
         if name.starts_with(PREFIX) && !known.contains(&*name) && !is_service_link(&name) {
             let known = Vec::from_iter(known).join(", ");

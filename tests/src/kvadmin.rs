@@ -9,11 +9,11 @@ use crate::{ProcessResult, programs};
 /// there.
 pub const NO_NODE: &str = "127.0.0.1:1";
 
-/// Returns a command for kvadmin with these endpoints, without arguments.
+/// Returns a command for kvadmin with these endpoints, without arguments. Its backups are plain unless it gets a key.
 #[must_use]
 pub fn kvadmin_command(endpoints: &str) -> Command {
     let mut command = Command::new(&programs().kvadmin);
-    command.env("KVADMIN_ENDPOINTS", endpoints).stdin(Stdio::null());
+    command.env("KVADMIN_ENDPOINTS", endpoints).env("KVADMIN_BACKUP_PLAIN", "true").stdin(Stdio::null());
     command
 }
 

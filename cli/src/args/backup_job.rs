@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
 
-use super::cluster::{BackupKeyFile, rate};
+use super::cluster::{BackupKeyFile, PlainBackups, rate};
 use super::keys::positive_duration;
 
 /// Options of `backup run`.
@@ -16,6 +16,9 @@ pub struct BackupJob {
     pub url: String,
     #[command(flatten)]
     key: BackupKeyFile,
+    /// Consent to backups without a key.
+    #[command(flatten)]
+    pub plain: PlainBackups,
     /// Time between two runs. After 1.5 times as long without a verified backup, the cluster reports it as late.
     #[arg(long, env = "KVADMIN_BACKUP_EVERY", value_name = "TIME", default_value = "1d", value_parser = positive_duration)]
     pub every: Duration,

@@ -382,6 +382,9 @@ pub enum Backup {
         /// above is missing, or is empty and no mount point. So is an empty target to which the cluster has made a backup.
         #[arg(long)]
         init: bool,
+        /// Consent to backups without a key.
+        #[command(flatten)]
+        plain: PlainBackups,
         /// Tell the cluster to expect a backup there this often, such as 1d. After 1.5 times as long without one, it reports
         /// the backup as late. The period holds until another one is given, or until `backup forget`.
         #[arg(long, value_name = "TIME", value_parser = super::keys::positive_duration)]
@@ -469,6 +472,14 @@ pub struct BackupKeyFile {
     key_file: Option<PathBuf>,
 }
 
+/// The option that lets a new target do without a key.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct PlainBackups {
+    /// Allow a first backup without --key-file. Each reader of the target then has all data, and the secret keys of S3 users.
+    #[arg(long, env = "KVADMIN_BACKUP_PLAIN", value_parser = clap::builder::BoolishValueParser::new())]
+    pub plain: bool,
+}
+
 impl Target {
     /// Returns the keys of the backups, if they have some.
     ///
@@ -485,7 +496,7 @@ impl BackupKeyFile {
         let named = self.key_file.as_deref();
         // `--key-file "$UNSET"` in a script must not write a plain backup.
         if named.is_some_and(|path| path.as_os_str().is_empty()) {
-            let why = "--key-file is empty: name a key file, or leave the option out for plain backups";
+            let why = "--key-file is empty: name a key file, or leave the option out";
             return Err(crate::exit::Failure::new(crate::exit::Exit::Usage, why));
         }
         crate::key_file::keys_in(named)

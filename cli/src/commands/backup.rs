@@ -46,13 +46,14 @@ const DELETED_AT_ONCE: usize = 1_000;
 /// The node or the target cannot be read or written, or a catalogue is damaged.
 pub async fn run(command: Backup, context: &mut Context) -> Result<Exit, Failure> {
     match command {
-        Backup::Create { target, rate, init, every } => {
+        Backup::Create { target, rate, init, plain, every } => {
             let keys = target.keys()?;
             let recorded = RecordedTarget::at(&target.url)?;
             if let Some(period) = every {
                 recorded.expect_every(period, context).await;
             }
-            let request = BackupRequest { url: &target.url, keys, rate, init, run: None };
+            let request =
+                BackupRequest { url: &target.url, keys, allows_plain: plain.plain, rate, init, run: None };
             let catalogue = create(&request, context).await?;
             let outcome = if catalogue.has_damage { BackupOutcome::Damaged } else { BackupOutcome::Copied };
             recorded.record(&catalogue, outcome, context).await;
@@ -338,6 +339,8 @@ const ROUNDS: usize = 3;
 pub(super) struct BackupRequest<'a> {
     pub url: &'a str,
     pub keys: Option<KeyRing>,
+    /// True if a new target may do without keys.
+    pub allows_plain: bool,
     /// Maximum number of bytes per second that are read from the nodes.
     pub rate: Option<u64>,
     /// True if the user expects no backup in the target.
@@ -360,8 +363,16 @@ pub(super) async fn create(request: &BackupRequest<'_>, context: &mut Context) -
     let sources = BackupSource::begin_all(context).await?;
     let damaged_nodes = backup_damage::warn(&sources).await;
     let created = async {
-        if !init && !Target::has_backups(url).await? {
-            RecordedTarget::at(url)?.require_unexpected(run.is_some(), context).await?;
+        if !Target::has_backups(url).await? {
+            if !init {
+                RecordedTarget::at(url)?.require_unexpected(run.is_some(), context).await?;
+            }
+            if request.keys.is_none() && !request.allows_plain {
+                let why = "a new target needs a key, because backups have all data and the secret keys of S3 users: run \
+                           `kvadmin key new FILE`, keep a copy of FILE on another machine, and name it in --key-file or \
+                           KVADMIN_KEY_FILE. To do without encryption, add --plain, or set KVADMIN_BACKUP_PLAIN=true";
+                return Err(Failure::new(Exit::Usage, why));
+            }
         }
         // This may create a missing directory. So it comes only after the node has allowed the backup.
         let target = Target::create(url, init)?;

@@ -64,7 +64,14 @@ async fn run_steps(job: &BackupJob, context: &mut Context) -> Result<Exit, Failu
         _ => Catalogue::default(),
     };
     let run = Some(verified.run.map_or(0, |run| run.wrapping_add(1)));
-    let request = BackupRequest { url: &job.url, keys: keys.clone(), rate: job.rate, init: job.init, run };
+    let request = BackupRequest {
+        url: &job.url,
+        keys: keys.clone(),
+        allows_plain: job.plain.plain,
+        rate: job.rate,
+        init: job.init,
+        run,
+    };
     let mut catalogue = create(&request, context).await?;
     context.out.finish()?;
     let target = open()?;

@@ -21,7 +21,7 @@ pub struct Run {
 
 pub fn command(node: &Node) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvadmin"));
-    command.env("KVADMIN_ENDPOINTS", &node.address).stdin(Stdio::null());
+    command.env("KVADMIN_ENDPOINTS", &node.address).env("KVADMIN_BACKUP_PLAIN", "true").stdin(Stdio::null());
     command
 }
 
