@@ -22,6 +22,7 @@ use hyper_util::server::graceful::GracefulShutdown;
 use kv_api::transport::preamble::NEEDS_HTTPS;
 use kv_api::transport::slots::Entrance;
 use kv_api::transport::{BoxIo, ConnectionSlot, ConnectionSlots, TlsContext};
+use kv_api::users::Token;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -48,8 +49,8 @@ const PAGE_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:
 pub trait HealthSource: Send + Sync + Debug {
     /// Returns the reason if the node is not ready, for example because there is no leader.
     fn ready(&self) -> Result<(), String>;
-    /// Appends metrics in Prometheus' text format.
-    fn metrics(&self, out: &mut String);
+    /// Returns metrics in Prometheus' text format, for a scraper with this token.
+    fn metrics(&self, token: Option<Token>) -> BoxFuture<'_, String>;
     /// Returns a future for the JSON of the status page; or the reason why there is no page.
     fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
         Err("this server has no status page".into())
@@ -237,9 +238,11 @@ async fn readyz(State(health): State<Arc<dyn HealthSource>>) -> Response {
     }
 }
 
-async fn metrics(State(health): State<Arc<dyn HealthSource>>) -> Response {
-    let mut out = String::new();
-    health.metrics(&mut out);
+async fn metrics(State(health): State<Arc<dyn HealthSource>>, headers: HeaderMap) -> Response {
+    // Another credential is no error: some scrapers send theirs to each target.
+    let bearer =
+        headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let out = health.metrics(bearer.and_then(|text| text.parse().ok())).await;
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], out).into_response()
 }
 
@@ -307,8 +310,8 @@ mod tests {
             self.0.lock().clone()
         }
 
-        fn metrics(&self, out: &mut String) {
-            out.push_str("kvnode_up 1\n");
+        fn metrics(&self, _: Option<Token>) -> BoxFuture<'_, String> {
+            Box::pin(async { "kvnode_up 1\n".into() })
         }
     }
 

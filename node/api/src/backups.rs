@@ -1,7 +1,6 @@
 //! What a cluster remembers of its backups: one record for each target. `docs/dev/format/objects.md` has the bytes.
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 /// Start of the keys of the records. The name of the target follows.
 pub const RECORD_PREFIX: &[u8] = b"\0kv/backup/";
@@ -10,16 +9,14 @@ pub const TARGETS_MAX: usize = 16;
 /// Maximum length of the name of a target, in bytes.
 pub const TARGET_BYTES_MAX: usize = 1_024;
 /// Number of hexadecimal digits of a [`target_id`].
-pub const TARGET_ID_DIGITS: usize = 8;
+pub const TARGET_ID_DIGITS: usize = crate::names::ID_DIGITS;
 /// First byte of a stored record.
 const FORMAT: u8 = 0;
 
 /// Returns the id that stands for a target where its name must not be shown.
 #[must_use]
 pub fn target_id(target: &str) -> String {
-    let mut id = hex::encode(Sha256::digest(target.as_bytes()));
-    id.truncate(TARGET_ID_DIGITS);
-    id
+    crate::names::name_id(target)
 }
 
 /// Change of the record of a target.

@@ -3,6 +3,19 @@
 
 use std::borrow::Cow;
 
+use sha2::{Digest as _, Sha256};
+
+/// Number of hexadecimal digits of a [`name_id`].
+pub const ID_DIGITS: usize = 8;
+
+/// Returns the id that stands for a name where that must not be shown.
+#[must_use]
+pub fn name_id(name: &str) -> String {
+    let mut id = hex::encode(Sha256::digest(name.as_bytes()));
+    id.truncate(ID_DIGITS);
+    id
+}
+
 /// Returns true for the space and for visible characters; false for those that are invisible, or that change the direction
 /// of the text.
 #[must_use]

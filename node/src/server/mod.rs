@@ -20,13 +20,14 @@ use kv_api::erased::spawn;
 use kv_api::transport::io::raise_backlog;
 use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
+use kv_api::users::Token;
 use kv_gateway::{BrowserRules, WebhookSender};
 pub use kv_gateway::{Webhook, WebhookTransport};
 use kv_manifest::names::LOCK;
 use kv_replica::check_certificates;
 use kv_replica::metrics::Metrics;
 use kv_replica::raft::RaftNode;
-use kv_replica::service::{Shared, add_node_metrics, warn_about_tokens};
+use kv_replica::service::{Shared, add_node_metrics, may_see_names, warn_about_tokens};
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
 
@@ -332,7 +333,22 @@ impl HealthSource for NodeHealth {
         }
     }
 
-    fn metrics(&self, out: &mut String) {
+    fn metrics(&self, token: Option<Token>) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            let mut out = String::new();
+            let shows_names = may_see_names(&self.shared, token).await;
+            self.add_metrics(if shows_names {
+                Metrics::new(&mut out)
+            } else {
+                Metrics::without_names(&mut out)
+            });
+            out
+        })
+    }
+}
+
+impl NodeHealth {
+    fn add_metrics(&self, mut metrics: Metrics<'_>) {
         let ListenerSlots { clients, operators, peers, strangers } = &self.connections;
         let (clients, mut pending) = (clients.stats(), strangers.stats());
         pending.max += clients.max;
@@ -343,7 +359,6 @@ impl HealthSource for NodeHealth {
             ("http", self.http.stats()),
             ("pending", pending),
         ];
-        let mut metrics = Metrics::new(out);
         metrics.process(self.started_ms);
         let help = "Allocated memory in bytes, with caches and buffers; estimated.";
         metrics.gauge("kvnode_heap_bytes", help, allocator::heap_bytes());

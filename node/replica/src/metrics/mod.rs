@@ -16,6 +16,7 @@ use std::fmt::{Display, Write as _};
 use std::ops::Range;
 
 use kv_api::admin::ScrubReport;
+use kv_api::names::name_id;
 use kv_api::stats::{Level, Stalls, Stats};
 use kv_api::transport::{SlotStats, buffers};
 use kv_lsm::Store;
@@ -34,12 +35,25 @@ const NO_LABELS: &str = "";
 
 /// Appends metrics to a text.
 #[derive(Debug)]
-pub struct Metrics<'a>(&'a mut String);
+pub struct Metrics<'a> {
+    out: &'a mut String,
+    hides_names: bool,
+}
 
 impl<'a> Metrics<'a> {
     /// Appends the metrics to `out`.
     pub fn new(out: &'a mut String) -> Self {
-        Self(out)
+        Self { out, hides_names: false }
+    }
+
+    /// Appends them with an id in place of each name that a user has chosen.
+    pub fn without_names(out: &'a mut String) -> Self {
+        Self { out, hides_names: true }
+    }
+
+    /// Returns the value of the label for a bucket or a feed.
+    pub(crate) fn label_of(&self, name: &str) -> String {
+        if self.hides_names { name_id(name) } else { name.replace('\\', r"\\").replace('"', "\\\"") }
     }
 
     /// Adds a gauge: a value that can increase and decrease.
@@ -55,11 +69,11 @@ impl<'a> Metrics<'a> {
 
     fn head(&mut self, name: &str, help: &str, metric_type: &str) {
         // Writing to a `String` never fails.
-        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {metric_type}\n");
+        let _ = write!(self.out, "# HELP {name} {help}\n# TYPE {name} {metric_type}\n");
     }
 
     fn line(&mut self, name: &str, value: impl Display) {
-        let _ = writeln!(self.0, "{name} {value}");
+        let _ = writeln!(self.out, "{name} {value}");
     }
 
     /// Adds a counter: a value that only increases, until the node restarts.

@@ -316,7 +316,13 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     }
 
     async fn users(self, _: Context) -> Result<Vec<ListedUser>, KvError> {
-        access::list_users(&self.0.into()).await
+        let call = self.0.into();
+        let mut users = access::list_users(&call).await?;
+        users.retain(|ListedUser { user, .. }| {
+            call.covers(b"")
+                || !user.prefixes.is_empty() && user.prefixes.iter().all(|prefix| call.covers(prefix))
+        });
+        Ok(users)
     }
 
     async fn remove_user(self, _: Context, name: String) -> Result<bool, KvError> {

@@ -50,7 +50,7 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tokio::task::JoinHandle;
 
-pub use access::{AccessRules, warn_about_tokens};
+pub use access::{AccessRules, may_see_names, warn_about_tokens};
 pub use admin::AdminService;
 pub use buckets::BucketOptions;
 pub use host::gateway_host;

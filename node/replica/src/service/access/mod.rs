@@ -48,6 +48,9 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time between two attempts to reach the leader for such a look-up.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Maximum time for the look-up of a scraper. Metrics matter most while the disk hangs.
+const SCRAPE_LOOKUP_MAX: Duration = Duration::from_millis(500);
+
 fn as_s3_user(user: &Arc<User>, record: &UserRecord) -> Option<S3User> {
     let token = record.stored_token()?.token().reveal();
     let secret_key = record.password().map_or(&*token, |password| password.reveal()).into();
@@ -232,6 +235,21 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
 /// Returns the user with this token, as far as this node knows.
 pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Arc<User>> {
     current_users(shared).await.ok()?.with_token(&token.hash())
+}
+
+/// Returns true if a scraper of metrics may learn the names of all buckets and feeds.
+#[inline(never)]
+pub fn may_see_names(shared: &Arc<Shared>, token: Option<Token>) -> BoxFuture<'_, bool> {
+    Box::pin(async move {
+        let decision = async {
+            match &token {
+                _ if requires_tokens(shared).await == Ok(false) => true,
+                Some(token) => known_user(shared, token).await.is_some_and(|user| user.prefixes.is_empty()),
+                None => false,
+            }
+        };
+        timeout(SCRAPE_LOOKUP_MAX, decision).await.unwrap_or(false)
+    })
 }
 
 /// Returns the S3 user with this name, as far as this node knows.

@@ -31,7 +31,7 @@ use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning, prefix_of};
 use kv_api::host::BucketLookup as _;
-use kv_api::names::shell_word;
+use kv_api::names::{name_id, shell_word};
 use kv_lsm::keeping::KeepRules;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -243,7 +243,13 @@ impl Buckets {
                 add("quota-uncounted", message);
             } else if let Some(what) = settings.quota_bytes.and_then(|quota| self.quotas.used_up(name, quota))
             {
-                add("quota", format!("the bucket {name} has reached {what}, so puts are refused"));
+                let id = name_id(name);
+                add(
+                    "quota",
+                    format!(
+                        "the bucket {name} has reached {what}, so puts are refused (id in metrics: {id})"
+                    ),
+                );
             }
         }
         notices

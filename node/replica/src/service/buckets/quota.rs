@@ -203,16 +203,19 @@ impl Quotas {
     }
 
     pub(super) fn metrics(&self, table: &BucketTable, metrics: &mut Metrics<'_>) {
-        let label = |name: &str| name.replace('\\', r"\\").replace('"', "\\\"");
-        let quotas = table.iter().filter_map(|(name, settings)| Some((label(name), settings.quota_bytes?)));
+        let limited = table.iter().filter_map(|(name, settings)| Some((name, settings.quota_bytes?)));
+        let quotas = Vec::from_iter(limited.map(|(name, quota)| (metrics.label_of(name), quota)));
         let help = "Quota of a bucket, in bytes.";
-        metrics.by_label("kvnode_bucket_quota_bytes", help, "gauge", "bucket", &Vec::from_iter(quotas));
-        let used = table.iter().filter_map(|(name, _)| Some((label(name), self.used_bytes(name)?)));
+        metrics.by_label("kvnode_bucket_quota_bytes", help, "gauge", "bucket", &quotas);
+        let used =
+            table.iter().filter_map(|(name, _)| Some((metrics.label_of(name), self.used_bytes(name)?)));
+        let used = Vec::from_iter(used);
         let help = "Bytes that count for the quota of a bucket, in all groups. Only on leaders.";
-        metrics.by_label("kvnode_bucket_used_bytes", help, "gauge", "bucket", &Vec::from_iter(used));
-        let keys = table.iter().filter_map(|(name, _)| Some((label(name), self.used(name)?.keys)));
+        metrics.by_label("kvnode_bucket_used_bytes", help, "gauge", "bucket", &used);
+        let keys = table.iter().filter_map(|(name, _)| Some((metrics.label_of(name), self.used(name)?.keys)));
+        let keys = Vec::from_iter(keys);
         let help = "Bytes of keys and attributes in a bucket with a quota, in all groups. Only on leaders.";
-        metrics.by_label("kvnode_bucket_key_bytes", help, "gauge", "bucket", &Vec::from_iter(keys));
+        metrics.by_label("kvnode_bucket_key_bytes", help, "gauge", "bucket", &keys);
         let help = "Writes that a quota has refused since start.";
         metrics.counter("kvnode_quota_refusals_total", help, self.refused_writes.load(Relaxed));
     }

@@ -132,6 +132,12 @@ pub(in crate::service) async fn advance(
                 "only administrators and its own user may advance the feed {name}: see `kvadmin feed list`"
             )));
         }
+        // The sender of a webhook has the token of a user, but no connection. That user could drop the events of its own writes.
+        if !call.is_admin() && feed.record.rules.is_some() && call.has_connection() {
+            return Err(KvError::denied(format!(
+                "the feed {name} belongs to a webhook, so only an administrator may skip its events"
+            )));
+        }
         let is_known = feed.record.consumer == Some(consumer);
         if !is_known && revision != feed.revision {
             return Ok(AdvanceReply::Refused(Some(feed.revision)));

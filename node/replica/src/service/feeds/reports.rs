@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::feeds::{BEHIND_AFTER, FeedRecord, FeedState};
-use kv_api::names::shell_word;
+use kv_api::names::{name_id, shell_word};
 use tokio::time::timeout;
 
 use super::table::{self, StoredFeed};
@@ -60,7 +60,7 @@ async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
             ),
             failing => ("feed-behind", format!("is {} min behind, and {failing}", behind.as_secs() / 60)),
         };
-        let message = format!("the feed {name} {what}");
+        let message = format!("the feed {name} {what} (id in metrics: {})", name_id(name));
         notices.push(Problem::new(None, kind, message));
     }
     Ok(notices)
@@ -69,13 +69,13 @@ async fn read_notices(call: &ClientCall) -> Result<Vec<Problem>, KvError> {
 /// Only the leader has samples.
 pub(in crate::service) fn metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
     let table = if shared.feeds.is_current(shared) { shared.feeds.all() } else { Default::default() };
-    // The name of a bucket may have these characters.
-    let label = |name: &str| name.replace('\\', "\\\\").replace('"', "\\\"");
     let now = now(shared);
-    let lags = Vec::from_iter(table.iter().map(|(name, feed)| (label(name), feed.behind(now).as_secs())));
+    let lags =
+        Vec::from_iter(table.iter().map(|(name, feed)| (metrics.label_of(name), feed.behind(now).as_secs())));
     let help = "Seconds since the consumer of a feed had last finished all changes.";
     metrics.by_label("kvnode_feed_lag_seconds", help, "gauge", "feed", &lags);
-    let gaps = Vec::from_iter(table.iter().map(|(name, feed)| (label(name), u8::from(feed.has_gap()))));
+    let gaps =
+        Vec::from_iter(table.iter().map(|(name, feed)| (metrics.label_of(name), u8::from(feed.has_gap()))));
     let help = "1 if a feed has stopped because its next changes are lost, else 0.";
     metrics.by_label("kvnode_feed_gap", help, "gauge", "feed", &gaps);
 }
