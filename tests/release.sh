@@ -276,7 +276,7 @@ test_kubernetes() {
     done
     AWS_ENDPOINT_URL=http://kvnode-client:7400 check_photos
     mount -t tmpfs backup pod1.root/mnt
-    inside pod1 sh -ec 'kvadmin backup create /mnt/backup; kvadmin backup verify /mnt/backup' >backup.log 2>&1
+    inside pod1 sh -ec 'kvadmin backup create /mnt/backup --plain; kvadmin backup verify /mnt/backup' >backup.log 2>&1
     stop_pods
     prepare_pod 1 '{}'
     inside pod1 kvadmin check /var/lib/kvnode/data >check.log 2>&1

@@ -45,7 +45,7 @@ head -c 40000000 /dev/urandom >"$dir/value"
 start "$dir/data"
 kvadmin put --file "$dir/value" large
 kvadmin put small first
-kvadmin backup create "$url" --init
+kvadmin backup create "$url" --init --plain
 kvadmin put small second
 kvadmin backup create "$url"
 kvadmin backup list "$url"

@@ -40,7 +40,7 @@ def measure(node: KvnodeS3, objects: int) -> bool:
         if node.generate(Requests("put", f"due{first}", 100, 64, ops_max=count))["ops"] != count:
             raise Failure("the objects were not stored in time")
     before = [sample(node) for _ in range(SAMPLES_BEFORE)]
-    node.call(*node.kvadmin("bucket", "set", "bench", "--expire", "due", "--days", 1, "--yes"))
+    node.call(*node.kvadmin("bucket", "set", "bench", "--expire", "due*", "--days", 1, "--yes"))
     begun = time.monotonic()
     during = [sample(node)]
     # From the end, so that the scan passes no deleted keys.

@@ -48,7 +48,8 @@ class Events:
         self._restart()
 
     def back_up(self) -> None:
-        self._cluster.admin("backup", "create", self._backups, *([] if self._backups.exists() else ["--init"]))
+        first = [] if self._backups.exists() else ["--init", "--plain"]
+        self._cluster.admin("backup", "create", self._backups, *first)
         self._cluster.admin("backup", "prune", self._backups, "--keep", 1)
 
     def flip_bit(self) -> None:

@@ -250,3 +250,49 @@ fn lagging_follower_shows_a_replaced_secret_key_no_later_setting() {
         }
     });
 }
+
+/// Catches: the administrator of one team who learns the users of another, or stops the work of a node; two users with one token.
+#[test]
+fn administrator_with_prefixes_stays_within_them() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let root = node.client().admin();
+        let token = root.add_user(&user("lead", UserRole::Admin, "shop/")).await.unwrap();
+        for (name, prefixes) in [
+            ("images", &["shop/img/"][..]),
+            ("payroll", &["pay/"]),
+            ("both", &["shop/", "pay/"]),
+            ("all", &[]),
+        ] {
+            let prefixes = prefixes.iter().map(|prefix| (*prefix).into()).collect();
+            root.add_user(&User { name: name.into(), role: UserRole::Read, prefixes }).await.unwrap();
+        }
+        let lead = world.client().endpoints(node.addresses()).token(token.reveal()).build().unwrap().admin();
+        assert_eq!(
+            Vec::from_iter(lead.users().await.unwrap().into_iter().map(|user| user.name)),
+            ["images", "lead"]
+        );
+        assert_eq!(root.users().await.unwrap().len(), 5);
+        for refused in [
+            lead.gc_pause(true).await,
+            lead.gc_run().await.map(drop),
+            lead.flush().await,
+            lead.transfer_leader(1).await,
+            lead.scrub(true).await.map(drop),
+            lead.compact("shop/".into(), Some("shop0".into())).await.map(drop),
+        ] {
+            assert!(matches!(refused, Err(Error::Denied(_))), "{refused:?}");
+        }
+        lead.scrub(false).await.unwrap();
+
+        let twin =
+            root.add_user_with(&user("twin", UserRole::Read, "pay/"), UserExtras::default(), &token).await;
+        for refused in [twin, root.rotate_user("all", &token).await.map(drop)] {
+            assert!(
+                matches!(&refused, Err(Error::Invalid(why)) if why.contains("another user")),
+                "{refused:?}"
+            );
+        }
+        root.rotate_user("lead", &token).await.unwrap();
+    });
+}

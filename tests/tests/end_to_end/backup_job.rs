@@ -327,3 +327,25 @@ fn copies_in_existing_folders_are_private() {
         }
     }
 }
+
+/// Catches: a shipped job that writes passwords in plain text; an existing target that stops after the upgrade.
+#[test]
+fn new_target_needs_a_key_or_consent() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    let [plain, encrypted, key] = ["plain", "encrypted", "key"].map(|name| dir.path().join(name));
+    let without_consent = |target: &Path| {
+        let mut command = unit(&node, target);
+        command.env_remove("KVADMIN_BACKUP_PLAIN");
+        command
+    };
+    run(&mut without_consent(&plain))
+        .fails_with_code(2, &["`kvadmin key new FILE`", "KVADMIN_BACKUP_PLAIN=true"]);
+    assert!(!files::names(dir.path()).contains(&"plain".into()));
+    run(&mut unit(&node, &plain)).expect_code(0);
+    run(&mut without_consent(&plain)).expect_code(0);
+
+    node.kvadmin(["key", "new", key.to_str().unwrap()]).expect_code(0);
+    run(without_consent(&encrypted).arg("--init")).expect_code(2);
+    run(without_consent(&encrypted).arg("--init").env("KVADMIN_KEY_FILE", &key)).expect_code(0);
+}

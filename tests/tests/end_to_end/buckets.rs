@@ -38,9 +38,12 @@ fn set_changes_only_what_its_options_name() {
         ("--private shop/img/", 4),
         ("--keep logs/new/", 4),
         ("--expire logs/audit/ --days 8", 5),
-        ("--expire logs/* --days 1", 2),
+        ("--expire logs --days 1", 2),
+        ("--expire= --days 1", 2),
+        ("--public=", 2),
+        ("--public shop/img/", 5),
         ("--expire logs/ --days 0", 2),
-        ("--public a?b", 2),
+        ("--public a?b/", 2),
         ("--allow-origin app.example", 2),
     ] {
         set(options).expect_code(code);
@@ -78,7 +81,15 @@ async fn commands_show_acls_and_respect_the_block() {
     run("bucket set shop --allow-acls").expect_code(5);
     run("bucket set shop --no-block-public --public img/").expect_code(0);
     assert!(is_public());
+    run("bucket set shop --private img/").fails_with_code(5, &["stay public", "--yes"]);
     run("bucket set shop --no-acls").expect_code(0);
+    assert!(!is_public());
+    run("bucket set shop --allow-acls").fails_with_code(5, &["public again", "--yes"]);
+    run("bucket set shop --allow-acls --yes").expect_code(0);
+    assert!(is_public());
+    S3Client::new(&node.listen).send("PUT /shop?acl", &[("x-amz-acl", "public-read")], "").await.ok();
+    run("bucket set shop --private img/ --yes").fails_with_code(5, &["--no-acls"]);
+    assert_eq!(run("bucket set shop --private * -o json").json_with_code(0)["public"], false);
     assert!(!is_public());
 }
 

@@ -63,8 +63,8 @@ fn secrets_stay_on_the_node_and_its_restored_copy_stays_closed() {
 fn rotation_replaces_a_token_only_if_the_new_one_is_stored() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(&dir.path().join("data"));
-    let added = inside(&node, "user add ann --s3 --role read --prefix shop --prefix logs/ --out old");
-    assert!(added.stderr.contains("shop-private") && !added.stderr.contains("logs"), "{}", added.stderr);
+    inside(&node, "user add ann --role read --prefix shop").fails_with_code(2, &["shop-private", "'shop/'"]);
+    inside(&node, "user add ann --s3 --role read --prefix shop/ --out old").expect_code(0);
     inside(&node, "user rotate ann --out old").fails_with_code(1, &["choose another name"]);
     inside(&node, "user rotate admin@node-1").fails_with_code(1, &["delete node-admin.token"]);
     inside(&node, "user rotate ben --out new").fails_with_code(4, &["there is no user ben"]);
@@ -103,4 +103,55 @@ fn key_that_cannot_be_applied_ends_the_node_and_the_advice_cures_that() {
     inside(&node, "user remove app").expect_code(0);
     node.terminate().expect_code(0);
     assert!(inside(&start(&data), "user list").expect_code(0).contains("write"));
+}
+
+/// Catches: the names of tenants on the monitoring port; a tenant who drops the events of a webhook; a name that runs in the
+/// operator's shell.
+#[tokio::test(flavor = "multi_thread")]
+async fn closed_store_keeps_the_names_and_events_of_a_tenant() {
+    let dir = tempfile::tempdir().unwrap();
+    let launch = Launch::new(&dir.path().join("data"))
+        .setting("s3.access_key", "app")
+        .setting("s3.secret_key", PASSWORD);
+    let node = launch
+        .setting("s3.webhooks", format!("hook=http://{NO_NODE}/"))
+        .setting("s3.buckets", "shop")
+        .start();
+    let token =
+        |file: &str| String::from_utf8(files::read(&dir.path().join(file))).unwrap().trim().to_owned();
+    inside(&node, "bucket set shop --quota 1GiB").expect_code(0);
+    inside(&node, "user add team --s3 --role write --prefix shop* --out team").expect_code(0);
+    inside(&node, "user add scraper --role read --out scraper").expect_code(0);
+    let rules = "<NotificationConfiguration><QueueConfiguration><Queue>arn:minio:sqs::hook:webhook</Queue>\
+                 <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>";
+    let team = kv_tests::s3::S3Client::new(&node.listen).as_user("team", &token("team"));
+    team.send("PUT /shop?notification", &[], rules).await.ok();
+    team.ask("PUT /shop/a").await.ok();
+    inside(&node, "feed skip s3:shop:hook --all --yes --token-file team")
+        .fails_with_code(5, &["only an administrator"]);
+    inside(&node, "feed skip s3:shop:hook --all --yes").expect_code(0);
+
+    let monitor = kv_tests::http::HttpClient::new(&node.http);
+    for (credential, shows_names) in
+        [("other".into(), false), (token("team"), false), (token("scraper"), true)]
+    {
+        let page = monitor
+            .send("GET /metrics", &[("authorization", &format!("Bearer {credential}"))], "")
+            .await
+            .ok();
+        let label = |name: &str| if shows_names { name.into() } else { kv_api::names::name_id(name) };
+        for series in [
+            format!("kvnode_bucket_quota_bytes{{bucket=\"{}\"}}", label("shop")),
+            format!("kvnode_feed_gap{{feed=\"{}\"}}", label("s3:shop:hook")),
+        ] {
+            assert!(page.text().contains(&series), "{series}");
+        }
+        assert_eq!(page.text().contains("shop"), shows_names);
+    }
+
+    inside(&node, "put shop;\u{202e}id/a 1").expect_code(0);
+    let shown = inside(&node, "bucket set shop;\u{202e}id --block-public").expect_code(0);
+    assert!(shown.contains(r"shop;\xe2\x80\xaeid"), "{shown}");
+    inside(&node, "bucket set shop;\u{202e}id --public a/")
+        .fails_with_code(5, &[r"`kvadmin bucket set $'shop;\xe2\x80\xaeid' --no-block-public`"]);
 }

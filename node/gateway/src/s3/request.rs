@@ -566,6 +566,20 @@ mod tests {
         assert_eq!(parse("PUT", "/b/k?x-id=PutObject", &harmless).unwrap().name, "PutObject");
     }
 
+    /// Catches: a new route that a link of version 2 for another operation can reach.
+    #[test]
+    fn version_2_refuses_each_selector_that_it_does_not_sign() {
+        let link = Request::get("/b?AWSAccessKeyId=a&Expires=1&Signature=s").body(()).unwrap();
+        let signature = super::super::signature::Signature::parse(&link.into_parts().0).unwrap().unwrap();
+        let refused = ROUTES.iter().filter(|route| signature.check_selectors(route.selectors).is_err());
+        assert_eq!(
+            Vec::from_iter(std::collections::BTreeSet::from_iter(
+                refused.flat_map(|route| route.selectors.iter().copied())
+            )),
+            ["attributes", "encryption", "events", "ownershipControls", "policyStatus", "publicAccessBlock"]
+        );
+    }
+
     #[test]
     fn grant_for_everyone_is_the_acl_public_read() {
         let everyone = (GRANT_READ, r#"uri="http://acs.amazonaws.com/groups/global/AllUsers""#);

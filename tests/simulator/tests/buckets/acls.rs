@@ -40,6 +40,13 @@ async fn is_public(node: &SimulatedCluster, name: &str) -> bool {
     status == 200
 }
 
+/// Returns the policy that commit 77e30fb1 has stored for the ACL `public-read` of `shop`.
+fn policy_of_old_acl() -> String {
+    let all = || NamePattern::starting_with("");
+    PublicPolicy::text_of("shop", &[PublicGrant::Read(all()), PublicGrant::List(all()), PublicGrant::Locate])
+        .unwrap()
+}
+
 async fn attributes_of(client: &Client, key: &'static str) -> Bytes {
     client.stored_info(key.into()).await.unwrap().unwrap().attributes
 }
@@ -257,7 +264,9 @@ fn each_flag_of_the_block_has_its_own_effect() {
                 s3.send("PUT /shop?policy", &[], read_policy("img/")).await.status == 204,
                 is_public(&node, "img/a").await,
             ];
-            assert_eq!(works, [0, 1, 2, 3].map(|other| other != at), "{flag}");
+            // Beside a public policy, the last flag closes everything.
+            let closes_all = flag == "RestrictPublicBuckets";
+            assert_eq!(works, [0, 1, 2, 3].map(|other| other != at && !(closes_all && other == 1)), "{flag}");
             assert_eq!(
                 calls.relabel(&"shop/acl".into(), &LabelEdit::PublicRead).await.is_ok(),
                 works[0],
@@ -268,7 +277,7 @@ fn each_flag_of_the_block_has_its_own_effect() {
         }
         s3.send("PUT /shop?publicAccessBlock", &[], block("IgnorePublicAcls")).await.ok();
         s3.send("PUT /shop?acl", &PUBLIC, "").await.ok();
-        assert!(!is_public(&node, "img/a").await);
+        assert_eq!(visit(&node.http(1), "?list-type=2").await.status, 403);
         let enforced = ownership("BucketOwnerEnforced");
         s3.send("PUT /shop?ownershipControls", &[], enforced)
             .await
@@ -281,6 +290,52 @@ fn each_flag_of_the_block_has_its_own_effect() {
     });
 }
 
+/// Catches: an ACL of a bucket that publishes its objects, or replaces its policy; a private one that leaves it listed.
+#[test]
+fn acl_of_a_bucket_allows_only_its_list() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let is_listed = async || is_public(&node, "?list-type=2").await;
+        s3.ask("DELETE /shop").await.ok();
+        s3.send("PUT /shop", &PUBLIC, "").await.ok();
+        for (name, acl) in [("public", &PUBLIC[..]), ("private", &PRIVATE), ("plain", &[])] {
+            s3.send(&format!("PUT /shop/{name}"), acl, "x").await.ok();
+            assert_eq!(is_public(&node, name).await, name == "public", "{name}");
+        }
+        assert!(is_listed().await);
+        s3.send("PUT /shop?policy", &[], read_policy("img/")).await.ok();
+        for acl in [PRIVATE, PUBLIC, PRIVATE] {
+            s3.send("PUT /shop?acl", &acl, "").await.ok();
+            let is_shown = s3.ask("GET /shop?acl").await.text().contains("AllUsers");
+            assert_eq!([is_listed().await, is_shown], [acl == PUBLIC; 2]);
+            assert_eq!(s3.ask("GET /shop?policy").await.ok().text(), read_policy("img/"));
+        }
+        s3.send("PUT /shop?policy", &[], policy_of_old_acl()).await.ok();
+        assert!(is_public(&node, "plain").await);
+        s3.send("PUT /shop?acl", &PRIVATE, "").await.ok();
+        assert!(!is_public(&node, "plain").await && !is_listed().await);
+    });
+}
+
+/// Catches: s3cmd, which makes each copy private, because it cannot put back the ACL that it has read.
+#[test]
+fn acl_that_was_read_can_be_put_back() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        change(&node.client(), ALLOW_ACLS).await;
+        s3.ask("PUT /shop/copy").await.ok();
+        for acl in [PUBLIC, PRIVATE] {
+            s3.send("PUT /shop/source", &acl, "").await.ok();
+            let document = s3.ask("GET /shop/source?acl").await.ok().text().to_owned();
+            s3.send("PUT /shop/copy?acl", &PRIVATE, document.clone()).await.fails(400, "InvalidRequest");
+            for name in ["copy", ""] {
+                s3.send(&format!("PUT /shop/{name}?acl"), &[], document.clone()).await.ok();
+                assert_eq!(is_public(&node, name).await, acl == PUBLIC, "{name}");
+            }
+        }
+    });
+}
+
 /// Catches: a bucket that opens as a whole, because a tool has added one folder to the policy of its ignored ACL.
 #[test]
 fn edit_of_the_policy_does_not_revive_an_ignored_acl() {
@@ -289,7 +344,7 @@ fn edit_of_the_policy_does_not_revive_an_ignored_acl() {
         for path in ["PUT /shop/img/a", "PUT /shop/secret"] {
             s3.send(path, &[], "x").await.ok();
         }
-        s3.send("PUT /shop?acl", &PUBLIC, "").await.ok();
+        s3.send("PUT /shop?policy", &[], policy_of_old_acl()).await.ok();
         s3.send("PUT /shop?publicAccessBlock", &[], block("IgnorePublicAcls")).await.ok();
         let folder = PublicGrant::Read(NamePattern::starting_with("img/"));
         let all = PublicGrant::Read(NamePattern::starting_with(""));

@@ -96,3 +96,17 @@ fn refused_form_leaves_nothing() {
         assert_eq!(node.client().uploads(Scan::all()).await, Ok(Vec::new()));
     });
 }
+
+/// Catches: a visitor who gives the upload an ACL, tags or metadata that the policy does not allow.
+#[test]
+fn url_of_a_form_adds_nothing_to_its_fields() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let form = writer(&node, 1, "app", "shop/").await.form(CONDITIONS, &[KEY], b"12");
+        for parameter in ["x-amz-tagging=approved%3Dyes", "X-Amz-Meta-Owner=admin", "x-amz-acl=public-read"] {
+            let request = format!("POST /shop?{parameter}");
+            node.http(1).send(&request, &HEADERS, form.clone()).await.fails(403, "AccessDenied");
+        }
+        assert_eq!(s3.ask("HEAD /shop/up/cat.png").await.status, 404);
+    });
+}

@@ -96,7 +96,7 @@ fn change_that_deletes_waits_for_a_confirmation() {
         let confirmed = |basis: &Value| json!({ "expire": "logs/", "days": 1, "yes": true, "basis": basis });
         assert_eq!(person.set(confirmed(&asked["basis"])).await.status, 412);
         assert_eq!(settings(&client, "shop").await.lifecycle, []);
-        person.set(json!({ "expire": "b", "days": 9 })).await.ok();
+        person.set(json!({ "expire": "b*", "days": 9 })).await.ok();
         person.set(confirmed(&person.get("/shop/?settings").await.ok().json()["basis"])).await.ok();
         assert_eq!(settings(&client, "shop").await.lifecycle.len(), 2);
         assert!(world.log().contains("logs/*: objects expire after 1 day"));
@@ -111,7 +111,7 @@ fn slow_preview_changes_nothing() {
         let (node, _) = node_with_bucket(world.nodes(1)).await;
         let client = node.client();
         let person = Person::without_token(&node, 1);
-        let expiry = json!({ "expire": "", "days": 1 });
+        let expiry = json!({ "expire": "*", "days": 1 });
         let hold = || SlowPool::hold("expiry_sums", WorkStage::Finished);
 
         let held = hold();
@@ -182,7 +182,7 @@ fn block_of_public_access_holds() {
         let basis = person.get("/shop/?settings").await.json()["basis"].take();
         person.set(json!({ "block_public": true })).await.ok();
         assert_eq!(person.set(json!({ "keep_versions": 1, "basis": basis })).await.status, 412);
-        for body in [json!({ "public": "", "yes": true }), json!({ "allow_acls": true, "yes": true })] {
+        for body in [json!({ "public": "*", "yes": true }), json!({ "allow_acls": true, "yes": true })] {
             assert_eq!(person.set(body).await.status, 409);
         }
         person.set(json!({ "keep_versions": 1 })).await.ok();
@@ -277,13 +277,20 @@ fn wrong_requests_change_nothing() {
             ("/Shop/?create-bucket", json!({}), 400),
             ("/new?create-bucket", json!({}), 400),
             ("/new/?create-bucket", json!({ "object_lock": true }), 400),
-            ("/new/?set-bucket", json!({ "public": "" }), 404),
-            ("/shop/a?set-bucket", json!({ "public": "" }), 400),
-            ("/shop/?set-bucket", json!({ "public": "", "expire": "a/" }), 400),
-            ("/shop/?set-bucket", json!({ "public": "a/*" }), 400),
-            ("/shop/?set-bucket", json!({ "public": "", "quota": 1 }), 400),
+            ("/new/?set-bucket", json!({ "public": "*" }), 404),
+            ("/shop/a?set-bucket", json!({ "public": "*" }), 400),
+            ("/shop/?set-bucket", json!({ "public": "*", "expire": "a/" }), 400),
+            ("/shop/?set-bucket", json!({ "public": "a" }), 400),
+            ("/shop/?set-bucket", json!({ "expire": "", "days": 1 }), 400),
+            ("/shop/?set-bucket", json!({ "public": "shop/a/" }), 409),
+            (
+                "/?add-user",
+                json!({ "name": "a", "token": token(9), "role": "read", "prefixes": [{ "key": "shop" }] }),
+                400,
+            ),
+            ("/shop/?set-bucket", json!({ "public": "*", "quota": 1 }), 400),
             ("/shop/?set-bucket", json!({ "keep_versions": 0 }), 400),
-            ("/shop/?set-bucket", json!({ "expire": "", "days": 0 }), 400),
+            ("/shop/?set-bucket", json!({ "expire": "*", "days": 0 }), 400),
             ("/shop/?set-bucket", json!({ "private": "a/" }), 404),
             ("/shop/?set-bucket", json!({ "public": "a".repeat(128 << 10) }), 413),
             ("/shop/?set-bucket", json!("text"), 400),
@@ -312,7 +319,7 @@ fn other_sites_change_nothing_without_a_token() {
         let http = node.http(1);
         let root = json!({ "name": "root", "token": token(1), "role": "admin", "prefixes": [] });
         for (request, body) in
-            [("POST /?add-user", root), ("POST /shop/?set-bucket", json!({ "public": "" }))]
+            [("POST /?add-user", root), ("POST /shop/?set-bucket", json!({ "public": "*" }))]
         {
             for (headers, status) in [
                 (vec![JSON, ("origin", "https://other.example")], 403),

@@ -232,3 +232,18 @@ fn listeners_are_limited_by_rights_and_number() {
         timeout(Duration::from_secs(4), node.terminate(1)).await.unwrap();
     });
 }
+
+#[test]
+fn listener_ends_with_its_link() {
+    simulate(async |world| {
+        let (node, _) = node_with_bucket(world.nodes(1)).await;
+        let link = writer(&node, 1, "app", "shop/").await.presigned(LISTEN);
+        let target = link.split_once(&node.address(1)).unwrap().1;
+        let http = node.http(1).with_deadline(Duration::from_secs(700));
+        let began = tokio::time::Instant::now();
+        let mut listener = http.begin(&format!("GET {target}"), &[]).await;
+        assert_eq!(listener.status().await, Some(200));
+        timeout(Duration::from_secs(610), listener.rest()).await.unwrap();
+        assert!(began.elapsed() > Duration::from_secs(500));
+    });
+}

@@ -174,26 +174,3 @@ fn cors_rule_lets_in_only_requests_of_users() {
         assert_eq!((native.status, native.header("access-control-allow-origin")), (403, None));
     });
 }
-
-/// Catches: a private ACL that succeeds while the ACL goes on showing everyone; one that removes the policy of a web site.
-#[test]
-fn private_acl_closes_a_bucket_whose_acl_shows_everyone() {
-    simulate(async |world| {
-        let (_node, s3) = node_with_bucket(world.nodes(1)).await;
-        let list = r#"}, {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::shop"}]"#;
-        for (policy, status, stays) in [
-            (read_policy("").replace("}]", list), 200, false),
-            (read_policy("img/").replace("}]", list), 501, true),
-            (read_policy(""), 200, true),
-        ] {
-            s3.send("PUT /shop?policy", &[], policy.clone()).await.ok();
-            assert_eq!(
-                s3.send("PUT /shop?acl", &[("x-amz-acl", "private")], "").await.status,
-                status,
-                "{policy}"
-            );
-            assert_eq!(s3.ask("GET /shop?policy").await.status == 200, stays, "{policy}");
-            assert_eq!(s3.ask("GET /shop?acl").await.text().contains("AllUsers"), status != 200, "{policy}");
-        }
-    });
-}

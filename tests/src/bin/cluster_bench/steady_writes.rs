@@ -137,7 +137,7 @@ impl SteadyCluster {
         let endpoints = self.cluster.addresses.values().cloned().collect::<Vec<_>>().join(",");
         let mut command = Command::new(sibling("kvadmin"));
         command
-            .args(["--endpoints", &endpoints, "backup", "create", "--init", "--rate", "64MiB"])
+            .args(["--endpoints", &endpoints, "backup", "create", "--init", "--plain", "--rate", "64MiB"])
             .arg(&target);
         let began = Instant::now();
         let mut backup = Process::spawn(&mut command);

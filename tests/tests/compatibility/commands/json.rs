@@ -67,7 +67,7 @@ const SCRIPT: &[&str] = &[
     "cluster health",
     "cluster trust-clock --yes",
     "cluster transfer-leader 1 --dry-run",
-    "user add ann --role read --prefix a",
+    "user add ann --role read --prefix a/",
     "user list",
     "user rotate ann",
     "user remove ann",

@@ -33,7 +33,7 @@ impl Visit {
         let node = Node::start(&dir.path().join("data"));
         let run = |line: &str| node.kvadmin(line.split(' ')).expect_code(0).trim().to_owned();
         let admin = run("user add root --role admin");
-        let ann = run("user add ann --s3 --role write --prefix shop/ --prefix logs/2026-");
+        let ann = run("user add ann --s3 --role write --prefix shop/ --prefix logs/2026-*");
         prepare.iter().for_each(|line| drop(run(line)));
         node.terminate().expect_code(0);
         let node = Launch::new(&dir.path().join("data")).setting("require_tokens", true).start();

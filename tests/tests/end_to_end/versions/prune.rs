@@ -61,22 +61,24 @@ async fn age_counts_from_the_replacement() {
     finished_second();
     finished_second();
     shop.json("put shop/busy 2");
-    assert_eq!(shop.json("bucket prune shop --older-than 2s --prefix busy --yes")["bytes"], 3);
+    assert_eq!(shop.json("bucket prune shop --older-than 2s --prefix busy* --yes")["bytes"], 3);
     assert_eq!(all_versions(&shop.node, "shop").await.len(), 3);
 }
 
 /// Catches: a prefix in the form of other commands, which selects nothing; a folder that takes its neighbours along.
 #[test]
-fn doubtful_prefix_gets_a_warning() {
+fn doubtful_prefix_is_refused() {
     let shop = Shop::without_versions();
-    for (line, advice) in [
-        ("bucket set shop --public shop/logs/", "write 'logs/'"),
-        ("bucket set shop --expire /logs/ --days 9", "write 'logs/'"),
-        ("bucket prune shop --prefix shop/logs/ --yes", "write 'logs/'"),
-        ("bucket set shop --public img", "write 'img/'"),
+    for (line, code, advice) in [
+        ("bucket set shop --public shop/logs/", 5, "write 'logs/'"),
+        ("bucket set shop --expire /logs/ --days 9", 5, "write 'logs/'"),
+        ("bucket prune shop --prefix logs --yes", 2, "write 'logs/'"),
+        ("bucket set shop --public img", 2, "write 'img/'"),
     ] {
-        let ended = shop.run(line);
-        assert!(ended.is_success() && ended.stderr.contains(advice), "{line}: {}", ended.stderr);
+        shop.run(line).fails_with_code(code, &[advice]);
     }
     assert_eq!(shop.run("bucket set shop --public shopping/").stderr, "");
+    let shown = shop.json("bucket set shop --public shop/logs/ --public img* --yes");
+    assert_eq!(shown["public_reads"], serde_json::json!(["img*", "shop/logs/*", "shopping/*"]));
+    assert_eq!(shop.json("bucket set shop --private img --private shop*")["public"], false);
 }

@@ -18,10 +18,8 @@ async fn commands_name_each_gap_until_it_is_closed() {
     let shop = Shop::without_versions();
     let add = "user add app --role write --prefix shop/img/ --objects-only --out {dir}/app.token";
     assert!(warnings(&shop, add).contains("shop keeps no versions"));
-    for user in ["old --role write", "reader --role read", "other --role write --prefix shop2/"] {
-        shop.json(&format!("user add {user}"));
-    }
-    assert!(warnings(&shop, "bucket set shop --keep-versions 30d").contains("versions of shop: old. To"));
+    shop.json("user add old --role write");
+    assert!(warnings(&shop, "bucket set shop --keep-versions 30d --unpin").contains("is not pinned"));
     assert!(warnings(&shop, "user set old --objects-only").contains("may write all keys"));
     assert_eq!(warnings(&shop, "bucket set shop --keep-versions 30d"), "");
     let check = "user set app --objects-only";
@@ -29,9 +27,7 @@ async fn commands_name_each_gap_until_it_is_closed() {
     shop.json("bucket set shop --keep-versions off --yes");
     assert!(warnings(&shop, check).contains("suspended"));
 
-    assert!(warnings(&shop, "bucket set shop --keep-versions 30d --object-lock").contains("--retention-max"));
-    assert!(warnings(&shop, check).contains("--retention-max"));
-    assert_eq!(warnings(&shop, "bucket set shop --object-lock --retention-max 1y"), "");
+    assert_eq!(warnings(&shop, "bucket set shop --keep-versions 30d --object-lock"), "");
     let rules = [
         ("<Prefix>img/</Prefix>", "<NewerNoncurrentVersions>2</NewerNoncurrentVersions>"),
         ("<Tag><Key>k</Key><Value>v</Value></Tag>", "<NoncurrentDays>1</NoncurrentDays>"),
@@ -54,6 +50,21 @@ async fn commands_name_each_gap_until_it_is_closed() {
     shop.run("bucket prune shop --prefix img/ --yes --token-file {dir}/app.token")
         .fails_with_code(5, &["objects-only"]);
     shop.shows("user list", &["write, objects-only"]);
+}
+
+/// Catches: advice that does not end the refusal.
+#[test]
+fn unpinned_bucket_can_be_pruned_by_its_writer() {
+    let shop = Shop::without_versions();
+    let set_up = "bucket set shop --keep-versions 30d";
+    for line in ["user add app --role write --out {dir}/app.token", set_up, "put shop/a 1", "put shop/a 2"] {
+        shop.json(line);
+    }
+    shop.shows("bucket show shop", &["pinned     versioning"]);
+    let prune = "bucket prune shop --yes --token-file {dir}/app.token";
+    shop.run(prune).fails_with_code(5, &["`kvadmin bucket set shop --unpin`"]);
+    assert_eq!(shop.json("bucket set shop --unpin")["pins_versioning"], false);
+    assert_eq!(shop.json(prune)["versions"], 1);
 }
 
 #[test]

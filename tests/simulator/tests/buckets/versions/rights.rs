@@ -1,6 +1,9 @@
-//! Objects-only users, and the limit of retentions.
+//! Objects-only users, pins, and the limit of retentions.
 
-use kv_api::buckets::{BucketSettings, DAY_SECONDS, DefaultRetention, RetentionLimit, RetentionPeriod};
+use kv_api::buckets::{
+    BucketSettings, DAY_SECONDS, DefaultRetention, LifecycleRule, PublicAccessBlock, RetentionLimit,
+    RetentionPeriod,
+};
 use kv_api::ranges::RangeCommand;
 use kv_api::users::UserChange;
 use kv_api::versions::{LockMode, ObjectLock, ObjectRetention, VersionEdit, VersionTerms};
@@ -127,7 +130,8 @@ fn no_route_lets_an_objects_only_user_destroy_a_version() {
 
         app.send("PUT /shop/a?tagging", &[], tagging("k", "v")).await.ok();
         app.send("PUT /shop/a?legal-hold", &[], "<LegalHold><Status>ON</Status></LegalHold>").await.ok();
-        app.send("PUT /shop/a?retention", &[], retention_xml("2200-01-01T00:00:00Z")).await.ok();
+        let governance = retention_xml("2200-01-01T00:00:00Z").replace("COMPLIANCE", "GOVERNANCE");
+        app.send("PUT /shop/a?retention", &[], governance).await.ok();
         app.send("PUT /shop/a?retention", &bypass, "<Retention/>").await.fails(403, "AccessDenied");
         put(&app, "a", "put").await;
         set_metadata(&app, "a").await;
@@ -195,6 +199,8 @@ fn changed_rights_hold_on_open_connections() {
         let app = client_with(&world, &node, &token.reveal());
         assert_denied(VersionCalls::new(&app).edit("shop/a".into(), id, REMOVE).await, "objects-only");
         set(objects_only(false)).await.unwrap();
+        assert_denied(app.delete(long_key.clone()).await, "pinned");
+        change(&client, BucketChange::Unpin).await;
         VersionCalls::new(&app).edit("shop/a".into(), id, REMOVE).await.unwrap();
         app.delete(long_key).await.unwrap();
         assert_eq!(admin.change_user("nobody", &objects_only(true)).await, Ok(None));
@@ -208,6 +214,7 @@ fn only_an_administrator_locks_beyond_the_limit() {
         let (node, admin) = locked_shop(world.nodes(1)).await;
         let client = node.client();
         change(&client, MONTH).await;
+        change(&client, BucketChange::Unpin).await;
         let token =
             client.admin().add_s3_user(&user("owner", UserRole::Write, "shop/")).await.unwrap().reveal();
         let owner = admin.as_user("owner", &token);
@@ -257,8 +264,110 @@ fn only_an_administrator_locks_beyond_the_limit() {
             assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
         }
         assert_eq!(BucketCalls::new(&client).list(None).await.unwrap().len(), 1);
+
         change(&client, BucketChange::RetentionMax(None)).await;
-        owner.send("PUT /shop/b", &FOR_EVER, "").await.ok();
+        owner.send("PUT /shop/b", &FOR_EVER, "").await.fails(403, "AccessDenied");
+        owner.send("PUT /shop/b", &[("x-amz-object-lock-mode", "GOVERNANCE"), FOR_EVER[1]], "").await.ok();
+        owner.send("PUT /shop?object-lock", &[], default_retention_xml(367)).await.fails(403, "AccessDenied");
+        owner.send("PUT /shop?object-lock", &[], default_retention_xml(366)).await.ok();
+        admin.send("PUT /shop?object-lock", &[], default_retention_xml(3_000)).await.ok();
+        owner.send("PUT /shop?tagging", &[], tagging("k", "v")).await.ok();
+    });
+}
+
+/// Catches: a route on which a writer undoes what an administrator has set; a group that does not know the pin; a refusal after
+/// half of the work.
+#[test]
+fn no_route_lets_a_writer_weaken_a_pinned_bucket() {
+    simulate(async |world| {
+        let store = divided_shop(&world, 1, "86400000").await;
+        let client = store.client();
+        let protections = vec![
+            BucketChange::Versioning(true),
+            BucketChange::ObjectLock(None),
+            BucketChange::Lifecycle(vec![LifecycleRule::keeping_versions(30)]),
+            BucketChange::PublicBlock(Some(PublicAccessBlock::ALL)),
+        ];
+        BucketCalls::new(&client).change("shop", &protections.into()).await.unwrap();
+        let token =
+            client.admin().add_s3_user(&user("app", UserRole::Write, "shop/")).await.unwrap().reveal();
+        let app = store.s3(1).as_user("app", &token);
+        let lifecycle = rule(
+            "<Prefix/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>",
+        );
+        let mut refused = vec![
+            ("PUT /shop?object-lock".to_owned(), default_retention_xml(1)),
+            ("PUT /shop?lifecycle".into(), lifecycle),
+            ("DELETE /shop?lifecycle".into(), String::new()),
+            ("PUT /shop?publicAccessBlock".into(), "<PublicAccessBlockConfiguration/>".into()),
+            ("DELETE /shop?publicAccessBlock".into(), String::new()),
+        ];
+        for name in ["near", "far/a"] {
+            let old = put(&app, name, "1").await;
+            put(&app, name, "2").await;
+            let of_old = |selector: &str| format!("/shop/{name}?{selector}versionId={old}");
+            refused.push((format!("PUT {}", of_old("tagging&")), tagging("k", "v")));
+            refused.push((
+                format!("PUT {}", of_old("legal-hold&")),
+                "<LegalHold><Status>OFF</Status></LegalHold>".into(),
+            ));
+            refused.push((format!("DELETE {}", of_old("")), String::new()));
+        }
+        let before = (listed(&client, BrowseVersions::prefix("shop/")).await, settings(&client).await);
+        set_versioning(&app, "Enabled").await.ok();
+        for (request, body) in &refused {
+            let answer = app.send(request, &[], body.clone()).await.fails(403, "AccessDenied");
+            assert!(
+                answer.text().contains("kvadmin bucket set shop --unpin"),
+                "{request}: {}",
+                answer.text()
+            );
+        }
+        let json = [("content-type", "application/json")];
+        for option in ["unpin", "no_block_public"] {
+            let body = format!(r#"{{"{option}": true, "yes": true}}"#);
+            assert_eq!(
+                app.for_native_api().send("POST /shop/?set-bucket", &json, body).await.status,
+                403,
+                "{option}"
+            );
+        }
+        assert_eq!((listed(&client, BrowseVersions::prefix("shop/")).await, settings(&client).await), before);
+
+        change(&client, BucketChange::Unpin).await;
+        for (request, body) in refused {
+            app.send(&request, &[], body).await.ok();
+        }
+    });
+}
+
+/// Catches: a pin that keeps Terraform from destroying its own bucket; a refused deletion that removes the marker; a user who
+/// may bypass governance, but cannot remove a version.
+#[test]
+fn writer_destroys_only_the_bucket_that_it_has_set_up() {
+    simulate(async |world| {
+        let (node, admin) = node_with_bucket(world.nodes(1)).await;
+        let client = node.client();
+        let app = crate::buckets::writer(&node, 1, "app", "shop/").await;
+        let block = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>";
+        set_versioning(&app, "Enabled").await.ok();
+        app.send("PUT /shop?publicAccessBlock", &[], block).await.ok();
+        app.ask(&format!("DELETE /shop/a?versionId={}", put(&app, "a", "1").await)).await.ok();
+        set_versioning(&app, "Suspended").await.ok();
+        app.ask("DELETE /shop").await.ok();
+
+        app.ask("PUT /shop").await.ok();
+        set_versioning(&app, "Enabled").await.ok();
+        set_versioning(&admin, "Enabled").await.ok();
+        app.ask("DELETE /shop").await.fails(403, "AccessDenied");
+        assert!(client.exists("shop/").await.unwrap());
+        set_versioning(&app, "Suspended").await.fails(403, "AccessDenied");
+        let removal = format!("DELETE /shop/a?versionId={}", put(&app, "a", "1").await);
+        app.ask(&removal).await.fails(403, "AccessDenied");
+        let bypass = UserChange { bypasses_governance: Some(true), ..UserChange::default() };
+        client.admin().change_user("app", &bypass).await.unwrap();
+        app.ask(&removal).await.ok();
+        set_versioning(&app, "Suspended").await.fails(403, "AccessDenied");
     });
 }
 

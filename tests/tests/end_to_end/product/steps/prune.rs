@@ -12,7 +12,7 @@ pub fn prune(world: &mut World, step: &mut Step) -> Option<()> {
     let prefix = step.prefix();
     let option = match prefix.split_once('/')?.1 {
         "" => String::new(),
-        folder => format!("--prefix {folder}"),
+        folder => format!("--prefix {folder}*"),
     };
     let line = format!("bucket prune {} {option} --yes", step.bucket);
     let at_start = meanwhile(site, step, &step.busy_key(), |site| {
