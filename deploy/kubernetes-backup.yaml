@@ -3,7 +3,8 @@
 #     kubectl create secret generic kvnode-backup --from-env-file=backup.env
 #     kubectl apply -f kubernetes-backup.yaml
 #
-# The files that backup.env names in /etc/kvnode/backup come from a second Secret. With an S3 key, the job needs a token:
+# The files that backup.env names in /etc/kvnode/backup come from a second Secret. The job needs the token of an
+# administrator, and a key from `kvadmin key new`:
 #
 #     kubectl create secret generic kvnode-backup-files --from-file=token --from-file=key
 apiVersion: batch/v1

@@ -54,7 +54,8 @@ backup:
   claim: ""
   # Secret with `token`, the token of an administrator. Default: NAME-backup-files.
   filesSecret: ""
-  # With true, the file `key` of that Secret encrypts the backups.
+  # With true, the file `key` of that Secret encrypts the backups. With false, the job refuses a new target, unless
+  # `envSecret` has KVADMIN_BACKUP_PLAIN=true.
   encrypt: false
   # Secret with further variables of deploy/backup.env.example, such as AWS_ACCESS_KEY_ID.
   envSecret: ""
