@@ -15,9 +15,9 @@ use super::named::Reader;
 #[derive(Debug, thiserror::Error)]
 #[error("{0:.256}")] // The text may quote the input.
 #[expect(clippy::box_collection, reason = "each decoded field moves a `Result` with this type")]
-pub(super) struct DecodeError(Box<String>);
+pub(super) struct CborError(Box<String>);
 
-impl DecodeError {
+impl CborError {
     #[cold]
     #[inline(never)]
     fn new(why: &dyn fmt::Display) -> Self {
@@ -25,13 +25,13 @@ impl DecodeError {
     }
 }
 
-impl de::Error for DecodeError {
+impl de::Error for CborError {
     fn custom<T: fmt::Display>(why: T) -> Self {
         Self::new(&why)
     }
 }
 
-type Result<T> = std::result::Result<T, DecodeError>;
+type Result<T> = std::result::Result<T, CborError>;
 
 /// Deserializer for input whose shape is checked: it trusts lengths, and does not limit the depth.
 pub(super) struct Deserializer<'de>(pub Reader<'de>);
@@ -39,7 +39,7 @@ pub(super) struct Deserializer<'de>(pub Reader<'de>);
 impl<'de> Deserializer<'de> {
     #[inline(never)]
     fn read<T: Decode<'de>>(&mut self) -> Result<T> {
-        T::decode(&mut self.0).map_err(|error| DecodeError::new(&error))
+        T::decode(&mut self.0).map_err(|error| CborError::new(&error))
     }
 
     /// Reads the head of a list or a map.
@@ -47,7 +47,7 @@ impl<'de> Deserializer<'de> {
     fn items(&mut self, kind: u8) -> Result<Items<'_, 'de>> {
         let left =
             if kind == major::MAP { types::Map::len(&mut self.0) } else { types::Array::len(&mut self.0) };
-        Ok(Items { left: left.map_err(|error| DecodeError::new(&error))?, input: self })
+        Ok(Items { left: left.map_err(|error| CborError::new(&error))?, input: self })
     }
 
     /// Reads the head of a list or a map that must have this length.
@@ -57,7 +57,7 @@ impl<'de> Deserializer<'de> {
         if items.left == Some(length) {
             Ok(items)
         } else {
-            Err(DecodeError::new(&format_args!("a tuple or an enum must have {length} items")))
+            Err(CborError::new(&format_args!("a tuple or an enum must have {length} items")))
         }
     }
 
@@ -79,7 +79,7 @@ macro_rules! scalars {
 }
 
 impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
-    type Error = DecodeError;
+    type Error = CborError;
 
     scalars! {
         deserialize_bool visit_bool,
@@ -102,7 +102,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
-        Err(DecodeError::new(&"the type of a message must not depend on its content"))
+        Err(CborError::new(&"the type of a message must not depend on its content"))
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -197,7 +197,7 @@ impl Items<'_, '_> {
 }
 
 impl<'de> de::SeqAccess<'de> for Items<'_, 'de> {
-    type Error = DecodeError;
+    type Error = CborError;
 
     #[inline(never)]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
@@ -210,7 +210,7 @@ impl<'de> de::SeqAccess<'de> for Items<'_, 'de> {
 }
 
 impl<'de> de::MapAccess<'de> for Items<'_, 'de> {
-    type Error = DecodeError;
+    type Error = CborError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
         de::SeqAccess::next_element_seed(self, seed)
@@ -244,13 +244,13 @@ impl<'a, 'de> Variant<'a, 'de> {
         if self.has_content == needs_content {
             Ok(self.input)
         } else {
-            Err(DecodeError::new(&"a variant lacks its content, or must have none"))
+            Err(CborError::new(&"a variant lacks its content, or must have none"))
         }
     }
 }
 
 impl<'de> de::EnumAccess<'de> for Variant<'_, 'de> {
-    type Error = DecodeError;
+    type Error = CborError;
     type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self)> {
@@ -259,7 +259,7 @@ impl<'de> de::EnumAccess<'de> for Variant<'_, 'de> {
 }
 
 impl<'de> de::VariantAccess<'de> for Variant<'_, 'de> {
-    type Error = DecodeError;
+    type Error = CborError;
 
     fn unit_variant(self) -> Result<()> {
         self.rest(false).map(drop)
