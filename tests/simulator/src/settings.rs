@@ -131,6 +131,13 @@ impl NodeSettings {
         }
     }
 
+    /// Removes a setting from all nodes.
+    pub fn unset(&mut self, key: &str) {
+        for chosen in self.chosen.values_mut() {
+            chosen.remove(&variable_of(key));
+        }
+    }
+
     /// Returns the settings of a node.
     pub fn load(&self, id: Host, address: &str, members_flag: MembersFlag) -> Settings {
         let members_flag = match members_flag {

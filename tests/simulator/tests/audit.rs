@@ -40,7 +40,7 @@ fn refusals_and_removals_name_user_and_address_on_each_way() {
         let (cluster, _) = node_with_bucket(world.nodes(3)).await;
         let leader = cluster.leader().await;
         let admin = cluster.client();
-        let locks = vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None)];
+        let locks = vec![BucketChange::Versioning(true), BucketChange::ObjectLock(None), BucketChange::Unpin];
         BucketCalls::new(&admin).change("shop", &locks.into()).await.unwrap();
         let token = admin.admin().add_s3_user(&user("ann", UserRole::Write, "shop/")).await.unwrap().reveal();
         let client = world.client().endpoints(cluster.addresses()).token(&token).build().unwrap();

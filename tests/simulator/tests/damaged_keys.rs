@@ -62,7 +62,8 @@ fn damaged_keys_are_named_to_their_administrators_until_they_are_replaced() {
 
         client.commit(Batch::new().put("a/read", "again").delete("a/unread")).await.unwrap();
         assert_eq!(admin.damaged_keys().await.unwrap().values, [plain("b/other")]);
-        let report = format!("{:?}", limited[0].scrub(true).await.unwrap());
+        admin.scrub(true).await.unwrap();
+        let report = format!("{:?}", limited[0].scrub(false).await.unwrap());
         assert!(!report.contains("b/other"), "{report}");
         client.delete("b/other").await.unwrap();
         assert_eq!(admin.scrub(true).await.unwrap().damages, [""; 0]);

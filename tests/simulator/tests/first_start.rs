@@ -24,7 +24,7 @@ fn with_key(cluster: SimulatedCluster) -> SimulatedCluster {
 }
 
 fn without_key(cluster: SimulatedCluster) -> SimulatedCluster {
-    cluster.setting("s3.access_key", "").setting("s3.secret_key", "")
+    cluster.without_setting("s3.access_key").without_setting("s3.secret_key")
 }
 
 /// Returns a client with the token in the data directory of a node, once the node has applied its settings.

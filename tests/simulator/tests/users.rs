@@ -232,7 +232,7 @@ fn lagging_follower_shows_a_replaced_secret_key_no_later_setting() {
         let old = cluster.s3(follower).as_user("ann", &admin.add_s3_user(&added).await.unwrap().reveal());
         let s3 = cluster.s3(leader);
         s3.send("PUT /shop?acl", &[("x-amz-acl", "public-read")], "").await.ok();
-        old.ask("GET /shop?policy").await.ok();
+        old.ask("GET /shop?acl").await.ok();
 
         world.net().limit(leader, follower, PassedBytes::Nothing);
         assert!(admin.remove_user("ann").await.unwrap());

@@ -214,7 +214,7 @@ fn group_keeps_what_the_umask_gives_it() {
     for (umask, mode) in [("022", 0o640), ("077", 0o600)] {
         let target = dir.path().join(umask);
         let mut shell = Command::new("sh");
-        shell.args(["-c", r#"umask "$1" && exec "$2" backup create "$3""#, "sh", umask]);
+        shell.args(["-c", r#"umask "$1" && exec "$2" backup create --plain "$3""#, "sh", umask]);
         run(shell.arg(&programs().kvadmin).arg(&target).env("KVADMIN_ENDPOINTS", &node.listen))
             .expect_code(0);
         let catalogue = target.join("backups").join(&backups(&target)[0]);

@@ -109,7 +109,7 @@ fn command_as_user(program: &Path, line: &str) -> Command {
     let mut command = Command::new("setpriv");
     command.args([format!("--reuid={USER}"), format!("--regid={USER}"), "--clear-groups".into()]);
     command.current_dir(program.parent().unwrap()).arg(Path::new(".").join(program.file_name().unwrap()));
-    command.args(line.split(' '));
+    command.args(line.split(' ')).env("KVADMIN_BACKUP_PLAIN", "true");
     command
 }
 

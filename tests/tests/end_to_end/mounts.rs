@@ -70,7 +70,7 @@ fn an_empty_volume_takes_a_new_directory_for_backups() {
     let Some(mounts) = Mounts::new() else { return };
     let node = Node::start(&mounts.path("data"));
     let target = mounts.path("mounted/backups");
-    let create = ["--endpoints", &node.listen, "backup", "create", target.to_str().unwrap()];
+    let create = ["--endpoints", &node.listen, "backup", "create", "--plain", target.to_str().unwrap()];
     kvadmin(&node.listen, create).fails_with_code(1, &["is the disk mounted?"]);
     let mut mounted = Command::new("unshare");
     mounted.args(mounts.arguments()).arg(&programs().kvadmin).args(create);

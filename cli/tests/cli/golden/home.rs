@@ -146,7 +146,7 @@ impl Home {
 
     fn run(&self, line: &str) -> Run {
         let address = self.node.as_ref().map_or(unused_address(), |node| &node.address);
-        finish(self.command(line).env("KVADMIN_ENDPOINTS", address), b"")
+        finish(self.command(line).env("KVADMIN_ENDPOINTS", address).env("KVADMIN_BACKUP_PLAIN", "true"), b"")
     }
 
     /// Returns the record of a request for help. The variable with the endpoints is empty, because the help

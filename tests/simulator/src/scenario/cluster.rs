@@ -64,6 +64,13 @@ impl SimulatedCluster {
         self
     }
 
+    /// Removes a setting from all nodes.
+    #[must_use]
+    pub fn without_setting(mut self, key: &str) -> Self {
+        self.machines.settings.unset(key);
+        self
+    }
+
     /// Changes a setting of some nodes, from their next start on.
     pub fn set(&mut self, nodes: &[Host], key: &str, value: impl Display) {
         self.machines.settings.set(nodes, key, value);

@@ -441,9 +441,8 @@ fn administrator_manages_users_through_a_follower() {
         let root = json!({ "name": "root", "token": token(1), "role": "admin", "prefixes": [] });
         Person::without_token(&cluster, follower).post("/?add-user", root).await.ok();
         let root = Person::with_token(&cluster, follower, &token(1));
-        let ann = json!({ "name": "ann", "token": token(2), "role": "write", "prefixes": [{ "key": "shop" }], "s3": true });
+        let ann = json!({ "name": "ann", "token": token(2), "role": "write", "prefixes": [{ "key": "shop*" }], "s3": true });
         let mut answers = vec![root.post("/?add-user", ann).await.ok()];
-        assert!(answers[0].text().contains("also opens buckets such as shop-private"));
         answers.push(root.post("/?set-user", json!({ "name": "ann", "objects_only": true })).await.ok());
         answers.push(root.post("/?rotate-user", json!({ "name": "ann", "token": token(3) })).await.ok());
         answers.push(root.get("/?users").await.ok());

@@ -108,7 +108,7 @@ const SCRIPT: &[&str] = &[
     "undo typed/new --to 2020-01-01 --accept-gaps --yes",
     "bucket prune typed --yes",
     "bucket set typed --public img/ --listable --allow-origin https://app.example --quota 1GiB",
-    "bucket set typed --expire a --days 30 --object-lock",
+    "bucket set typed --expire a* --days 30 --object-lock",
     "bucket pause typed",
     "bucket resume typed",
     "bucket show typed",

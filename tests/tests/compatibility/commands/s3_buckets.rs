@@ -121,7 +121,7 @@ const VERSIONS: &[&str] = &[
     "PUT /vault/kept | x-amz-object-lock-mode: GOVERNANCE | x-amz-object-lock-retain-until-date: {until} | =value",
     "HEAD /vault/kept",
     "PUT /vault/kept?retention | x-amz-bypass-governance-retention: true | as keeper:{keeper} | \
-     =<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>",
+     =<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>{next_month}</RetainUntilDate></Retention>",
     "GET /vault/kept?retention",
     "PUT /vault/kept?retention | =<Retention></Retention>",
     "DELETE /vault/kept?versionId={V8} | x-amz-bypass-governance-retention: true | as keeper:{keeper}",
@@ -163,6 +163,11 @@ async fn answers(requests: &[&str]) -> BTreeSet<String> {
     let form =
         s3.form(conditions, &[("key", "forms/${filename}"), ("success_action_status", "201")], b"meow");
     let beyond_quota = "v".repeat(2 << 10);
+    // A writer may lock under compliance only for a year.
+    let next_month = humantime::format_rfc3339_seconds(
+        std::time::SystemTime::now() + std::time::Duration::from_hours(30 * 24),
+    )
+    .to_string();
     let values = [
         ("beyond_quota", beyond_quota.as_str()),
         ("cors", CORS),
@@ -172,6 +177,7 @@ async fn answers(requests: &[&str]) -> BTreeSet<String> {
         ("keeper", keeper.trim()),
         ("lifecycle", LIFECYCLE),
         ("lock", OBJECT_LOCK),
+        ("next_month", &next_month),
         ("policy", POLICY),
         ("suspended", VERSIONING_SUSPENDED),
         ("tags", TAGS),

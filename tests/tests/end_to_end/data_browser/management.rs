@@ -126,9 +126,10 @@ async fn administrator_creates_a_bucket_and_changes_each_setting() {
     visit.see("(disabled)");
     assert_eq!(settings().await, before);
     expire(&mut visit, "tmp");
-    visit.browser.wait_for("'tmp' has no slash at its end");
-    visit.choose("Close");
-    visit.see("Files whose names begin with tmp expire after 30 days");
+    visit.see("Files in tmp/ expire after 30 days");
+    expire(&mut visit, "vault/logs");
+    visit.browser.wait_for("a prefix is within the bucket");
+    visit.choose("Cancel");
 
     visit.choose("Change quota");
     visit.type_into("Quota", "2");

@@ -10,7 +10,7 @@ fn history_of_a_deleted_folder_leads_to_its_keys() {
         shop.json(line);
     }
     for folder in ["shop/img", "shop/img/"] {
-        shop.run(&format!("history {folder}")).fails_with_code(4, &["`kvadmin ls shop/img/ --deleted`"]);
+        shop.run(&format!("history {folder}")).fails_with_code(4, &["`kvadmin ls 'shop/img/' --deleted`"]);
     }
     shop.shows("ls shop/img/ --deleted", &["shop/img/a"]);
     shop.run("history shop/im").fails_with_code(4, &["its bucket keeps versions"]);

@@ -131,8 +131,6 @@ fn administrators_with_prefixes_cannot_reach_other_keys() {
         assert!(may(&admin, &add(&["a/", "a/b"])), "{form:?}");
         assert!(!may(&admin, &add(&[])) && !may(&admin, &add(&["a/", "b"])), "{form:?}");
     }
-    assert!(!may(&admin, &AdminRequest::Compact { from: "".into(), to: None }));
-    assert!(may(&admin, &AdminRequest::Compact { from: "a/".into(), to: Some("a/9".into()) }));
 }
 
 /// Secret key, `bypass_governance` and `objects_only` of a new user.
@@ -160,7 +158,7 @@ fn each_form_of_a_request_needs_its_right() {
     let any_admin = [false, false, true, true];
     let admin_of_all_keys = [false, false, false, true];
     for flag in [false, true] {
-        expect(AdminRequest::Verify { with_cold: flag }, any_admin);
+        expect(AdminRequest::Verify { with_cold: flag }, admin_of_all_keys);
         expect(AdminRequest::Checkpoint { dir: "/copy".into(), copy: flag }, admin_of_all_keys);
         expect(AdminRequest::BeginBackup { accepts_group: flag }, admin_of_all_keys);
         let usage = |prefix: &'static str| {

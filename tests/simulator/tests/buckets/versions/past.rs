@@ -101,6 +101,7 @@ fn stranger_gets_only_current_objects_of_a_public_bucket() {
     simulate(async |world| {
         let (mut node, s3) = versioned_shop(world.nodes(1)).await;
         s3.send("PUT /shop?acl", &[("x-amz-acl", "public-read")], "").await.ok();
+        s3.send("PUT /shop?policy", &[], crate::buckets::read_policy("")).await.ok();
         let id = put(&s3, "a", "secret").await;
         let past = moment_of(&s3, "a").await;
         node.set_clock_ahead(1, 2);
