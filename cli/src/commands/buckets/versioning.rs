@@ -22,9 +22,12 @@ pub(super) async fn loss(
     let keeps = |settings: &BucketSettings| settings.versioning.is_some_and(|it| !it.is_suspended);
     Ok(match (keeps(&before.settings), keeps(after)) {
         (true, false) => Some("suspend versioning, so that puts and deletes destroy values"),
-        (false, true) => has_times_to_live(client, &before.name, style)
-            .await?
-            .then_some("keep versions, although these values will expire"),
+        // The writer who has turned versioning on may have passed over this question.
+        (kept, true) if !kept || after.pins_versioning() && !before.settings.pins_versioning() => {
+            has_times_to_live(client, &before.name, style)
+                .await?
+                .then_some("keep versions, although these values will expire")
+        }
         _ => None,
     })
 }

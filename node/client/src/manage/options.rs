@@ -190,7 +190,8 @@ fn keeping_versions(
         rules.iter().find(|rule| rule.is_enabled && rule.noncurrent_days.is_some_and(is_sooner))
     {
         let why = format!(
-            "another rule would remove old versions sooner, so change it with an S3 client first: {other}"
+            "another rule would remove old versions sooner, so change it with an S3 client first, after --unpin if \
+             versioning is pinned: {other}"
         );
         return Err(EditRefusal::Conflict(why));
     }
@@ -210,7 +211,7 @@ fn grants(args: &WantedSettings, before: &BucketSettings) -> Result<Vec<PublicGr
             && !(args.ends_acls() && (before.extras.allows_acls() || before.extras.is_listable))
         {
             let why = format!(
-                "nothing with the prefix '{prefix}' is public in this bucket{}: see `kvadmin bucket show`",
+                "nothing that matches '{prefix}*' is public in this bucket{}: see `kvadmin bucket show`",
                 if before.honours_acls() { ", except by its ACL, which --no-acls ends" } else { "" }
             );
             return Err(EditRefusal::Missing(why));
@@ -308,9 +309,8 @@ fn lifecycle_rules(
     let is_within =
         |rule: &LifecycleRule, prefix: &str| rule.deletes_objects() && rule.filter.prefix.starts_with(prefix);
     if let Some(prefix) = args.keep.iter().find(|prefix| !rules.iter().any(|rule| is_within(rule, prefix))) {
-        let why = format!(
-            "no rule for expiry has the prefix '{prefix}', or a longer one: see `kvadmin bucket show`"
-        );
+        let why =
+            format!("no rule for expiry has a prefix that matches '{prefix}*': see `kvadmin bucket show`");
         return Err(EditRefusal::Missing(why));
     }
     for rule in &mut rules {

@@ -1,5 +1,7 @@
 //! Changes of a bucket that may publish or delete other objects than the person means, and so need a confirmation.
 
+use kv_api::buckets::LifecycleRule;
+
 use super::{WantedSettings, misplaced_prefix};
 use crate::BucketStatus;
 
@@ -33,5 +35,18 @@ pub fn bucket_questions(before: &BucketStatus, options: &WantedSettings) -> Vec<
             action: "make these objects public again",
         });
     }
+    // `--keep-versions` refuses such a rule.
+    let pins = options.object_lock && options.keep_versions.is_none() && !before.settings.pins_versioning();
+    let can_be_steered = |rule: &&LifecycleRule| {
+        rule.noncurrent_days.is_some() && (rule.versions_max().is_some() || !rule.filter.tags.is_empty())
+    };
+    questions.extend(before.settings.active_rules().filter(|_| pins).find(can_be_steered).map(|rule| {
+        BucketQuestion {
+            reason: format!(
+                "writers can destroy unlocked versions early by this rule, and the pin would keep it: {rule}"
+            ),
+            action: "keep this rule",
+        }
+    }));
     questions
 }

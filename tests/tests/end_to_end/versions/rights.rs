@@ -52,14 +52,35 @@ async fn commands_name_each_gap_until_it_is_closed() {
     shop.shows("user list", &["write, objects-only"]);
 }
 
-/// Catches: advice that does not end the refusal.
+/// Catches: a pin that looks like protection, although a writer has prepared the loss of values.
+#[tokio::test(flavor = "multi_thread")]
+async fn pin_of_the_versioning_of_a_writer_asks_about_its_gaps() {
+    let shop = Shop::without_versions();
+    let rule = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>a/</Prefix></Filter>\
+                <NoncurrentVersionExpiration><NewerNoncurrentVersions>1</NewerNoncurrentVersions>\
+                </NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
+    shop.json("put shop/a 1 --ttl 1h");
+    shop.json("bucket set shop --keep-versions forever --unpin --yes");
+    shop.run("bucket set shop --keep-versions forever").fails_with_code(5, &["time to live"]);
+    kv_tests::s3::S3Client::new(&shop.node.listen).send("PUT /shop?lifecycle", &[], rule).await.ok();
+    shop.run("bucket set shop --object-lock").fails_with_code(5, &["the pin would keep it"]);
+}
+
+/// Catches: the value in the key of the bucket, which has no versions; advice that does not end the refusal.
 #[test]
 fn unpinned_bucket_can_be_pruned_by_its_writer() {
     let shop = Shop::without_versions();
     let set_up = "bucket set shop --keep-versions 30d";
-    for line in ["user add app --role write --out {dir}/app.token", set_up, "put shop/a 1", "put shop/a 2"] {
+    for line in [
+        "user add app --role write --out {dir}/app.token",
+        "put shop/ own",
+        set_up,
+        "put shop/a 1",
+        "put shop/a 2",
+    ] {
         shop.json(line);
     }
+    shop.run("delete shop/ --token-file {dir}/app.token").fails_with_code(5, &["pinned"]);
     shop.shows("bucket show shop", &["pinned     versioning"]);
     let prune = "bucket prune shop --yes --token-file {dir}/app.token";
     shop.run(prune).fails_with_code(5, &["`kvadmin bucket set shop --unpin`"]);

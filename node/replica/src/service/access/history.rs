@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use kv_api::buckets::{BucketSettings, split_key};
+use kv_api::buckets::{BucketSettings, prefix_of, split_key};
 use kv_api::cause::texts;
 use kv_api::names::shell_word;
 use kv_api::once::{AtomicWrite, KeyChange};
@@ -49,15 +49,17 @@ pub(in crate::service) async fn check_may_destroy(
     action: &str,
 ) -> Result<(), KvError> {
     refuse_objects_only(call, action).await?;
-    if KeepRules::of(&call.store).rule_of(key).is_none() || may_bypass_governance(call).await? {
+    let Some((bucket, _)) = split_key(key) else { return Ok(()) };
+    // The keep rule decides that there is something to protect, so lost settings leave it pinned.
+    let keeps_versions = KeepRules::of(&call.store).by_prefix().contains_key(&prefix_of(bucket));
+    if !keeps_versions || may_bypass_governance(call).await? {
         return Ok(());
     }
-    // The keep rule decides that there is something to protect, so lost settings leave it pinned.
     let table = call.buckets.current(call).await?;
     if table.of_key(key).is_some_and(|(_, settings)| settings.extras.unpinned.versioning) {
         return Ok(());
     }
-    Err(texts::pinned(call.user_name(), split_key(key).map_or("", |(bucket, _)| bucket), action))
+    Err(texts::pinned(call.user_name(), bucket, action))
 }
 
 /// Refuses a write that destroys a version, or locks one for too long, without the right to do so.
