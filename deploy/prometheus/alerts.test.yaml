@@ -260,6 +260,18 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="KvnodeQuota",instance="a"}', value: 1}]
 
+  - name: KvnodeUserExpires fires once for a job, after 15 minutes
+    interval: 1m
+    input_series:
+      - {series: 'kvnode_users_expiring{job="kvnode",instance="a"}', values: '1x20'}
+      - {series: 'kvnode_users_expiring{job="kvnode",instance="b"}', values: '1x20'}
+      - {series: 'kvnode_users_expiring{job="kvnode-2",instance="ok"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - expr: *firing
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="KvnodeUserExpires"}', value: 1}]
+
   - name: KvnodeTokensDiffer fires after 15 minutes if another node of the job requires tokens
     interval: 1m
     input_series:

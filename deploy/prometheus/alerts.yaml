@@ -248,6 +248,14 @@ groups:
           summary: "The bucket {{ $labels.bucket }} has used 90 % or more of its quota."
           runbook_url: docs/runbook.md#kvnodequota
 
+      - alert: KvnodeUserExpires
+        expr: max by (job) (kvnode_users_expiring) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} users of {{ $labels.job }} expire within 7 days."
+          runbook_url: docs/runbook.md#kvnodeuserexpires
+
       # A target without a period is never late. The lowest age counts, because a node that lags lacks the newest record.
       - alert: KvnodeBackupLate
         expr: min by (job, target) (kvnode_backup_age_seconds) > 1.5 * max by (job, target) (kvnode_backup_period_seconds)

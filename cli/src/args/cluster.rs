@@ -199,11 +199,14 @@ pub enum User {
         /// Name of the user.
         name: String,
         /// Rights of the user. Each role includes those before it.
-        #[arg(long, value_enum)]
-        role: Role,
+        #[arg(long, value_enum, required_unless_present_any = ["read", "write"])]
+        role: Option<Role>,
         /// Limit the rights to a bucket or a folder, such as shop/, or to all keys that begin alike, such as 'team-*'. Can be given several times. [default: all keys]
         #[arg(long = "prefix", value_name = "PREFIX", value_parser = super::keys::granted_prefix())]
         prefixes: Vec<Key>,
+        /// Grants and expiry.
+        #[command(flatten)]
+        grants: UserGrants,
         /// Write the token to a new file that only you can read, instead of printing it.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
@@ -249,7 +252,7 @@ pub enum User {
 
 /// Options of `user set`.
 #[derive(Debug, Args)]
-#[command(group(clap::ArgGroup::new("change").required(true).multiple(true)))]
+#[command(group(clap::ArgGroup::new("change").required(true).multiple(true).args(["read", "write", "expires"])))]
 #[command(override_usage = "kvadmin user set <NAME> <OPTIONS>")]
 pub struct SetUser {
     /// Name of the user.
@@ -261,8 +264,14 @@ pub struct SetUser {
     #[arg(long = "prefix", value_name = "PREFIX", value_parser = super::keys::granted_prefix(), group = "change")]
     pub prefixes: Vec<Key>,
     /// Extend the rights to all keys.
-    #[arg(long, group = "change", conflicts_with = "prefixes")]
+    #[arg(long, group = "change", conflicts_with_all = ["prefixes", "read", "write"])]
     pub all_keys: bool,
+    /// Grants in place of all former ones, and a new expiry.
+    #[command(flatten)]
+    pub grants: UserGrants,
+    /// Remove the expiry.
+    #[arg(long, group = "change", conflicts_with = "expires")]
+    pub never_expires: bool,
     /// Forbid the user to remove versions, to lift legal holds, and to change or delete buckets.
     #[arg(long, group = "change")]
     pub objects_only: bool,
@@ -447,6 +456,20 @@ pub struct Keep {
     /// Keep the newest backup of each of the last N months that have one.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub keep_monthly: Option<u32>,
+}
+
+/// Options for a user with several roles, or with an expiry.
+#[derive(Debug, Args)]
+pub struct UserGrants {
+    /// Let the user read the keys with this prefix, such as datasets/. Can be given several times, in place of --role.
+    #[arg(long, value_name = "PREFIX", value_parser = super::keys::granted_prefix(), conflicts_with_all = ["role", "prefixes"])]
+    pub read: Vec<Key>,
+    /// Let the user read and write the keys with this prefix. Can be given several times, in place of --role.
+    #[arg(long, value_name = "PREFIX", value_parser = super::keys::granted_prefix(), conflicts_with_all = ["role", "prefixes"])]
+    pub write: Vec<Key>,
+    /// Refuse the user after this time from now, such as 90d. Not for administrators.
+    #[arg(long, value_name = "TIME", value_parser = super::versions::age)]
+    pub expires: Option<std::time::Duration>,
 }
 
 /// Object storage with backups.

@@ -27,7 +27,7 @@ pub use backup_job::BackupJob;
 pub use buckets::{Bucket, PruneBucket};
 pub use cluster::{
     Backup, CertifiedNode, Certs, Change, Checkpoint, Cluster, Compact, Completions, CreateCerts, Keep,
-    ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, Verify,
+    ManPages, Nodes, Restore, SetUser, Stats, SupportBundle, Top, User, UserGrants, Verify,
 };
 pub use cold::{Cold, ColdLocation, ColdUrl, CopiedValues};
 pub use disks::{ColdPlaces, DiskAction};

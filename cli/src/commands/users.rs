@@ -1,11 +1,13 @@
 //! `user add`, `user set`, `user list`, `user rotate`, `user remove`.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use kv_api::users::UserChange;
 use kv_client::manage::{UserExtras, demotes, last_administrator, user_prefixes, user_warnings};
-use kv_client::{Client, Token, User, UserRole};
+use kv_client::{Client, Grant, Principal, Token, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
@@ -15,7 +17,7 @@ use crate::exit::{Exit, Failure, failure_with_advice};
 use crate::local::SecretFile;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::{message, warn};
-use crate::{args, keys, question};
+use crate::{args, keys, question, views};
 
 const SHOWN_ONCE: &str = "store this token in a file that only its user can read: it is not shown again";
 
@@ -25,6 +27,9 @@ struct UserJson<'a> {
     name: &'a str,
     role: String,
     prefixes: Vec<Base64<'a>>,
+    grants: Vec<GrantJson<'a>>,
+    /// In seconds since 1970.
+    expires_at: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
     /// File with the token of a new user.
@@ -39,14 +44,27 @@ struct UserJson<'a> {
     objects_only: bool,
 }
 
+#[derive(Serialize)]
+struct GrantJson<'a> {
+    role: UserRole,
+    /// `None`: all keys.
+    prefix: Option<Base64<'a>>,
+}
+
 impl<'a> UserJson<'a> {
-    fn new(user: &'a User) -> Self {
-        let prefixes = user.prefixes.iter().map(|prefix| Base64(prefix)).collect();
-        let (name, role) = (&user.name, user.role.to_string());
+    fn new(user: &'a Principal) -> Self {
+        let grant =
+            |grant: &'a Grant| GrantJson { role: grant.role, prefix: grant.prefix.as_deref().map(Base64) };
         Self {
-            name,
-            role,
-            prefixes,
+            name: &user.name,
+            role: user.summary().role.to_string(),
+            prefixes: if user.covers(b"") {
+                Vec::new()
+            } else {
+                user.starts(UserRole::Read).map(Base64).collect()
+            },
+            grants: user.grants.iter().map(grant).collect(),
+            expires_at: user.expires_at,
             token: None,
             token_file: None,
             access_key: None,
@@ -55,7 +73,7 @@ impl<'a> UserJson<'a> {
         }
     }
 
-    fn with_extras(user: &'a User, extras: UserExtras) -> Self {
+    fn with_extras(user: &'a Principal, extras: UserExtras) -> Self {
         Self {
             access_key: extras.s3.then_some(&user.name),
             bypass_governance: extras.bypass_governance,
@@ -72,10 +90,13 @@ impl<'a> UserJson<'a> {
 pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Failure> {
     let client = context.client()?;
     match command {
-        args::User::Add { name, role, prefixes, out, s3, bypass_governance, objects_only } => {
+        args::User::Add { name, role, prefixes, grants, out, s3, bypass_governance, objects_only } => {
             let extras = UserExtras { s3, bypass_governance, objects_only };
             let prefixes = user_prefixes(prefixes.into_iter().map(|prefix| prefix.0.into()).collect());
-            let user = User { name, role: role.into(), prefixes };
+            let mut user = Principal::new(name);
+            user.grants =
+                role.map_or_else(|| grants_of(&grants), |role| Grant::for_each(role.into(), &prefixes));
+            user.expires_at = expiry_of(&grants);
             match out.filter(|path| path.as_os_str() != "-") {
                 Some(path) => add_with_file(&client, &user, extras, &path, context).await,
                 None => add(&client, &user, extras, context).await,
@@ -90,8 +111,23 @@ pub async fn run(command: args::User, context: &mut Context) -> Result<Exit, Fai
     }
 }
 
+fn grants_of(options: &args::UserGrants) -> Vec<Grant> {
+    let reads = options.read.iter().map(|prefix| (UserRole::Read, prefix));
+    let writes = options.write.iter().map(|prefix| (UserRole::Write, prefix));
+    // Only `*` is parsed to an empty prefix.
+    reads
+        .chain(writes)
+        .map(|(role, key)| Grant { role, prefix: (!key.0.is_empty()).then(|| key.0.clone().into()) })
+        .collect()
+}
+
+fn expiry_of(options: &args::UserGrants) -> Option<u64> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    options.expires.map(|time| now.saturating_add(time).as_secs())
+}
+
 /// Adds a user, and returns the token.
-async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<String, Failure> {
+async fn add_user(client: &Client, user: &Principal, extras: UserExtras) -> Result<String, Failure> {
     let token = Token::new(rand::random());
     let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
     client
@@ -110,6 +146,9 @@ async fn add_user(client: &Client, user: &User, extras: UserExtras) -> Result<St
 async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Result<Exit, Failure> {
     let switch = |on: bool, off: bool| (on || off).then_some(on);
     let change = UserChange {
+        grants: grants_of(&args.grants),
+        replaces_expiry: args.never_expires || args.grants.expires.is_some(),
+        expires_at: expiry_of(&args.grants),
         role: args.role.map(UserRole::from),
         replaces_prefixes: args.all_keys || !args.prefixes.is_empty(),
         prefixes: user_prefixes(args.prefixes.into_iter().map(|prefix| prefix.0.into()).collect()),
@@ -144,7 +183,7 @@ async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Res
 /// Adds a user, and prints the token.
 async fn add(
     client: &Client,
-    user: &User,
+    user: &Principal,
     extras: UserExtras,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
@@ -161,7 +200,7 @@ async fn add(
 /// Adds a user, and writes the token to a new file.
 async fn add_with_file(
     client: &Client,
-    user: &User,
+    user: &Principal,
     extras: UserExtras,
     path: &Path,
     context: &mut Context,
@@ -260,17 +299,27 @@ async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
     Ok(Exit::Ok)
 }
 
-fn role_text(user: &User, extras: UserExtras) -> String {
+fn role_text(user: &Principal, extras: UserExtras) -> String {
+    let roles = BTreeSet::from_iter(user.grants.iter().map(|grant| grant.role));
+    let roles = Vec::from_iter(roles.iter().map(UserRole::to_string)).join(" and ");
     let bypass = if extras.bypass_governance { ", bypasses governance" } else { "" };
     let limit = if extras.objects_only { ", objects-only" } else { "" };
-    format!("{}{bypass}{limit}", user.role)
+    let end = user.expires_at.map(|time| format!(", until {}", views::seconds(time))).unwrap_or_default();
+    format!("{roles}{bypass}{limit}{end}")
 }
 
-/// Formats the prefixes as `--prefix` takes them.
-fn prefixes_text(user: &User) -> String {
-    let typed = |prefix: &[u8]| keys::format(prefix) + if prefix.ends_with(b"/") { "" } else { "*" };
-    let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| typed(prefix)).collect();
-    if prefixes.is_empty() { "all keys".into() } else { prefixes.join(", ") }
+/// Formats the prefixes as the options take them; if their roles differ, each after its role.
+fn prefixes_text(user: &Principal) -> String {
+    let lowest = user.summary().role;
+    let has_one_role = user.grants.iter().all(|grant| grant.role == lowest);
+    let typed = |Grant { role, prefix }: &Grant| {
+        let keys = match prefix {
+            Some(prefix) => keys::format(prefix) + if prefix.ends_with(b"/") { "" } else { "*" },
+            None => "all keys".into(),
+        };
+        if has_one_role { keys } else { format!("{role} {keys}") }
+    };
+    Vec::from_iter(user.grants.iter().map(typed)).join(", ")
 }
 
 async fn remove(client: &Client, name: &str, yes: bool, context: &mut Context) -> Result<Exit, Failure> {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
+use kv_api::users::Grant;
 use kv_api::users::record::{UserRecord, UserRights};
 use kv_lsm::Fork;
 use kv_lsm::keeping::KeepRules;
@@ -57,7 +58,7 @@ pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
     let secret = match value.first() {
         Some(0 | 1) if key.starts_with(USER_PREFIX) => 1..1 + SECRET_BYTES,
         // The hash comes first. In an S3 user, the mark of an option and the token follow.
-        Some(4)
+        Some(4 | 5)
             if key.starts_with(USER_PREFIX)
                 && let Some(record) = whole_user_without_password(value) =>
         {
@@ -73,7 +74,7 @@ pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
 
 /// Returns the user if the bytes are exactly its record, which has no secret after the rights.
 fn whole_user_without_password(value: &[u8]) -> Option<UserRecord> {
-    UserRecord::decode(value).filter(|record| record.password().is_none() && record.encode() == value)
+    UserRecord::decode(value).filter(|_| UserRecord::ends_without_secret(value))
 }
 
 fn mark(name: &[u8], value: Option<&[u8]>) -> Option<String> {
@@ -187,7 +188,7 @@ fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
         (Some(_), None) => "S3 user",
         (Some(_), Some(_)) => "S3 user with a password,",
     };
-    let UserRights { role, prefixes, flags } = record.rights();
+    let UserRights { grants, expires_at, flags } = record.rights();
     let flag = if flags.bypasses_governance {
         ", bypasses governance"
     } else if flags.is_objects_only {
@@ -195,9 +196,17 @@ fn user(name: &[u8], value: Option<&[u8]>) -> Option<String> {
     } else {
         ""
     };
-    let prefixes =
-        Vec::from_iter(prefixes.iter().map(|prefix| format!(", prefix '{}'", keys::format(prefix))));
-    Some(format!("{kind} {name}: role {role}{flag}{}", prefixes.concat()))
+    let lowest = record.user(&name).summary().role;
+    let grant = |Grant { role, prefix }: &Grant| {
+        let own_role = if *role == lowest { String::new() } else { format!(" with the role {role}") };
+        match prefix {
+            Some(prefix) => format!(", prefix '{}'{own_role}", keys::format(prefix)),
+            None if grants.len() > 1 => format!(", all keys{own_role}"),
+            None => String::new(),
+        }
+    };
+    let end = expires_at.map(|time| format!(", until {}", crate::views::seconds(time))).unwrap_or_default();
+    Some(format!("{kind} {name}: role {lowest}{flag}{}{end}", String::from_iter(grants.iter().map(grant))))
 }
 
 #[cfg(test)]

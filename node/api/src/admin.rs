@@ -14,7 +14,7 @@ use crate::{
     overview::{KeyHistory, Overview, PartBytes, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
-    users::{ListedUser, OwnUser, SecretKey, TokenHash, User, UserChange},
+    users::{ListedUser, OwnUser, Principal, SecretKey, TokenHash, UserChange},
 };
 
 pub use crate::problem::{Problem, WITHHELD};
@@ -352,7 +352,7 @@ pub trait Admin {
     /// Adds a user, whose token has this hash. With a secret key, the user may also sign S3 requests. For the flags, see
     /// [`ListedUser`]. Repeating the call changes nothing.
     async fn add_user(
-        user: User,
+        user: Principal,
         token: TokenHash,
         secret: Option<SecretKey>,
         bypass_governance: bool,

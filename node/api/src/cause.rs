@@ -162,6 +162,17 @@ pub mod texts {
         ))
     }
 
+    /// Returns the error for the token of a user that has expired.
+    #[must_use]
+    pub fn expired_user(name: &str) -> KvError {
+        KvError::Denied(Reason::new(
+            Cause::UnknownToken,
+            format!(
+                "the user {name} has expired: an administrator renews it with `kvadmin user set {name} --expires TIME`"
+            ),
+        ))
+    }
+
     /// Returns the error for a put that lacks disk space. `why_not_cold`: reason why no file moves to object storage.
     #[must_use]
     pub fn disk_nearly_full(free_bytes: u64, needed_bytes: u64, why_not_cold: Option<&str>) -> KvError {

@@ -18,7 +18,7 @@ use crate::members::Member;
 use crate::once::AtomicWrite;
 use crate::ranges::{GroupId, KeySpan};
 use crate::transport::Welcome;
-use crate::users::{Token, User};
+use crate::users::{Principal, Token};
 use crate::{KvError, Limits};
 
 /// Answers the requests of one user.
@@ -52,7 +52,7 @@ pub trait GatewayHost: Send + Sync {
     fn s3_user<'a>(&'a self, access_key: &'a str) -> BoxFuture<'a, Result<Option<Arc<S3User>>, KvError>>;
 
     /// Returns the user of a token, as far as this node knows. Only for the audit log.
-    fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<User>>>;
+    fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<Principal>>>;
 
     /// Returns the audit log. The calls of [`GatewayHost::enter`] log no refusal and no edit of a version: the gateway does.
     fn audit_log(&self) -> Arc<AuditLog>;
@@ -139,7 +139,7 @@ pub trait BucketLookup: Send + Sync {
 /// A user who may sign S3 requests. `Debug` prints no secret.
 pub struct S3User {
     /// Name and rights.
-    pub user: Arc<User>,
+    pub user: Arc<Principal>,
     /// Secret key of the signatures: the password, or else the token.
     pub secret_key: String,
     /// Token with which a gateway makes the calls.

@@ -20,7 +20,7 @@ use kv_api::{
     overview::{KeyHistory, Overview, PrefixUsage, ROWS_MAX},
     ranges::{FIRST_GROUP, KeySpan, RangeCommand, SpanSet, StoreStatus},
     stats::Stats,
-    users::{ListedUser, OwnUser, SecretKey, Token, User, UserChange},
+    users::{ListedUser, OwnUser, Principal, SecretKey, Token, User, UserChange},
 };
 use tokio::time::Instant;
 
@@ -401,12 +401,32 @@ impl Admin {
         self.add_with_new_token(user, UserExtras { s3: true, ..UserExtras::default() }).await
     }
 
+    /// [`Admin::add_user`] for a user with several roles, or with an expiry.
+    ///
+    /// # Errors
+    /// See [`Admin::add_user`].
+    pub async fn add_principal(&self, user: &Principal) -> Result<Token, Error> {
+        self.add_any_user(user, UserExtras::default()).await
+    }
+
+    /// [`Admin::add_s3_user`] for a user with several roles, or with an expiry.
+    ///
+    /// # Errors
+    /// See [`Admin::add_s3_user`].
+    pub async fn add_s3_principal(&self, user: &Principal) -> Result<Token, Error> {
+        self.add_any_user(user, UserExtras { s3: true, ..UserExtras::default() }).await
+    }
+
     /// Adds a user with further rights or limits, and returns the new token.
     ///
     /// # Errors
     /// See [`Admin::add_s3_user`].
     #[doc(hidden)]
     pub async fn add_with_new_token(&self, user: &User, extras: UserExtras) -> Result<Token, Error> {
+        self.add_any_user(&user.into(), extras).await
+    }
+
+    async fn add_any_user(&self, user: &Principal, extras: UserExtras) -> Result<Token, Error> {
         let token = Token::new(rand::random());
         self.add_user_with(user, extras, &token).await.map(|()| token)
     }
@@ -416,7 +436,12 @@ impl Admin {
     /// # Errors
     /// See [`Admin::add_s3_user`].
     #[doc(hidden)]
-    pub async fn add_user_with(&self, user: &User, extras: UserExtras, token: &Token) -> Result<(), Error> {
+    pub async fn add_user_with(
+        &self,
+        user: &Principal,
+        extras: UserExtras,
+        token: &Token,
+    ) -> Result<(), Error> {
         let UserExtras { s3, bypass_governance, objects_only } = extras;
         let request = || AdminRequest::AddUser {
             user: user.clone(),
@@ -450,10 +475,19 @@ impl Admin {
     }
 
     /// Returns all users, in the order of their names.
+    /// A user with several roles has the lowest one here.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn users(&self) -> Result<Vec<User>, Error> {
+        Ok(self.principals().await?.iter().map(Principal::summary).collect())
+    }
+
+    /// Returns [all users](Admin::users), with their grants and expiries.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn principals(&self) -> Result<Vec<Principal>, Error> {
         Ok(self.listed_users().await?.into_iter().map(|listed| listed.user).collect())
     }
 

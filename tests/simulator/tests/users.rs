@@ -7,8 +7,9 @@ use futures::future::join_all;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{Consistency, GetRequest, KvRequest, KvResponse};
 use kv_api::transport::Service;
+use kv_api::users::UserChange;
 use kv_client::manage::UserExtras;
-use kv_client::{Batch, Error, Scan, Token, User, UserRole};
+use kv_client::{Batch, Error, Principal, Scan, Token, User, UserRole};
 use kv_tests::calls::{ask, open};
 use kv_tests::{PassedBytes, next_node};
 use tokio::time::sleep;
@@ -118,7 +119,7 @@ fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost() {
         }
         let admin = open(&*world.dialer(), &cluster.address(leader), Service::ADMIN, None).await;
         let again = AdminRequest::AddUser {
-            user: user("narrowed", "shop/other/"),
+            user: (&user("narrowed", "shop/other/")).into(),
             token: narrowed.hash(),
             secret: None,
             bypass_governance: false,
@@ -285,8 +286,9 @@ fn administrator_with_prefixes_stays_within_them() {
         }
         lead.scrub(false).await.unwrap();
 
-        let twin =
-            root.add_user_with(&user("twin", UserRole::Read, "pay/"), UserExtras::default(), &token).await;
+        let twin = root
+            .add_user_with(&Principal::new("twin").grant_all(UserRole::Read), UserExtras::default(), &token)
+            .await;
         for refused in [twin, root.rotate_user("all", &token).await.map(drop)] {
             assert!(
                 matches!(&refused, Err(Error::Invalid(why)) if why.contains("another user")),
@@ -294,5 +296,91 @@ fn administrator_with_prefixes_stays_within_them() {
             );
         }
         root.rotate_user("lead", &token).await.unwrap();
+    });
+}
+
+/// Catches: an API on which the role of one grant holds for the keys of another; a change that widens a grant unasked.
+#[test]
+fn each_grant_has_its_own_role_on_each_api() {
+    simulate(async |world| {
+        let (node, anonymous) = node_with_bucket(world.nodes(1)).await;
+        anonymous.ask("PUT /out").await.ok();
+        anonymous.send("PUT /shop/data", &[], "1").await.ok();
+        let admin = node.client().admin();
+        let train = Principal::new("train").grant(UserRole::Read, "shop/").grant(UserRole::Write, "out/");
+        let token = admin.add_s3_principal(&train).await.unwrap().reveal();
+        assert_eq!(admin.principals().await.unwrap(), [train]);
+        assert_eq!(admin.users().await.unwrap()[0].role, UserRole::Read);
+        let client = world.client().endpoints(node.addresses()).token(&token).build().unwrap();
+        let s3 = anonymous.as_user("train", &token);
+        let bearer = format!("Bearer {token}");
+        for (bucket, may_write) in [("shop", false), ("out", true)] {
+            let expected = if may_write { 2 } else { 4 };
+            let copy = [("x-amz-copy-source", "shop/data")];
+            for (request, headers) in [
+                ("PUT /B/a", &[][..]),
+                ("PUT /B/a", &copy),
+                ("POST /B/a?uploads", &[]),
+                ("DELETE /B/a", &[]),
+                ("DELETE /B?cors", &[]),
+            ] {
+                let request = request.replace("/B", &format!("/{bucket}"));
+                assert_eq!(s3.send(&request, headers, "").await.status / 100, expected, "{request}");
+            }
+            let put = node.http(1).send(&format!("PUT /{bucket}/a"), &[("authorization", &bearer)], "").await;
+            assert_eq!(put.status / 100, expected);
+            let batch =
+                Batch::new().check("shop/none", kv_client::Expect::Absent).put(format!("{bucket}/a"), "");
+            assert_eq!(client.commit(batch).await.is_ok(), may_write);
+            s3.ask(&format!("GET /{bucket}")).await.ok();
+        }
+        assert_eq!(s3.ask("GET /").await.ok().fields("Name"), ["out", "shop"]);
+
+        let role = |role| UserChange { role: Some(role), ..UserChange::default() };
+        for ambiguous in
+            [role(UserRole::Write), UserChange { replaces_prefixes: true, ..UserChange::default() }]
+        {
+            assert!(matches!(admin.change_user("train", &ambiguous).await, Err(Error::Invalid(_))));
+        }
+        admin.change_user("train", &role(UserRole::Read)).await.unwrap();
+        assert!(matches!(client.put("out/a", "").await, Err(Error::Denied(_))));
+    });
+}
+
+/// Catches: an open connection, a waiting watch or a link that outlives its user; an expiry without a note; a renewal that needs
+/// a new token.
+#[test]
+fn expired_user_is_refused_until_it_is_renewed() {
+    simulate(async |world| {
+        let (node, anonymous) = node_with_bucket(world.nodes(1)).await;
+        let root = node.client();
+        let mut temporary = Principal::new("temp").grant(UserRole::Write, "shop/");
+        temporary.expires_at = Some(node.store(1).unix_ms() / 1000 + 100);
+        let token = root.admin().add_s3_principal(&temporary).await.unwrap().reveal();
+        let client = world.client().endpoints(node.addresses()).token(&token).build().unwrap();
+        client.put("shop/a", "1").await.unwrap();
+        let link = anonymous.as_user("temp", &token).presigned("GET /shop/a");
+        let link = format!("GET {}", link.split_once(&node.address(1)).unwrap().1);
+        node.http(1).ask(&link).await.ok();
+        assert!(root.admin().notices().await.unwrap().iter().any(|note| note.kind == "user-expires"));
+        assert_eq!(node.metric(1, "kvnode_users_expiring"), 1.0);
+
+        let mut watch = client.watch(Scan::prefix("shop/"), None);
+        let expire = async {
+            wait_for_waiting(&node, 1).await;
+            node.set_clock_ahead(1, 100);
+            root.put("shop/later", "2").await.unwrap();
+        };
+        let (event, ()) = tokio::join!(watch.next(), expire);
+        assert!(matches!(&event, Some(Err(Error::Denied(why))) if why.contains("has expired")), "{event:?}");
+        assert!(matches!(client.put("shop/a", "2").await, Err(Error::Denied(_))));
+        assert_eq!(node.http(1).ask(&link).await.status, 403);
+
+        root.admin()
+            .change_user("temp", &UserChange { replaces_expiry: true, ..UserChange::default() })
+            .await
+            .unwrap();
+        client.put("shop/a", "2").await.unwrap();
+        assert_eq!(node.metric(1, "kvnode_users_expiring"), 0.0);
     });
 }

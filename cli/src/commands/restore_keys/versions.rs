@@ -41,7 +41,7 @@ pub(super) async fn check_buckets(copier: &Arc<Copier>) -> Result<(), Failure> {
     let prefixes =
         rules.by_prefix().keys().filter(|prefix| wanted.within(&KeySpan::prefix(prefix)).next().is_some());
     for (name, _) in prefixes.filter_map(|prefix| split_key(prefix)) {
-        if own_user(client).await?.is_some_and(|own| own.user.role != UserRole::Admin) {
+        if own_user(client).await?.is_some_and(|own| !own.user.has_role(UserRole::Admin)) {
             return Err(Failure::new(
                 Exit::Refused,
                 format!("the versions of {name} need the role admin. {ALTERNATIVE}"),

@@ -11,7 +11,7 @@ use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
 use kv_api::report;
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
-use kv_api::users::{ListedUser, User};
+use kv_api::users::{ListedUser, Principal};
 use kv_lsm::{Db, Environment, FilesExport, Options};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
 
@@ -145,8 +145,10 @@ impl State {
             }
             Request::ChangeUser { name, change } => {
                 let user = self.user(&name).map(|mut user| {
-                    user.role = change.role.unwrap_or(user.role);
-                    user.prefixes = change.prefixes;
+                    user.grants = kv_client::Grant::for_each(
+                        change.role.unwrap_or(user.summary().role),
+                        &change.prefixes,
+                    );
                     kv_api::users::OwnUser { user, has_secret_key: false }
                 });
                 Response::ChangeUser(Ok(user))
@@ -286,7 +288,7 @@ impl State {
         done
     }
 
-    fn user(&self, name: &str) -> Option<User> {
+    fn user(&self, name: &str) -> Option<Principal> {
         self.users.iter().map(|listed| &listed.user).find(|user| user.name == name).cloned()
     }
 

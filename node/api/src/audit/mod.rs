@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use self::budgets::LineSource;
 pub use self::budgets::{AuditLog, AuditTopic};
-use crate::users::User;
+use crate::users::Principal;
 use crate::versions::{VersionEdit, format_id};
 
 const LOG: &str = "kvnode::audit";
@@ -26,7 +26,7 @@ const NO_USER: &str = "-";
 pub struct Auditor {
     log: Arc<AuditLog>,
     address: Arc<str>,
-    user: Option<Arc<User>>,
+    user: Option<Arc<Principal>>,
     /// False while the client only claims to be `user`.
     is_verified: bool,
 }
@@ -34,13 +34,13 @@ pub struct Auditor {
 impl Auditor {
     /// Returns the auditor of a client that has proved to be this user.
     #[must_use]
-    pub fn new(log: Arc<AuditLog>, address: Arc<str>, user: Option<Arc<User>>) -> Self {
+    pub fn new(log: Arc<AuditLog>, address: Arc<str>, user: Option<Arc<Principal>>) -> Self {
         Self { log, address, user, is_verified: true }
     }
 
     /// Names a user whose signature is not verified yet. Until then, lines cost the budget of the address: otherwise
     /// anyone could use up that of the user.
-    pub fn claim(&mut self, user: Option<Arc<User>>) {
+    pub fn claim(&mut self, user: Option<Arc<Principal>>) {
         self.user = user;
         self.is_verified = false;
     }

@@ -1,5 +1,6 @@
 //! Users, their rights, and the tokens with which they connect.
 
+mod principal;
 #[doc(hidden)]
 pub mod record;
 
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+pub use self::principal::{Grant, Principal};
 use crate::KvError;
 
 /// Maximum length of the name of a user, in bytes.
@@ -43,7 +45,7 @@ impl fmt::Display for UserRole {
     }
 }
 
-/// A user of the cluster.
+/// A user with one role for all of its prefixes. See also [`Principal`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// Name: letters, digits, and `.`, `_`, `-`, `@`.
@@ -61,8 +63,8 @@ pub struct User {
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedUser {
-    /// Name, role and prefixes.
-    pub user: User,
+    /// Name, grants and expiry.
+    pub user: Principal,
     /// True if a retention of the mode governance yields to the user.
     pub bypass_governance: bool,
     /// True if the user can neither remove versions nor change the settings of buckets.
@@ -74,7 +76,7 @@ pub struct ListedUser {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnUser {
     /// Name and rights.
-    pub user: User,
+    pub user: Principal,
     /// True if the token is also a secret key for S3.
     pub has_secret_key: bool,
 }
@@ -94,6 +96,15 @@ pub struct UserChange {
     pub bypasses_governance: Option<bool>,
     /// True if the user can neither remove versions nor change the settings of buckets.
     pub is_objects_only: Option<bool>,
+    /// Grants in place of all former ones. Empty: `role` and `prefixes` decide.
+    #[serde(default, deserialize_with = "crate::encoding::limited_list")]
+    pub grants: Vec<Grant>,
+    /// True if `expires_at` replaces that of the user.
+    #[serde(default)]
+    pub replaces_expiry: bool,
+    /// See [`Principal::expires_at`].
+    #[serde(default)]
+    pub expires_at: Option<u64>,
 }
 
 impl User {
@@ -102,30 +113,18 @@ impl User {
     /// # Errors
     /// [`KvError::Invalid`], which names the rule.
     pub fn validate(&self) -> Result<(), KvError> {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte);
-        let refuse = |why: String| Err(KvError::invalid(why));
-        if !(1..=NAME_BYTES_MAX).contains(&self.name.len()) || !self.name.bytes().all(is_allowed) {
-            return refuse(format!(
-                "the name of a user has 1 to {NAME_BYTES_MAX} letters, digits, or characters of ._-@"
-            ));
-        }
-        if self.prefixes.len() > PREFIXES_MAX {
-            return refuse(format!("a user has at most {PREFIXES_MAX} prefixes"));
-        }
-        if !self.prefixes.iter().all(|prefix| (1..=PREFIX_BYTES_MAX).contains(&prefix.len())) {
-            return refuse(format!(
-                "a prefix of a user has 1 to {PREFIX_BYTES_MAX} bytes; for all keys, give no prefix"
-            ));
-        }
-        Ok(())
+        Principal::from(self).validate()
     }
+}
 
-    /// Returns true if the user may use all keys with this prefix.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn covers(&self, prefix: &[u8]) -> bool {
-        self.prefixes.is_empty() || self.prefixes.iter().any(|own| prefix.starts_with(own))
+fn check_name(name: &str) -> Result<(), KvError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-@".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
     }
+    Err(KvError::invalid(format!(
+        "the name of a user has 1 to {NAME_BYTES_MAX} letters, digits, or characters of ._-@"
+    )))
 }
 
 /// Secret with which a user connects: 256 random bits. `Debug` does not print them.

@@ -2,7 +2,7 @@
 
 use kv_api::users::{ListedUser, OwnUser, UserChange};
 
-use crate::{Client, Error, User, UserRole};
+use crate::{Client, Error, Grant, User, UserRole};
 
 /// Rights of a user beside role and prefixes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,7 +46,9 @@ impl From<&ListedUser> for UserExtras {
 /// Returns true if the user is no administrator of all keys after this change.
 #[must_use]
 pub fn demotes(change: &UserChange) -> bool {
-    change.role.is_some_and(|role| role != UserRole::Admin) || !change.prefixes.is_empty()
+    let keeps_all =
+        change.grants.is_empty() || change.grants.contains(&Grant { role: UserRole::Admin, prefix: None });
+    change.role.is_some_and(|role| role != UserRole::Admin) || !change.prefixes.is_empty() || !keeps_all
 }
 
 /// Returns the reason to ask before this user is demoted or removed, if there is one.

@@ -4,7 +4,7 @@ use kv_api::buckets::{BucketSettings, LifecycleRule, split_key};
 use kv_api::names::shell_word;
 
 use super::{KeepVersions, UserExtras, WantedSettings, bucket_status};
-use crate::{BucketCalls, Client, Error, User, UserRole};
+use crate::{BucketCalls, Client, Error, Principal, UserRole};
 
 /// Returns the warning after these options have made a bucket keep versions that writers can still remove.
 pub async fn bucket_warning(client: &Client, bucket: &str, options: &WantedSettings) -> Option<String> {
@@ -21,19 +21,17 @@ pub async fn bucket_warning(client: &Client, bucket: &str, options: &WantedSetti
 /// Returns the warnings after a user has got these rights. `shown` gives a key its form as text.
 pub async fn user_warnings(
     client: &Client,
-    user: &User,
+    user: &Principal,
     extras: UserExtras,
     shown: fn(&[u8]) -> String,
 ) -> Vec<String> {
-    let is_limited_writer = extras.objects_only && user.role == UserRole::Write;
-    if is_limited_writer { gaps_of(client, user, shown).await } else { Vec::new() }
+    if extras.objects_only { gaps_of(client, user, shown).await } else { Vec::new() }
 }
 
 /// Names the buckets in which an objects-only user can still do lasting harm.
-async fn gaps_of(client: &Client, user: &User, shown: fn(&[u8]) -> String) -> Vec<String> {
-    let all_keys = user.prefixes.is_empty().then_some(&[][..]);
+async fn gaps_of(client: &Client, user: &Principal, shown: fn(&[u8]) -> String) -> Vec<String> {
     let mut warnings = Vec::new();
-    for prefix in user.prefixes.iter().map(|prefix| &prefix[..]).chain(all_keys) {
+    for prefix in user.starts(UserRole::Write) {
         match gaps_below(client, prefix, shown).await {
             Ok(found) => warnings.extend(found),
             Err(error) => {

@@ -53,20 +53,20 @@ impl Asker<'_> {
 
     async fn user(&self) -> Result<Value, HttpError> {
         let Some(OwnUser { user, has_secret_key }) = own_user(self.client).await? else {
-            return Ok(json!({ "name": null, "role": "admin", "prefixes": [], "can_share": false }));
+            return Ok(
+                json!({ "name": null, "role": "admin", "prefixes": [], "grants": [{ "role": "admin", "prefix": null }], "can_share": false }),
+            );
         };
-        let prefixes: Vec<_> = user.prefixes.iter().map(|prefix| named(prefix)).collect();
         let can_share = self.sender.is_signed() || has_secret_key && self.s3.is_enabled();
-        let mut fields =
-            json!({ "name": user.name, "role": user.role, "prefixes": prefixes, "can_share": can_share });
+        let mut fields = super::manage::user_fields(&user);
+        fields.insert("can_share".into(), can_share.into());
         // Only a hint for the page, so a node that lags may leave it out. The service decides.
         if has_secret_key
             && matches!(self.host.s3_user(&user.name).await, Ok(Some(own)) if own.is_objects_only)
-            && let Some(fields) = fields.as_object_mut()
         {
             fields.insert("objects_only".into(), true.into());
         }
-        Ok(fields)
+        Ok(fields.into())
     }
 
     async fn stat(&self, key: Bytes) -> Result<Value, HttpError> {

@@ -14,7 +14,7 @@ use kv_api::KvError;
 use kv_api::buckets::{Versioning, split_key};
 use kv_api::host::{BucketLookup, GatewayHost, S3User};
 use kv_api::users::SecretKey;
-use kv_client::{Client, Error, User, VersionCalls};
+use kv_client::{Client, Error, Principal, VersionCalls};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ const SECOND_LOOK_MAX: Duration = Duration::from_secs(1);
 /// The verified sender of a request.
 pub(super) struct S3Identity {
     /// `None`: `anonymous`, or the public.
-    pub user: Option<Arc<User>>,
+    pub user: Option<Arc<Principal>>,
     /// Has the rights of the sender.
     pub client: Client,
     /// Verifies the chunks of the body.

@@ -30,7 +30,7 @@ pub(super) async fn list_buckets(call: &S3Call) -> Result<Response, S3Error> {
     let after =
         call.request.parameter("continuation-token").map(decode_token).transpose()?.unwrap_or_default();
     let wanted_start = wanted.unwrap_or_default().as_bytes();
-    let own = call.user.as_ref().map(|user| user.prefixes.clone()).filter(|prefixes| !prefixes.is_empty());
+    let own = call.user.as_ref().map(|user| user.summary().prefixes).filter(|prefixes| !prefixes.is_empty());
     // The first markers, each with its write time. A name with a `/` comes from a prefix within the bucket.
     let mut found = BTreeMap::<Bytes, u64>::new();
     let mut listed = BTreeSet::new();

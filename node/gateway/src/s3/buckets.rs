@@ -77,7 +77,7 @@ async fn has_settings(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
 /// Returns true if the bucket exists now, or has lost keys. For a user whose prefix is within a bucket, it always exists.
 pub(super) async fn find_bucket(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     let marker = Bytes::from(format!("{bucket}/"));
-    let mut own_prefixes = call.user.iter().flat_map(|user| &user.prefixes);
+    let mut own_prefixes = call.user.iter().flat_map(|user| user.starts(UserRole::Read));
     if !call.may(UserRole::Read, &marker) && own_prefixes.any(|prefix| prefix.starts_with(&marker)) {
         return Ok(true);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
-use kv_client::{Client, User, UserRole};
+use kv_client::{Client, Principal, UserRole};
 
 use super::api::S3Api;
 use super::error::{S3Code, S3Error};
@@ -24,7 +24,7 @@ pub(super) struct S3Call {
     pub api: Arc<S3Api>,
     pub client: Client,
     /// `None`: the access key is `anonymous`.
-    pub user: Option<Arc<User>>,
+    pub user: Option<Arc<Principal>>,
     pub request: S3Request,
     /// Verifies the chunks of the body.
     pub signer: Option<ChunkSigner>,
@@ -35,10 +35,7 @@ pub(super) struct S3Call {
 impl S3Call {
     /// Returns true if the user has this role for all keys with this prefix. The service checks each call again.
     pub(super) fn may(&self, role: UserRole, prefix: &[u8]) -> bool {
-        self.user.as_ref().is_none_or(|user| {
-            user.role >= role
-                && (user.prefixes.is_empty() || user.prefixes.iter().any(|own| prefix.starts_with(own)))
-        })
+        self.user.as_ref().is_none_or(|user| user.may(role, prefix))
     }
 
     /// Refuses a write before its body takes memory.
@@ -63,7 +60,7 @@ impl S3Call {
         body: &mut RequestBody,
         role: BodyRole,
     ) -> Result<Bytes, S3Error> {
-        if self.user.as_ref().is_some_and(|user| user.role < UserRole::Write) {
+        if self.user.as_ref().is_some_and(|user| !user.has_role(UserRole::Write)) {
             self.check_may_write(&self.request.key())?;
         }
         self.prepare_body(body, role)?;

@@ -51,8 +51,9 @@ pub(super) async fn resolve(call: &S3Call, name: &str) -> Result<(String, Bucket
 /// Returns the start of the keys that the user may read in a bucket.
 fn readable_prefix(call: &S3Call, bucket: &str) -> Bytes {
     let marker = kv_api::buckets::prefix_of(bucket);
-    let own = call.user.iter().flat_map(|user| &user.prefixes).find(|own| own.starts_with(&marker));
-    own.cloned().unwrap_or(marker)
+    let own =
+        call.user.iter().flat_map(|user| user.starts(UserRole::Read)).find(|own| own.starts_with(&marker));
+    own.map_or(marker, Bytes::copy_from_slice)
 }
 
 /// Keys alone do not count: one stray put over another API would hide the past moment.
@@ -61,7 +62,7 @@ async fn is_created(call: &S3Call, bucket: &str) -> Result<bool, S3Error> {
     if call.may(UserRole::Read, &marker) {
         return Ok(call.client.exists(marker).await?);
     }
-    Ok(call.user.iter().flat_map(|user| &user.prefixes).any(|own| own.starts_with(&marker)))
+    Ok(call.user.iter().flat_map(|user| user.starts(UserRole::Read)).any(|own| own.starts_with(&marker)))
 }
 
 /// Gives the request the bucket and the view that it names. Refuses all that a past moment cannot answer.

@@ -80,7 +80,7 @@ pub(super) async fn admit(
 /// Lets a user read what everyone may, also outside of its prefixes.
 pub(super) async fn widen(call: &mut S3Call) -> Result<(), S3Error> {
     let request = &call.request;
-    let is_limited = call.user.as_ref().is_some_and(|user| !user.prefixes.is_empty());
+    let is_limited = call.user.as_ref().is_some_and(|user| !user.covers(b""));
     if !is_limited
         || call.may(UserRole::Read, &request.key_of(request.parameter("prefix").unwrap_or(&request.object)))
     {

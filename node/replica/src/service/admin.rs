@@ -18,7 +18,7 @@ use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::report;
 use kv_api::stats::Stats;
 use kv_api::users::record::UserFlags;
-use kv_api::users::{ListedUser, OwnUser, SecretKey, TokenHash, User, UserChange};
+use kv_api::users::{ListedUser, OwnUser, Principal, SecretKey, TokenHash, UserChange};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::waiting;
 use kv_vfs::Patience;
@@ -188,7 +188,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
             withhold_from_problems(&mut of_members);
         }
         let of_feeds = Box::pin(super::feeds::notices(&call)).await;
-        Ok([of_members, call.buckets.notices(&call).await, of_backups, of_feeds].concat())
+        let of_users = Box::pin(access::expiry_notices(&call)).await;
+        Ok([of_members, call.buckets.notices(&call).await, of_backups, of_feeds, of_users].concat())
     }
 
     async fn kept_data(self, _: Context) -> Result<Vec<KeptData>, KvError> {
@@ -225,7 +226,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
 
     async fn damaged_keys(self, _: Context) -> Result<DamagedKeys, KvError> {
         let call = self.0.into();
-        let prefixes = call.user().map(|user| user.prefixes.clone()).unwrap_or_default();
+        let prefixes = call.user().map(|user| user.summary().prefixes).unwrap_or_default();
         call.blocking(move |shared| Ok(damaged_keys::list(&shared.store, prefixes))).await
     }
 
@@ -263,7 +264,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn add_user(
         self,
         _: Context,
-        user: User,
+        user: Principal,
         token: TokenHash,
         secret: Option<SecretKey>,
         bypass_governance: bool,
@@ -318,10 +319,7 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
     async fn users(self, _: Context) -> Result<Vec<ListedUser>, KvError> {
         let call = self.0.into();
         let mut users = access::list_users(&call).await?;
-        users.retain(|ListedUser { user, .. }| {
-            call.covers(b"")
-                || !user.prefixes.is_empty() && user.prefixes.iter().all(|prefix| call.covers(prefix))
-        });
+        users.retain(|listed| access::is_within(&listed.user, &call));
         Ok(users)
     }
 

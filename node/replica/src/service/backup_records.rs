@@ -106,7 +106,7 @@ impl BackupRecords {
 
     /// Returns a note for each record. Only a caller who may create backups sees the names of the targets.
     pub(super) fn notices(&self, call: &ClientCall) -> Vec<Problem> {
-        let shows_names = call.is_admin() && call.user().is_none_or(|user| user.prefixes.is_empty());
+        let shows_names = call.is_admin() && call.covers(b"");
         let notice = |age: BackupAge| {
             let kind = if age.is_late { "backup-late" } else { "backup" };
             Problem::new(None, kind, age.summary)

@@ -12,7 +12,7 @@ use kv_api::members::Member;
 use kv_api::once::AtomicWrite;
 use kv_api::ranges::{GroupId, KeySpan};
 use kv_api::transport::{Service, Welcome};
-use kv_api::users::{Token, User};
+use kv_api::users::{Principal, Token};
 use kv_api::{KvError, Limits};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -80,7 +80,7 @@ impl GatewayHost for Host {
         Box::pin(access::s3_user(&self.shared, access_key))
     }
 
-    fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<User>>> {
+    fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<Principal>>> {
         Box::pin(access::known_user(&self.shared, token))
     }
 

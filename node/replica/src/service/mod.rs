@@ -115,6 +115,7 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     downloads::download_metrics(shared, metrics);
     shared.buckets.metrics(metrics);
     feeds::metrics(shared, metrics);
+    access::expiry_metrics(shared, metrics);
     shared.cold_metrics(metrics);
     disks::add_metrics(shared, metrics);
     shared.overviews.backups().metrics(metrics);

@@ -100,8 +100,7 @@ impl Provision {
             .extend(self.buckets.iter().filter(|name| history.buckets.insert((*name).clone())).cloned());
         if let Some(key) = &self.key {
             if history.admin_tokens.insert(admin.into(), key.admin_token) != Some(key.admin_token) {
-                let rights =
-                    UserRights { role: UserRole::Admin, prefixes: Vec::new(), flags: UserFlags::default() };
+                let rights = UserRights::of_role(UserRole::Admin, &[]);
                 let record = UserRecord::native(key.admin_token, rights);
                 plan.records.insert(admin.into(), Some(record.encode()));
             }
@@ -187,13 +186,13 @@ impl ConfiguredKey {
 
 /// Returns the rights of the first configured user.
 fn configured_rights() -> UserRights {
-    UserRights { role: UserRole::Write, prefixes: Vec::new(), flags: UserFlags::default() }
+    UserRights::of_role(UserRole::Write, &[])
 }
 
 /// Returns false for a user that an operator may have added again with other rights.
 fn has_configured_rights(record: &UserRecord) -> bool {
-    let UserRights { role, prefixes, flags } = record.rights();
-    let writes_all = role == UserRole::Write && prefixes.is_empty() && !flags.bypasses_governance;
+    let UserRights { grants, flags, .. } = record.rights();
+    let writes_all = grants == configured_rights().grants && !flags.bypasses_governance;
     record.password().is_some() || record.stored_token().is_some() && writes_all
 }
 
@@ -285,14 +284,13 @@ mod tests {
     fn user_of_an_operator_is_never_replaced() {
         let users = &mut StoredUsers::default();
         start(users, "1", "shop", "password");
-        let reader =
-            UserRecord::s3(secret(), None, UserRights { role: UserRole::Read, ..configured_rights() });
+        let reader = UserRecord::s3(secret(), None, UserRights::of_role(UserRole::Read, &[]));
         users.0.insert("shop".into(), (reader.encode(), 2));
         for name in ["1", "shop"] {
             assert!(start(users, "2", name, "another one").unwrap().contains("there is already a user"));
             assert_eq!(password_of(users, name), None);
         }
-        assert_eq!(users.record("2").unwrap().user("2").role, UserRole::Admin);
+        assert!(users.record("2").unwrap().user("2").has_role(UserRole::Admin));
         users.0.remove("shop");
         assert_eq!(start(users, "2", "shop", "another one"), None);
         assert_eq!(password_of(users, "shop").unwrap(), "another one");

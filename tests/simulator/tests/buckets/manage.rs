@@ -446,7 +446,8 @@ fn administrator_manages_users_through_a_follower() {
         answers.push(root.post("/?set-user", json!({ "name": "ann", "objects_only": true })).await.ok());
         answers.push(root.post("/?rotate-user", json!({ "name": "ann", "token": token(3) })).await.ok());
         answers.push(root.get("/?users").await.ok());
-        let listed = json!({ "name": "ann", "role": "write", "prefixes": [{ "key": "shop" }], "bypass_governance": false, "objects_only": true });
+        let listed = json!({ "name": "ann", "role": "write", "prefixes": [{ "key": "shop" }], "bypass_governance": false, "objects_only": true,
+            "grants": [{ "role": "write", "prefix": { "key": "shop" } }], "expires_at": null });
         assert_eq!(answers[3].json()["users"][0], listed);
         cluster.s3(follower).as_user("ann", &token(3)).ask("GET /shop").await.ok();
 

@@ -449,7 +449,7 @@ impl AnyCall for AdminRequest {
                 let role = p.pick(&[UserRole::Read, UserRole::Write, UserRole::Admin]);
                 let prefixes = p.rarely(2, |p| p.list(ArgumentPools::key)).unwrap_or_default();
                 Self::AddUser {
-                    user: User { name: name(p), role, prefixes },
+                    user: (&User { name: name(p), role, prefixes }).into(),
                     token: token().hash(),
                     secret: None,
                     bypass_governance: false,
@@ -466,7 +466,7 @@ impl AnyCall for AdminRequest {
                 };
                 let token = Token::new([8; 32]);
                 Self::AddUser {
-                    user,
+                    user: (&user).into(),
                     token: token.hash(),
                     secret: Some(SecretKey::new(&token)),
                     bypass_governance: false,
@@ -515,7 +515,7 @@ impl AnyCall for AdminRequest {
                 };
                 let token = Token::new([9; 32]);
                 Self::AddUser {
-                    user,
+                    user: (&user).into(),
                     token: token.hash(),
                     secret: p.rarely(2, |_| SecretKey::new(&token)),
                     bypass_governance: true,
@@ -534,7 +534,7 @@ impl AnyCall for AdminRequest {
                     User { name: p.pick(&["limited", "limited2", ""]).into(), role, prefixes: Vec::new() };
                 let token = Token::new([10; 32]);
                 Self::AddUser {
-                    user,
+                    user: (&user).into(),
                     token: token.hash(),
                     secret: p.rarely(2, |_| SecretKey::new(&token)),
                     bypass_governance: false,
@@ -548,6 +548,13 @@ impl AnyCall for AdminRequest {
                     prefixes: p.list(ArgumentPools::key),
                     bypasses_governance: p.rarely(3, |p| p.one_in(2)),
                     is_objects_only: p.rarely(3, |p| p.one_in(2)),
+                    grants: p
+                        .rarely(3, |p| {
+                            kv_client::Grant::for_each(UserRole::Read, &p.list(ArgumentPools::key))
+                        })
+                        .unwrap_or_default(),
+                    replaces_expiry: p.one_in(3),
+                    expires_at: p.rarely(2, |p| p.pick(&[0, u64::MAX])),
                 };
                 Self::ChangeUser { name: p.pick(&["app", "limited", "bypass", ""]).into(), change }
             }

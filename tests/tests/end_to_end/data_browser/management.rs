@@ -205,11 +205,14 @@ async fn administrator_adds_changes_and_rotates_a_user() {
 
     visit.choose_labelled("Change: bob");
     visit.type_into("Buckets or folders", "logs/");
+    visit.type_into("May also read", "shop/");
+    visit.type_into("Expires in days", "30");
     visit.pick("Versions and settings", "Objects-only");
     visit.choose("Save");
     visit.browser.wait_for("the bucket logs keeps no versions");
     visit.choose("Close");
-    visit.see("Reads and writes logs/ · objects-only");
+    visit.see("Reads and writes logs/ · reads shop/ · objects-only · until 20");
+    s3.as_user("bob", &first).ask("GET /shop/a").await.ok();
     visit.browser.check_screens("users");
     visit.choose_labelled("New token: bob");
     visit.choose("Replace");

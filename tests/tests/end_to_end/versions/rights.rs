@@ -88,6 +88,35 @@ fn unpinned_bucket_can_be_pruned_by_its_writer() {
     assert_eq!(shop.json(prune)["versions"], 1);
 }
 
+/// Catches: a note whose advice does not end it; options that are ignored beside each other.
+#[test]
+fn user_gets_several_roles_and_an_expiry() {
+    let shop = Shop::without_versions();
+    shop.json("user add train --read shop/ --write out/ --expires 3d --out {dir}/train.token");
+    shop.shows("user list", &["read and write, until 20", "read shop/, write out/"]);
+    shop.json("put out/a 1 --token-file {dir}/train.token");
+    shop.run("put shop/a 1 --token-file {dir}/train.token")
+        .fails_with_code(5, &["may write only keys below out/"]);
+    shop.shows("cluster health", &["train expires within 72 h"]);
+    shop.json("user set train --expires 90d");
+    assert!(!shop.run("cluster health").expect_code(0).contains("expires"));
+    let changed = shop.json("user set train --read * --write out/ --never-expires");
+    assert_eq!(
+        json!([changed["role"], changed["prefixes"], changed["expires_at"]]),
+        json!(["read", [], null])
+    );
+    for options in [
+        "--role read --write a/",
+        "--prefix a/ --read b/",
+        "--prefix a/",
+        "--read a",
+        "--role read --expires 9",
+    ] {
+        shop.run(&format!("user add other {options}")).expect_code(2);
+    }
+    shop.run("user add other --role admin --expires 1d").fails_with_code(1, &["cannot expire"]);
+}
+
 #[test]
 fn user_set_changes_only_what_it_names() {
     let shop = Shop::without_versions();
@@ -97,8 +126,8 @@ fn user_set_changes_only_what_it_names() {
     shop.run("user set nobody --role read").fails_with_code(4, &["no user nobody"]);
     shop.json("user set app --objects-only --no-bypass-governance");
     let changed = shop.json("user set app --role read --all-keys");
-    let expected =
-        json!({"name": "app", "role": "read", "prefixes": [], "access_key": "app", "objects_only": true});
+    let expected = json!({"name": "app", "role": "read", "prefixes": [], "access_key": "app", "objects_only": true,
+            "grants": [{"role": "read", "prefix": null}], "expires_at": null});
     assert_eq!(changed, expected);
     shop.json("user add root --role admin --out {dir}/root.token");
     for demotion in ["--role write", "--prefix a/"] {

@@ -6,7 +6,7 @@ mod rights;
 
 pub use self::password::Password;
 pub use self::rights::{UserFlags, UserRights};
-use crate::users::{SecretKey, TokenHash, User};
+use crate::users::{Principal, SecretKey, TokenHash};
 
 /// A user without the name, which is in the key.
 #[derive(Clone, Debug)]
@@ -33,8 +33,12 @@ impl UserRecord {
 
     /// Returns the user as clients see it.
     #[must_use]
-    pub fn user(&self, name: &str) -> User {
-        User { name: name.into(), role: self.rights.role, prefixes: self.rights.prefixes.clone() }
+    pub fn user(&self, name: &str) -> Principal {
+        Principal {
+            name: name.into(),
+            grants: self.rights.grants.clone(),
+            expires_at: self.rights.expires_at,
+        }
     }
 
     /// Returns a copy of the rights.
@@ -95,7 +99,11 @@ mod tests {
         let old = Token::new([0; 32]);
         let new = Token::new([1; 32]);
         for flags in [UserFlags::default(), UserFlags::BYPASSING, UserFlags::OBJECTS_ONLY] {
-            let rights = UserRights { role: UserRole::Write, prefixes: vec!["a/".into()], flags };
+            let rights = UserRights {
+                flags,
+                expires_at: Some(9),
+                ..UserRights::of_role(UserRole::Write, &["a/".into()])
+            };
             for before in [
                 UserRecord::native(old.hash(), rights.clone()),
                 UserRecord::s3(SecretKey::new(&old), None, rights.clone()),

@@ -5,7 +5,8 @@ import { followClock, now, signatureHeaders } from "./signing.js";
 
 /**
  * @typedef {import("./keys.js").Named} Named
- * @typedef {{ name: string | null, role: string, prefixes: Named[], can_share: boolean, objects_only?: true }} User
+ * @typedef {{ role: string, prefix: Named | null }} Grant
+ * @typedef {{ name: string | null, role: string, prefixes: Named[], grants: Grant[], can_share: boolean, objects_only?: true }} User
  * @typedef {Named & { revision: string, value_bytes: number, written_at: number | null, expires_at: number | null, public?: true }} Item
  * @typedef {{ items: Item[], folders?: Named[], next: string | null }} Page
  * @typedef {Named & { keys: number, value_bytes: number }} Sum

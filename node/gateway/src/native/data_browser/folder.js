@@ -115,7 +115,7 @@ class Listing {
 const mayRead = ({ prefixes }, key) => prefixes.length === 0 || prefixes.some(own => key.startsWith(keyOf(own)));
 
 /** @param {import("./api.js").User} user @param {string} key */
-export const mayWrite = (user, key) => user.role !== "read" && mayRead(user, key);
+export const mayWrite = (user, key) => user.grants.some(({ role, prefix }) => role !== "read" && (!prefix || key.startsWith(keyOf(prefix))));
 
 /** @param {View} view @param {string} prefix A folder, and perhaps the start of the names in it. */
 export async function showFolder(view, prefix) {

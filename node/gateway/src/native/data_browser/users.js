@@ -1,13 +1,14 @@
 // The view of users. The page makes each new token, and shows it once: the node returns none.
 
 import { getJson, hasStatus, setCredential } from "./api.js";
-import { bar, button, copyField, element, field, fill, heading, openDialog, refresh } from "./dom.js";
-import { afterWarnings, checkbox, choice, openStep, post, prose, shownIf, tokenAdvice, warningBoxes } from "./forms.js";
+import { bar, button, copyField, date, element, field, fill, heading, openDialog, refresh } from "./dom.js";
+import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf, tokenAdvice, warningBoxes } from "./forms.js";
 import { hex, keyOf, keyOfText, shown } from "./keys.js";
 
 /**
  * @typedef {import("./forms.js").Step} Step
- * @typedef {{ role: string, prefixes: import("./keys.js").Named[], bypass_governance: boolean, objects_only: boolean }} Rights
+ * @typedef {import("./api.js").Grant} Grant
+ * @typedef {{ grants: Grant[], expires_at: number | null, bypass_governance: boolean, objects_only: boolean }} Rights
  * @typedef {Rights & { name: string }} Listed
  */
 
@@ -15,6 +16,7 @@ import { hex, keyOf, keyOfText, shown } from "./keys.js";
 const ROLES = { read: "Reads", write: "Reads and writes", admin: "Administers" };
 /** Start of the name of a node's own administrator. Its rights are fixed, and its token is in the data directory. */
 const NODE_ADMIN_PREFIX = "admin@node-";
+const DAY_SECONDS = 86_400;
 
 const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Array(32)), byte => byte.toString(16).padStart(2, "0")).join("")}`;
 
@@ -24,45 +26,74 @@ const mayHaveHappened = error => [0, 502, 504].some(status => hasStatus(error, s
 /** Returns a prefix as the node takes it. @param {string} key */
 const withEnd = key => (key.endsWith("/") ? key : `${key}*`);
 
-/** A blank at the start becomes \xNN, because the form drops a typed one. @param {Rights} rights */
-const prefixesOf = ({ prefixes }) => prefixes.map(prefix => shown(withEnd(keyOf(prefix))).replace(/^\s/, blank => keyOfText(blank).replace(/[^]/g, byte => `\\x${hex(byte)}`)));
+/** A blank at the start becomes \xNN, because the form drops a typed one. @param {Grant} grant */
+const typedPrefix = ({ prefix }) => shown(withEnd(prefix ? keyOf(prefix) : "")).replace(/^\s/, blank => keyOfText(blank).replace(/[^]/g, byte => `\\x${hex(byte)}`));
+
+/** Returns the highest role, its prefixes, and those that may only be read beside them. @param {Rights} rights */
+function byRole({ grants }) {
+  const role = Object.keys(ROLES).findLast(name => grants.some(grant => grant.role === name)) ?? "write";
+  const prefixes = grants.filter(grant => grant.role === role).map(typedPrefix);
+  return { role, prefixes, readOnly: grants.filter(grant => grant.role !== role).map(typedPrefix) };
+}
 
 /** Reverses `shown`. @param {string} text */
 const typedKey = text => keyOfText(text).replace(/\\(?:\\|x([\da-f]{2}))/gi, (_, digits) => (digits ? String.fromCharCode(parseInt(digits, 16)) : "\\"));
 
 /** @param {Rights} rights */
-const inWords = rights =>
-  [
-    `${ROLES[rights.role]} ${prefixesOf(rights).join(", ") || "all keys"}`,
+function inWords(rights) {
+  const { role, prefixes, readOnly } = byRole(rights);
+  const keys = (/** @type {string[]} */ typed) => (typed.includes("*") ? "all keys" : typed.join(", "));
+  return [
+    `${ROLES[role]} ${keys(prefixes)}`,
+    readOnly.length > 0 && `reads ${keys(readOnly)}`,
     rights.objects_only && "objects-only",
     rights.bypass_governance && "bypasses governance",
+    rights.expires_at !== null && `until ${date(rights.expires_at)}`,
   ]
     .filter(Boolean)
     .join(" · ");
+}
 
-/** @param {Rights} former @param {boolean} isLimited True to begin with a list of prefixes. */
-function rightsFields(former, isLimited) {
-  const role = choice({ read: "Read", write: "Read and write", admin: "Administrator" }, former.role);
-  const scope = choice({ some: "Some buckets or folders", all: "All keys" }, isLimited ? "some" : "all");
-  const lines = element("textarea", { required: true, rows: 2, autocapitalize: "none", spellcheck: false, placeholder: "photos/" });
-  lines.value = prefixesOf(former).join("\n");
+/** @param {string[]} lines @param {boolean} required */
+const prefixLines = (lines, required) =>
+  element("textarea", { required, rows: 2, autocapitalize: "none", spellcheck: false, placeholder: "photos/", value: lines.join("\n") });
+
+/** @param {string} role @param {string} lines */
+const typedGrants = (role, lines) =>
+  lines.split("\n").map(line => line.trim()).filter(Boolean).map(line => ({ role, prefix: { key_base64: btoa(typedKey(line)) } }));
+
+/** @param {Rights} former */
+function rightsFields(former) {
+  const { role: formerRole, prefixes, readOnly } = byRole(former);
+  const role = choice({ read: "Read", write: "Read and write", admin: "Administrator" }, formerRole);
+  const scope = choice({ some: "Some buckets or folders", all: "All keys" }, prefixes.includes("*") ? "all" : "some");
+  const lines = prefixLines(prefixes.filter(prefix => prefix !== "*"), true);
+  const readLines = prefixLines(readOnly, false);
   const limits = { usual: "May change them", objects_only: "Objects-only: may not", bypass: "May also bypass governance" };
   const limit = choice(limits, former.objects_only ? "objects_only" : former.bypass_governance ? "bypass" : "usual");
+  const now = Math.floor(Date.now() / 1000);
+  const days = daysInput(former.expires_at && Math.max(0, Math.ceil((former.expires_at - now) / DAY_SECONDS)), false);
+  days.min = "0";
+  const formerDays = days.value;
   const hint = "One on each line, with a slash at its end. With a * instead, it stands for all names that begin so.";
   const content = [
     field("Role", role),
     field("Access to", scope),
-    shownIf(scope, () => scope.value === "some", field("Buckets or folders", lines, hint)),
+    shownIf(scope, () => scope.value === "some", field("Buckets or folders", lines, hint), shownIf(role, () => role.value === "write", field("May also read", readLines))),
     shownIf(role, () => role.value === "write", field("Versions and settings", limit, "An objects-only user can neither remove old versions nor change a bucket. That limits the harm of a stolen token.")),
+    shownIf(role, () => role.value !== "admin", field("Expires in days", days, "Leave it empty for a user that does not expire.")),
   ];
+  const expiry = () => {
+    if (role.value === "admin" || !days.value) return null;
+    return days.value === formerDays ? former.expires_at : now + days.valueAsNumber * DAY_SECONDS;
+  };
   /** @returns {Rights} */
   const rights = () => {
-    const prefixes = scope.value === "all" ? [] : lines.value.split("\n").map(line => line.trim()).filter(Boolean);
-    // No prefix would mean all keys.
-    if (scope.value === "some" && prefixes.length === 0) throw new Error("Name a bucket or a folder.");
+    const grants = typedGrants(role.value, scope.value === "all" ? "*" : lines.value);
+    if (grants.length === 0) throw new Error("Name a bucket or a folder.");
+    if (scope.value === "some" && role.value === "write") grants.push(...typedGrants("read", readLines.value));
     const has = (/** @type {string} */ value) => role.value !== "admin" && limit.value === value;
-    const named = prefixes.map(line => ({ key_base64: btoa(typedKey(line)) }));
-    return { role: role.value, prefixes: named, objects_only: has("objects_only"), bypass_governance: has("bypass") };
+    return { grants, expires_at: expiry(), objects_only: has("objects_only"), bypass_governance: has("bypass") };
   };
   return { role, content, rights };
 }
@@ -86,7 +117,8 @@ const showingToken = (name, token, { s3, warnings }) => () => {
 function askToAdd(own) {
   const rule = "Up to 64 letters, digits, and characters of . _ - @";
   const name = element("input", { required: true, autocapitalize: "none", pattern: "[\\w.@\\-]{1,64}", title: rule });
-  const { role, content, rights } = rightsFields({ role: "write", prefixes: own.prefixes, objects_only: false, bypass_governance: false }, true);
+  const grants = own.prefixes.map(prefix => ({ role: "write", prefix }));
+  const { role, content, rights } = rightsFields({ grants, expires_at: null, objects_only: false, bypass_governance: false });
   const s3 = checkbox("Allow S3 clients", true, "The name is then the access key, and the token is the secret key.");
   openStep({
     title: "Add a user",
@@ -113,7 +145,7 @@ async function send(path, change, submit) {
 
 /** @param {Listed} user */
 function askToChange(user) {
-  const { content, rights } = rightsFields(user, user.prefixes.length > 0);
+  const { content, rights } = rightsFields(user);
   const former = Object.entries(rights()).map(entry => JSON.stringify(entry));
   openStep({
     title: `Change ${user.name}`,
@@ -122,7 +154,8 @@ function askToChange(user) {
     async action() {
       // The other rights stay as they are now, also if someone else has changed them meanwhile.
       const changed = Object.entries(rights()).filter(entry => !former.includes(JSON.stringify(entry)));
-      return send("/?set-user", { name: user.name, ...Object.fromEntries(changed) }, "Demote");
+      const change = Object.fromEntries(changed);
+      return send("/?set-user", { name: user.name, ...change, never_expires: change.expires_at === null }, "Demote");
     },
   });
 }

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub(super) use self::bucket_json::settings_of;
+pub(super) use self::users::user_fields;
 use super::json::{Nested, require_json};
 use super::sender::Sender;
 use crate::Gateway;

@@ -8,9 +8,9 @@ use kv_api::users::{ListedUser, OwnUser, UserChange};
 use kv_client::manage::{
     UserExtras, demotes, last_administrator, parse_prefix, user_prefixes, user_warnings,
 };
-use kv_client::{Client, Token, User, UserRole};
+use kv_client::{Client, Grant, Principal, Token, User, UserRole};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::Managed;
 use crate::reply::{HttpError, named, shortened};
@@ -20,9 +20,11 @@ use crate::reply::{HttpError, named, shortened};
 pub(super) struct JsonNewUser {
     pub name: String,
     token: String,
-    role: UserRole,
-    /// Required, so that a slip does not open all keys.
-    prefixes: Vec<JsonPrefix>,
+    role: Option<UserRole>,
+    /// Required beside `role`, so that a slip does not open all keys.
+    prefixes: Option<Vec<JsonPrefix>>,
+    grants: Option<Vec<JsonGrant>>,
+    expires_at: Option<u64>,
     #[serde(default)]
     s3: bool,
     #[serde(default)]
@@ -38,6 +40,10 @@ pub(super) struct JsonUserChange {
     pub name: String,
     role: Option<UserRole>,
     prefixes: Option<Vec<JsonPrefix>>,
+    grants: Option<Vec<JsonGrant>>,
+    expires_at: Option<u64>,
+    #[serde(default)]
+    never_expires: bool,
     bypass_governance: Option<bool>,
     objects_only: Option<bool>,
     #[serde(default)]
@@ -59,6 +65,13 @@ pub(super) struct JsonRemoval {
     yes: bool,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonGrant {
+    role: UserRole,
+    prefix: JsonPrefix,
+}
+
 /// The form that [`named`] gives.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -67,24 +80,41 @@ enum JsonPrefix {
     KeyBase64(String),
 }
 
+/// Returns name, rights and expiry of a user.
+pub(in crate::native) fn user_fields(user: &Principal) -> Map<String, Value> {
+    let User { name, role, prefixes } = user.summary();
+    let grant = |Grant { role, prefix }: &Grant| json!({ "role": role, "prefix": prefix.as_ref().map(|it| named(it)) });
+    let fields = [
+        ("name", name.into()),
+        ("role", json!(role)),
+        ("prefixes", prefixes.iter().map(|prefix| named(prefix)).collect()),
+        ("grants", user.grants.iter().map(grant).collect()),
+        ("expires_at", user.expires_at.into()),
+    ];
+    fields.into_iter().map(|(name, value)| (name.into(), value)).collect()
+}
+
 pub(super) async fn list(client: &Client) -> Result<Managed, HttpError> {
     let users = client.admin().listed_users().await?;
-    let listed =
-        |ListedUser { user: User { name, role, prefixes }, bypass_governance, objects_only }: &ListedUser| {
-            json!({
-                "name": name,
-                "role": role,
-                "prefixes": Value::from_iter(prefixes.iter().map(|prefix| named(prefix))),
-                "bypass_governance": bypass_governance,
-                "objects_only": objects_only,
-            })
-        };
+    let listed = |ListedUser { user, bypass_governance, objects_only }: &ListedUser| {
+        let mut fields = user_fields(user);
+        fields.insert("bypass_governance".into(), (*bypass_governance).into());
+        fields.insert("objects_only".into(), (*objects_only).into());
+        fields
+    };
     Ok(Managed::Done(json!({ "users": Value::from_iter(users.iter().map(listed)) })))
 }
 
 pub(super) async fn add(client: &Client, new: JsonNewUser) -> Result<Managed, HttpError> {
-    let JsonNewUser { name, token, role, prefixes, s3, bypass_governance, objects_only } = new;
-    let user = User { name, role, prefixes: decoded(prefixes)? };
+    let JsonNewUser { name, token, role, prefixes, grants, expires_at, s3, bypass_governance, objects_only } =
+        new;
+    let mut user = Principal::new(name);
+    user.expires_at = expires_at;
+    user.grants = match (role, prefixes, grants) {
+        (Some(role), Some(prefixes), None) => Grant::for_each(role, &decoded(prefixes)?),
+        (None, None, Some(grants)) => decoded_grants(grants)?,
+        _ => return Err(HttpError::invalid("a user needs either role and prefixes, or grants")),
+    };
     user.validate().map_err(HttpError::invalid)?;
     let extras = UserExtras { s3, bypass_governance, objects_only };
     client.admin().add_user_with(&user, extras, &parsed(&token)?).await?;
@@ -93,7 +123,13 @@ pub(super) async fn add(client: &Client, new: JsonNewUser) -> Result<Managed, Ht
 
 pub(super) async fn set(client: &Client, wanted: JsonUserChange) -> Result<Managed, HttpError> {
     let name = &wanted.name;
+    if wanted.never_expires && wanted.expires_at.is_some() {
+        return Err(HttpError::invalid("never_expires contradicts expires_at"));
+    }
     let change = UserChange {
+        grants: wanted.grants.map(decoded_grants).transpose()?.unwrap_or_default(),
+        replaces_expiry: wanted.never_expires || wanted.expires_at.is_some(),
+        expires_at: wanted.expires_at,
         role: wanted.role,
         replaces_prefixes: wanted.prefixes.is_some(),
         prefixes: decoded(wanted.prefixes.unwrap_or_default())?,
@@ -134,7 +170,7 @@ pub(super) async fn remove(
     Ok(Managed::Done(json!({ "warnings": [] })))
 }
 
-async fn changed(client: &Client, user: &User, extras: UserExtras) -> Managed {
+async fn changed(client: &Client, user: &Principal, extras: UserExtras) -> Managed {
     let warnings = user_warnings(client, user, extras, |key| String::from_utf8_lossy(key).into()).await;
     Managed::Done(json!({ "s3": extras.s3, "warnings": warnings }))
 }
@@ -152,6 +188,14 @@ fn decoded(prefixes: Vec<JsonPrefix>) -> Result<Vec<Bytes>, HttpError> {
         parse_prefix(&typed).map(Bytes::copy_from_slice).map_err(HttpError::invalid)
     };
     prefixes.into_iter().map(parsed).collect::<Result<_, _>>().map(user_prefixes)
+}
+
+fn decoded_grants(grants: Vec<JsonGrant>) -> Result<Vec<Grant>, HttpError> {
+    if grants.is_empty() {
+        return Err(HttpError::invalid("a user needs at least one grant"));
+    }
+    let grant = |JsonGrant { role, prefix }| Ok(Grant { role, prefix: decoded(vec![prefix])?.pop() });
+    grants.into_iter().map(grant).collect()
 }
 
 fn parsed(token: &str) -> Result<Token, HttpError> {

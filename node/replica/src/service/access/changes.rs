@@ -5,7 +5,7 @@ use kv_api::kv::{Revision, WriteOp, WriteRequest};
 use kv_api::limits::USERS_MAX;
 use kv_api::ranges::KeySpan;
 use kv_api::users::record::{UserFlags, UserRecord, UserRights};
-use kv_api::users::{OwnUser, SecretKey, TokenHash, User, UserChange, UserRole};
+use kv_api::users::{OwnUser, Principal, SecretKey, TokenHash, UserChange, UserRole};
 use kv_lsm::WriteOutcome;
 use kv_manifest::names::ADMIN_TOKEN;
 use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
@@ -32,8 +32,8 @@ fn check_record(name: &str, record: &UserRecord) -> Result<(), KvError> {
     Ok(())
 }
 
-fn check_s3_user(user: &User) -> Result<(), KvError> {
-    if user.role == UserRole::Admin {
+fn check_s3_user(user: &Principal) -> Result<(), KvError> {
+    if user.has_role(UserRole::Admin) {
         return Err(KvError::Invalid(
             "an S3 user cannot have the role admin, because data directories and backups contain its token: give it \
              the role write"
@@ -52,12 +52,12 @@ fn check_s3_user(user: &User) -> Result<(), KvError> {
 /// Adds a user. With a secret, it is an S3 user: its token is stored, so that nodes can verify its signatures.
 pub(in crate::service) async fn add_user(
     call: ClientCall,
-    user: User,
+    user: Principal,
     token: TokenHash,
     secret: Option<SecretKey>,
     flags: UserFlags,
 ) -> Result<(), KvError> {
-    let rights = UserRights { role: user.role, prefixes: user.prefixes.clone(), flags };
+    let rights = UserRights { grants: user.grants.clone(), expires_at: user.expires_at, flags };
     let record = match secret {
         Some(secret) => UserRecord::s3(secret, None, rights),
         None => UserRecord::native(token, rights),
@@ -110,7 +110,7 @@ pub(in crate::service) async fn change_user(
             "this user is the administrator of a node, and keeps its rights: add another user instead".into(),
         ));
     }
-    let record = record.with_rights(record.rights().changed(change));
+    let record = record.with_rights(record.rights().changed(change)?);
     check_record(name, &record)?;
     replace_record(&call, name, &record, revision, "the set of rights").await.map(Some)
 }

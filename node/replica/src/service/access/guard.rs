@@ -1,7 +1,7 @@
 //! Checks the right of each request of a connection, and logs refusals and the requests that need the role admin.
 //!
 //! This node may lag, and may learn of a removed user only at the read barrier of a request. So the right of a read is
-//! checked before its handler, and again after it if a system key has changed meanwhile. A write is checked by the leader,
+//! checked before its handler, and again after it if a system key has changed meanwhile, or the user has expired. A write is checked by the leader,
 //! once that has applied the entries of earlier leaders.
 
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use kv_api::KvError;
 use kv_api::audit::{AuditLine, AuditTopic};
 use kv_api::cause::texts;
 use kv_api::transport::{Connection, ConnectionSlot, ReplyMemory};
-use kv_api::users::{Token, TokenHash, User, UserRole};
+use kv_api::users::{Principal, Token, TokenHash, UserRole};
 use parking_lot::Mutex;
 use tarpc::ServerError;
 use tokio_util::sync::CancellationToken;
 
+use super::expiry::has_expired;
 use super::rights::{Method, check};
 use super::{Users, current_users, has_no_users, is_public, is_settled, public, stopping};
 use crate::metrics::requests::Reply as _;
@@ -28,7 +29,7 @@ use crate::service::shared::Shared;
 const NOT_LOGGED: [&str; 3] = ["Admin.backup_files", "Admin.read_backup", "Admin.release_backup"];
 
 /// List in which a token was looked up, and its user there.
-type FoundUser = (Arc<Users>, Option<Arc<User>>);
+type FoundUser = (Arc<Users>, Option<Arc<Principal>>);
 
 type Answer<R> = Result<<R as Method>::Response, ServerError>;
 
@@ -40,7 +41,7 @@ pub(crate) struct Guard {
     token: Option<TokenHash>,
     /// User for requests without a token, if the certificate of the client names a node. Nodes have no
     /// tokens, but send such requests to join the cluster and to read its members.
-    node: Option<Arc<User>>,
+    node: Option<Arc<Principal>>,
     last_found: Mutex<Option<FoundUser>>,
     repetitions: Repetitions,
     /// True once the client has asked for the map of ranges.
@@ -54,11 +55,10 @@ pub(crate) struct Guard {
 impl Guard {
     pub(crate) fn new(connection: &Connection, shared: Arc<Shared>) -> Arc<Self> {
         // Names of other users contain no space, so this name is unique.
-        let node = connection.nodes.first().map(|id| User {
-            name: format!("node {id}"),
-            role: UserRole::Admin,
-            prefixes: Vec::new(),
-        });
+        let node = connection
+            .nodes
+            .first()
+            .map(|id| Principal::new(format!("node {id}")).grant_all(UserRole::Admin));
         let Connection { token, peer, stop, slot, .. } = connection;
         let inside = Self::inside(shared, token.as_ref(), stop.clone());
         Arc::new(Self {
@@ -126,7 +126,7 @@ impl Guard {
         let user = match self.user_of(is_write).await {
             Ok(user) => user,
             Err(error) => {
-                self.note_error(None, request.method(), request.keys().named(&[]), download, &error);
+                self.note_error(None, request.method(), request.keys().named(None), download, &error);
                 return Ok(refusal(error));
             }
         };
@@ -136,7 +136,7 @@ impl Guard {
             None => Ok(()),
         };
         if let Err(error) = authorized {
-            let key = request.keys().named(user.as_ref().map_or(&[][..], |user| &user.prefixes));
+            let key = request.keys().named(user.as_deref().map(|user| (user, request.role())));
             self.note_error(user, request.method(), key, download, &error);
             return Ok(refusal(error));
         }
@@ -146,13 +146,15 @@ impl Guard {
         });
         // The handler takes the request. It refuses no read for its key, so reads need not pay for this.
         let mut name = request.method();
-        let key = if is_write && self.address.is_some() { request.keys().named(&[]) } else { None };
+        let key = if is_write && self.address.is_some() { request.keys().named(None) } else { None };
         let call = ClientCall::from(self.shared.clone())
             .by(user.clone(), self.has_map.load(Ordering::Relaxed))
             .at(self.address.clone());
         let mut response = handle(call, request).await;
         if only_reads
-            && (self.shared.raft.system_changes() != changes || !is_settled(changes))
+            && (self.shared.raft.system_changes() != changes
+                || !is_settled(changes)
+                || user.as_ref().is_some_and(|user| has_expired(&self.shared, user)))
             && let Err(error) = Box::pin(self.confirm(user.clone())).await
         {
             ReplyMemory::current().withdraw_streamed();
@@ -182,7 +184,7 @@ impl Guard {
     /// to close it. Only its client knows the number of a download.
     fn note_error(
         &self,
-        user: Option<Arc<User>>,
+        user: Option<Arc<Principal>>,
         method: &str,
         key: Option<Bytes>,
         download: Option<DownloadName>,
@@ -199,7 +201,7 @@ impl Guard {
     }
 
     /// Returns the user of a request. Before a write, a new leader applies the entries that may have removed this user.
-    async fn user_of(&self, is_write: bool) -> Result<Option<Arc<User>>, KvError> {
+    async fn user_of(&self, is_write: bool) -> Result<Option<Arc<Principal>>, KvError> {
         let core = self.shared.raft.core();
         if is_write
             && self.token.is_some()
@@ -212,21 +214,19 @@ impl Guard {
 
     /// Fails unless the token still belongs to this user, with the same rights. Needs no barrier: the handler has read
     /// nothing newer than the users that this node knows now.
-    async fn confirm(&self, user: Option<Arc<User>>) -> Result<(), KvError> {
+    async fn confirm(&self, user: Option<Arc<Principal>>) -> Result<(), KvError> {
         let Some(token) = &self.token else { return self.check_without_token().await };
-        match self.find(token).await? {
-            None => Err(texts::unknown_token()),
-            // The rights of the public are not in its user.
-            Some(now) if !is_public(&now) && Some(&now) == user.as_ref() => Ok(()),
-            // The next attempt is checked against the new rights.
-            Some(_) => {
-                Err(KvError::Unavailable("the rights of the user have changed; it is safe to retry".into()))
-            }
+        let now = self.valid_user(token).await?;
+        // The rights of the public are not in its user.
+        if !is_public(&now) && Some(&now) == user.as_ref() {
+            return Ok(());
         }
+        // The next attempt is checked against the new rights.
+        Err(KvError::Unavailable("the rights of the user have changed; it is safe to retry".into()))
     }
 
     /// Returns the user of the connection; `None` if the client has no token, and needs none.
-    async fn user(&self) -> Result<Option<Arc<User>>, KvError> {
+    async fn user(&self) -> Result<Option<Arc<Principal>>, KvError> {
         let access = &self.shared.access;
         let Some(token) = &self.token else {
             if self.node.is_some() {
@@ -235,13 +235,17 @@ impl Guard {
             access.requests_without_token.fetch_add(1, Ordering::Relaxed);
             return self.check_without_token().await.map(|()| None);
         };
-        if let Some(user) = self.find(token).await? {
+        if let Some(user) = self.find(token).await?.filter(|user| !has_expired(&self.shared, user)) {
             return Ok(Some(user));
         }
-        // The user may be so new that this node does not know it yet.
+        // This node may not know yet that the user was added, or renewed.
         Box::pin(self.shared.raft.read_barrier()).await?;
-        let user = self.find(token).await?;
-        user.map(Some).ok_or_else(texts::unknown_token)
+        self.valid_user(token).await.map(Some)
+    }
+
+    async fn valid_user(&self, token: &TokenHash) -> Result<Arc<Principal>, KvError> {
+        let user = self.find(token).await?.ok_or_else(texts::unknown_token)?;
+        if has_expired(&self.shared, &user) { Err(texts::expired_user(&user.name)) } else { Ok(user) }
     }
 
     /// Fails if the client needs a token.
@@ -256,7 +260,7 @@ impl Guard {
     }
 
     /// Returns the user with this token. Searches the users only if they have changed since the last request.
-    async fn find(&self, token: &TokenHash) -> Result<Option<Arc<User>>, KvError> {
+    async fn find(&self, token: &TokenHash) -> Result<Option<Arc<Principal>>, KvError> {
         let users = current_users(&self.shared).await?;
         let found = {
             let mut last_found = self.last_found.lock();

@@ -2,6 +2,7 @@
 //! `raft::admission` instead.
 
 mod changes;
+mod expiry;
 mod guard;
 mod history;
 mod public;
@@ -20,12 +21,14 @@ use kv_api::audit::{AuditLog, Auditor};
 use kv_api::cause::texts::WAY_IN;
 use kv_api::host::S3User;
 use kv_api::users::record::{UserFlags, UserRecord};
-use kv_api::users::{ListedUser, Token, TokenHash, User};
+use kv_api::users::{ListedUser, Principal, Token, TokenHash};
 use kv_lsm::{SettingsHistory, Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 pub(super) use changes::{add_user, change_user, remove_user, rotate_user};
+use expiry::has_expired;
+pub(super) use expiry::{expiry_metrics, expiry_notices};
 pub(super) use guard::Guard;
 pub(super) use history::{
     asks_for_bypass, check_history_rights, check_may_destroy, check_retention_settings,
@@ -48,10 +51,10 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Time between two attempts to reach the leader for such a look-up.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Maximum time for the look-up of a scraper. Metrics matter most while the disk hangs.
-const SCRAPE_LOOKUP_MAX: Duration = Duration::from_millis(500);
+/// Maximum time for which metrics and notes wait for the users. They matter most while the disk hangs.
+const LOOKUP_PATIENCE: Duration = Duration::from_millis(500);
 
-fn as_s3_user(user: &Arc<User>, record: &UserRecord) -> Option<S3User> {
+fn as_s3_user(user: &Arc<Principal>, record: &UserRecord) -> Option<S3User> {
     let token = record.stored_token()?.token().reveal();
     let secret_key = record.password().map_or(&*token, |password| password.reveal()).into();
     Some(S3User { user: user.clone(), secret_key, token, is_objects_only: record.flags().is_objects_only })
@@ -60,7 +63,7 @@ fn as_s3_user(user: &Arc<User>, record: &UserRecord) -> Option<S3User> {
 /// All users as of one time.
 #[derive(Debug, Default)]
 struct Users {
-    users: Vec<(TokenHash, Arc<User>)>,
+    users: Vec<(TokenHash, Arc<Principal>)>,
     /// Those of them who may sign S3 requests, by name.
     with_secret: BTreeMap<String, Arc<S3User>>,
     /// Flags of each user, by name.
@@ -92,7 +95,7 @@ impl Users {
 
     /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about
     /// them.
-    fn with_token(&self, wanted: &TokenHash) -> Option<Arc<User>> {
+    fn with_token(&self, wanted: &TokenHash) -> Option<Arc<Principal>> {
         self.users
             .iter()
             .fold(None, |found, (token, user)| if token == wanted { Some(user.clone()) } else { found })
@@ -126,7 +129,7 @@ impl Access {
     }
 
     /// Returns the auditor of a client. Without an address, it is the gateway of this node.
-    pub(super) fn auditor(&self, address: Option<Arc<str>>, user: Option<Arc<User>>) -> Auditor {
+    pub(super) fn auditor(&self, address: Option<Arc<str>>, user: Option<Arc<Principal>>) -> Auditor {
         Auditor::new(self.audit_log.clone(), address.unwrap_or_else(|| "http".into()), user)
     }
 
@@ -233,28 +236,35 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
 }
 
 /// Returns the user with this token, as far as this node knows.
-pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Arc<User>> {
-    current_users(shared).await.ok()?.with_token(&token.hash())
+pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Arc<Principal>> {
+    current_users(shared).await.ok()?.with_token(&token.hash()).filter(|user| !has_expired(shared, user))
 }
 
-/// Returns true if a scraper of metrics may learn the names of all buckets and feeds.
+/// Returns true if a scraper of metrics may learn the names of all buckets and feeds. Also reads the users, which the
+/// metrics count.
 #[inline(never)]
 pub fn may_see_names(shared: &Arc<Shared>, token: Option<Token>) -> BoxFuture<'_, bool> {
     Box::pin(async move {
         let decision = async {
+            _ = current_users(shared).await;
             match &token {
                 _ if requires_tokens(shared).await == Ok(false) => true,
-                Some(token) => known_user(shared, token).await.is_some_and(|user| user.prefixes.is_empty()),
+                Some(token) => known_user(shared, token).await.is_some_and(|user| user.covers(b"")),
                 None => false,
             }
         };
-        timeout(SCRAPE_LOOKUP_MAX, decision).await.unwrap_or(false)
+        timeout(LOOKUP_PATIENCE, decision).await.unwrap_or(false)
     })
 }
 
 /// Returns the S3 user with this name, as far as this node knows.
 pub(super) async fn known_s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<Arc<S3User>>, KvError> {
-    Ok(current_users(shared).await?.with_secret.get(name).cloned())
+    Ok(current_users(shared)
+        .await?
+        .with_secret
+        .get(name)
+        .filter(|found| !has_expired(shared, &found.user))
+        .cloned())
 }
 
 /// Returns the user of a call.
@@ -264,11 +274,16 @@ pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::
     Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
 }
 
+/// Returns true if the caller may read each key that this user may.
+pub(super) fn is_within(user: &Principal, call: &ClientCall) -> bool {
+    user.grants.iter().all(|grant| call.covers(grant.start()))
+}
+
 /// Returns all users.
 pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<ListedUser>, KvError> {
     shared.raft.read_barrier().await?;
     let known = current_users(shared).await?;
-    let listed = |user: &User| {
+    let listed = |user: &Principal| {
         let flags = known.flags.get(&user.name).copied().unwrap_or_default();
         ListedUser {
             user: user.clone(),
@@ -281,20 +296,15 @@ pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<ListedUser>, 
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use kv_api::users::UserRole;
 
     use super::*;
 
-    fn user(name: &str, role: UserRole, prefixes: Vec<Bytes>) -> User {
-        User { name: name.into(), role, prefixes }
-    }
-
     #[test]
     fn token_leads_to_its_user_only() {
         let token = |number| Token::new([number; 32]).hash();
-        let ann = Arc::new(user("ann", UserRole::Read, vec![]));
-        let ben = Arc::new(user("ben", UserRole::Admin, vec!["a/".into()]));
+        let ann = Arc::new(Principal::new("ann").grant_all(UserRole::Read));
+        let ben = Arc::new(Principal::new("ben").grant(UserRole::Admin, "a/"));
         let users = Users {
             flags: BTreeMap::new(),
             with_secret: Default::default(),

@@ -4,21 +4,18 @@ use std::sync::{Arc, LazyLock};
 
 use kv_api::KvError;
 use kv_api::kv::GetRequest;
-use kv_api::users::{TokenHash, User, UserRole};
+use kv_api::users::{Principal, TokenHash};
 use kv_lsm::ScanItem;
-use kv_vlog::BUCKET_PREFIX;
 
 use super::rights::Method;
 use crate::service::call::ClientCall;
 use crate::service::reading::find_soon;
 use crate::service::shared::Shared;
 
-/// No user can have this name. Its prefix gives no key, in case that it ever meets the check of users.
-static PUBLIC: LazyLock<Arc<User>> = LazyLock::new(|| {
-    Arc::new(User { name: "the public".into(), role: UserRole::Read, prefixes: vec![BUCKET_PREFIX.into()] })
-});
+/// No user can have this name. It has no grant, in case that it ever meets the check of users.
+static PUBLIC: LazyLock<Arc<Principal>> = LazyLock::new(|| Arc::new(Principal::new("the public")));
 
-pub(in crate::service) fn is_public(user: &Arc<User>) -> bool {
+pub(in crate::service) fn is_public(user: &Arc<Principal>) -> bool {
     Arc::ptr_eq(user, &PUBLIC)
 }
 
@@ -26,7 +23,7 @@ pub(in crate::service) fn is_public(user: &Arc<User>) -> bool {
 pub(super) async fn with_token(
     shared: &Arc<Shared>,
     token: &TokenHash,
-) -> Result<Option<Arc<User>>, KvError> {
+) -> Result<Option<Arc<Principal>>, KvError> {
     Ok(shared.buckets.current(shared).await?.is_public_token(token).then(|| PUBLIC.clone()))
 }
 

@@ -7,7 +7,7 @@ use kv_api::buckets::prefix_of;
 use kv_api::feeds::FeedQuery;
 use kv_api::kv::{GetRequest, KvRequest, KvResponse, WriteOp, WriteRequest};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
-use kv_api::users::{User, UserRole};
+use kv_api::users::{Grant, Principal, UserRole};
 use kv_lsm::ScanRange;
 use tarpc::RequestName;
 
@@ -29,6 +29,8 @@ pub(crate) enum Keys<'a> {
     Batch(&'a WriteRequest),
     /// Keys and ranges of all conditions and changes.
     Atomic(&'a AtomicWrite),
+    /// The keys of all these grants.
+    Grants(&'a [Grant]),
     /// All keys with one of these prefixes; without prefixes, all keys.
     Prefixes(&'a [Bytes]),
     /// All keys: only a user without prefixes may send the request.
@@ -156,12 +158,12 @@ macro_rules! methods {
 methods! {
     "Kv", KvRequest => KvResponse {
         Get { request } needs Read, Keys::One(&request.key), "the key";
-        Write { request } needs Write, Keys::Batch(request), "all keys of the batch, conditions included";
+        Write { request } needs Write, Keys::Batch(request), "all keys of the batch; its conditions need only read";
         Scan { request } needs Read, Keys::Range(remaining_range(request)), "the range";
         Release { } needs Read, Keys::None, "";
         Nodes { } needs Read, Keys::None, "";
         MultiGet { request } needs Read, Keys::Several(&request.gets), "all keys";
-        WriteOnce { request } needs Write, Keys::Atomic(&request.write), "all keys and ranges of the write";
+        WriteOnce { request } needs Write, Keys::Atomic(&request.write), "all keys of the write; its conditions need only read";
         FindWrite { } needs Write, Keys::None, "";
         Verify { write } needs Read, Keys::Atomic(write), "all keys and ranges of the conditions";
         GetMany { request } needs Read, Keys::Several(&request.gets), "all keys";
@@ -214,7 +216,7 @@ methods! {
         TrustClock { } needs Admin, Keys::All, "all keys";
         Members { } needs Read, Keys::None, "";
         ChangeMembers { } needs Admin, Keys::All, "all keys";
-        AddUser { user } needs Admin, Keys::Prefixes(&user.prefixes), "the prefixes of the new user";
+        AddUser { user } needs Admin, Keys::Grants(&user.grants), "the prefixes of the new user";
         Users { } needs Admin, Keys::None, "";
         RemoveUser { } needs Admin, Keys::All, "all keys";
         BeginBackup { } needs Admin, Keys::All, "all keys";
@@ -256,60 +258,65 @@ fn between(from: &Bytes, to: &Option<Bytes>) -> Keys<'static> {
 }
 
 impl Keys<'_> {
-    /// Returns the key that the audit log names if the request is refused. That is the first one outside of the prefixes,
-    /// or else the first one whose versions it changes, or else its first one. A range is named by its start.
-    pub(super) fn named(&self, prefixes: &[Bytes]) -> Option<Bytes> {
-        fn foreign<'a>(prefixes: &[Bytes], mut keys: impl Iterator<Item = &'a Bytes>) -> Option<&'a Bytes> {
-            keys.find(|key| !prefixes.is_empty() && !prefixes.iter().any(|prefix| key.starts_with(prefix)))
-        }
+    /// Returns the key that the audit log names if the request is refused. That is the first one for which `sender` lacks the
+    /// role, or else the first one whose versions it changes, or else its first one. A range is named by its start.
+    pub(super) fn named(&self, sender: Option<(&Principal, UserRole)>) -> Option<Bytes> {
+        let is_foreign = |key: &&Bytes| sender.is_some_and(|(user, role)| !user.may(role, key));
+        let is_unreadable = |key: &&Bytes| sender.is_some_and(|(user, _)| !user.covers(key));
         let key = match self {
             Keys::None | Keys::All => None,
             Keys::One(key) => Some(*key),
             Keys::Range(range) => Some(&range.from).filter(|from| !from.is_empty()),
             Keys::Several(gets) => {
-                foreign(prefixes, gets.iter().map(|get| &get.key)).or(gets.first().map(|get| &get.key))
+                gets.iter().map(|get| &get.key).find(is_foreign).or(gets.first().map(|get| &get.key))
             }
-            Keys::Prefixes(wanted) => foreign(prefixes, wanted.iter()).or(wanted.first()),
+            Keys::Grants(grants) => grants.iter().filter_map(|grant| grant.prefix.as_ref()).find(is_foreign),
+            Keys::Prefixes(wanted) => wanted.iter().find(is_foreign).or(wanted.first()),
             Keys::Batch(WriteRequest { checks, ops }) => {
-                let keys = ops.iter().map(WriteOp::key).chain(checks.iter().map(|check| &check.key));
-                foreign(prefixes, keys).or(ops.first().map(WriteOp::key))
+                let checked = || checks.iter().map(|check| &check.key).find(is_unreadable);
+                ops.iter()
+                    .map(WriteOp::key)
+                    .find(is_foreign)
+                    .or_else(checked)
+                    .or(ops.first().map(WriteOp::key))
             }
             Keys::Atomic(AtomicWrite { conditions, changes }) => {
-                let keys = changes.iter().map(KeyChange::key).chain(conditions.iter().map(Condition::key));
+                let checked = || conditions.iter().map(Condition::key).find(is_unreadable);
                 let edit = changes.iter().find(|change| change.concerns_versions());
-                foreign(prefixes, keys).or(edit.or(changes.first()).map(KeyChange::key))
+                let foreign = changes.iter().map(KeyChange::key).find(is_foreign).or_else(checked);
+                foreign.or(edit.or(changes.first()).map(KeyChange::key))
             }
         };
         key.cloned()
     }
 
-    /// Returns true if each of the keys begins with one of the prefixes.
-    fn are_within(&self, prefixes: &[Bytes]) -> bool {
-        let has_prefix = |key: &Bytes| prefixes.iter().any(|prefix| key.starts_with(prefix));
+    /// Returns true if the user has this role for each of the keys. A condition needs only the role read.
+    fn are_granted(&self, user: &Principal, role: UserRole) -> bool {
+        let may = |key: &Bytes| user.may(role, key);
         match self {
             Keys::None => true,
-            Keys::All => false,
-            Keys::One(key) => has_prefix(key),
-            Keys::Several(gets) => gets.iter().all(|get| has_prefix(&get.key)),
-            Keys::Range(range) => prefixes.iter().any(|prefix| {
+            Keys::All | Keys::Prefixes([]) => user.may(role, b""),
+            Keys::One(key) => may(key),
+            Keys::Several(gets) => gets.iter().all(|get| may(&get.key)),
+            Keys::Range(range) => user.starts(role).any(|prefix| {
                 let allowed = ScanRange::prefix(prefix);
                 let ends_within = |end: &Bytes| range.to.as_ref().is_some_and(|to| to <= end);
                 range.from >= allowed.from && allowed.to.as_ref().is_none_or(ends_within)
             }),
             Keys::Batch(request) => {
-                let checked = request.checks.iter().map(|check| &check.key);
-                checked.chain(request.ops.iter().map(WriteOp::key)).all(has_prefix)
+                request.checks.iter().all(|check| user.covers(&check.key))
+                    && request.ops.iter().map(WriteOp::key).all(may)
             }
             Keys::Atomic(write) => {
-                let is_within = |condition: &Condition| match condition {
-                    Condition::Key(check) => has_prefix(&check.key),
-                    Condition::Range { from, to, .. } => between(from, to).are_within(prefixes),
-                    _ => false,
+                let is_readable = |condition: &Condition| match condition {
+                    Condition::Key(check) => user.covers(&check.key),
+                    Condition::Range { from, to, .. } => between(from, to).are_granted(user, UserRole::Read),
+                    _ => user.covers(b""),
                 };
-                write.conditions.iter().all(is_within)
-                    && write.changes.iter().map(KeyChange::key).all(has_prefix)
+                write.conditions.iter().all(is_readable) && write.changes.iter().map(KeyChange::key).all(may)
             }
-            Keys::Prefixes(wanted) => !wanted.is_empty() && wanted.iter().all(has_prefix),
+            Keys::Grants(grants) => grants.iter().all(|grant| user.may(role, grant.start())),
+            Keys::Prefixes(wanted) => wanted.iter().all(may),
         }
     }
 }
@@ -318,17 +325,20 @@ impl Keys<'_> {
 ///
 /// # Errors
 /// [`KvError::denied`], which names the missing right.
-pub(super) fn check(user: &User, needed: UserRole, keys: &Keys<'_>) -> Result<(), KvError> {
-    let User { name, role, prefixes } = user;
-    if *role < needed {
+pub(super) fn check(user: &Principal, needed: UserRole, keys: &Keys<'_>) -> Result<(), KvError> {
+    let name = &user.name;
+    if !user.has_role(needed) {
+        let role =
+            user.grants.iter().map(|grant| grant.role).max().map_or("none".into(), |role| role.to_string());
         return Err(KvError::denied(format!("user {name} has the role {role}, this request needs {needed}")));
     }
-    if prefixes.is_empty() || keys.are_within(prefixes) {
+    if user.may(needed, b"") || keys.are_granted(user, needed) {
         return Ok(());
     }
+    let prefixes = user.starts(needed);
     let mut shown: Vec<_> =
-        prefixes.iter().take(SHOWN_MAX).map(|prefix| prefix.escape_ascii().to_string()).collect();
-    if prefixes.len() > SHOWN_MAX {
+        prefixes.clone().take(SHOWN_MAX).map(|prefix| prefix.escape_ascii().to_string()).collect();
+    if prefixes.clone().count() > SHOWN_MAX {
         shown.push("...".into());
     }
     let shown = shown.join(" or ");
@@ -337,11 +347,10 @@ pub(super) fn check(user: &User, needed: UserRole, keys: &Keys<'_>) -> Result<()
         Keys::All => "this request needs a user without prefixes",
         _ => "this request needs others",
     };
-    let keys = match prefixes.iter().all(|prefix| prefix.ends_with(b"/")) {
-        true => format!("keys below {shown}"),
-        false => format!("keys that begin with {shown}"),
-    };
-    Err(KvError::denied(format!("user {name} may use only {keys}; {remedy}")))
+    let verb = if user.grants.iter().all(|grant| grant.role >= needed) { "use" } else { "write" };
+    let place =
+        if prefixes.clone().all(|prefix| prefix.ends_with(b"/")) { "below" } else { "that begin with" };
+    Err(KvError::denied(format!("user {name} may {verb} only keys {place} {shown}; {remedy}")))
 }
 
 #[cfg(test)]

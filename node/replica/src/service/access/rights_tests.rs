@@ -7,9 +7,9 @@ use kv_api::users::{SecretKey, Token};
 
 use super::*;
 
-fn user(role: UserRole, prefixes: &[&'static str]) -> User {
+fn user(role: UserRole, prefixes: &[&'static str]) -> Principal {
     let prefixes = prefixes.iter().map(|prefix| Bytes::from(*prefix)).collect();
-    User { name: "ann".into(), role, prefixes }
+    (&kv_api::users::User { name: "ann".into(), role, prefixes }).into()
 }
 
 fn get(key: &'static str) -> KvRequest {
@@ -22,7 +22,7 @@ fn scan(from: &'static str, to: Option<&'static str>, cursor: Option<&'static st
     ScanRequest { from: from.into(), to: to.map(Into::into), cursor, ..ScanRequest::default() }
 }
 
-fn may(user: &User, request: &impl Method) -> bool {
+fn may(user: &Principal, request: &impl Method) -> bool {
     check(user, request.role(), &request.keys()).is_ok()
 }
 
@@ -118,7 +118,29 @@ fn scans_stay_within_one_prefix() {
     }
     // No key follows those with the prefix ff, so the range needs no end.
     let last = Keys::Range(ScanRange { from: Bytes::from_static(b"\xff\x01"), to: None });
-    assert!(last.are_within(&[Bytes::from_static(b"\xff")]));
+    assert!(last.are_granted(&Principal::new("ann").grant(UserRole::Read, &b"\xff"[..]), UserRole::Read));
+}
+
+/// Catches: the highest role of a user for all of its prefixes; a condition that needs the role write; a range over two grants.
+#[test]
+fn each_key_needs_the_role_of_its_own_grant() {
+    let ann = Principal::new("ann").grant(UserRole::Read, "a/").grant(UserRole::Write, "a0");
+    let batch = |checked: &'static str, changed: &'static str| {
+        let checks = vec![Check { key: checked.into(), expect: Expect::Absent }];
+        let ops = vec![WriteOp::Delete { key: changed.into() }];
+        KvRequest::Write { request: WriteRequest { checks, ops } }
+    };
+    assert!(may(&ann, &get("a/1")) && may(&ann, &get("a0")) && may(&ann, &batch("a/1", "a0")));
+    assert!(
+        !may(&ann, &batch("b", "a0"))
+            && !may(&ann, &KvRequest::Scan { request: scan("a/", Some("a1"), None) })
+    );
+    let refused = check(&ann, UserRole::Write, &batch("a0", "a/1").keys()).unwrap_err();
+    assert_eq!(
+        refused.denied_reason(),
+        Some("user ann may write only keys that begin with a0; this request needs others")
+    );
+    assert!(!may(&Principal::new("none"), &KvRequest::Nodes {}));
 }
 
 /// Catches: an administrator with prefixes, who can give a new user more rights than the administrator
@@ -137,7 +159,7 @@ fn administrators_with_prefixes_cannot_reach_other_keys() {
 const USER_FORMS: [[bool; 3]; 4] =
     [[false; 3], [true, false, false], [true, true, false], [false, false, true]];
 
-fn add_user(user: User, [s3, bypass_governance, objects_only]: [bool; 3]) -> AdminRequest {
+fn add_user(user: Principal, [s3, bypass_governance, objects_only]: [bool; 3]) -> AdminRequest {
     let token = Token::new([171; 32]);
     let secret = s3.then(|| SecretKey::new(&token));
     AdminRequest::AddUser { user, token: token.hash(), secret, bypass_governance, objects_only }
@@ -187,7 +209,9 @@ fn audit_line_of_a_new_user_has_its_rights_and_no_secret() {
     let rest = "token: TokenHash(secret), secret: Some(SecretKey(secret)), bypass_governance: true, objects_only: false }";
     assert_eq!(
         line,
-        format!(r#"AddUser {{ user: User {{ name: "ann", role: Write, prefixes: [] }}, {rest}"#)
+        format!(
+            r#"AddUser {{ user: Principal {{ name: "ann", grants: [Grant {{ role: Write, prefix: None }}], expires_at: None }}, {rest}"#
+        )
     );
 }
 

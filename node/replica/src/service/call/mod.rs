@@ -18,7 +18,7 @@ use kv_api::erased::{AnyValue, TypedFuture, erase};
 use kv_api::kv::Consistency;
 use kv_api::ranges::KeySpan;
 use kv_api::transport::ReplyMemory;
-use kv_api::users::{User, UserRole};
+use kv_api::users::{Principal, UserRole};
 use kv_lsm::{Store, StoreError};
 use tokio::task::JoinError;
 
@@ -38,7 +38,7 @@ type ErasedRead = Arc<dyn Fn(&Shared, &Attempt) -> Result<AnyValue, StoreError> 
 pub struct ClientCall {
     shared: Arc<Shared>,
     /// `None`: the client has no token, and needs none.
-    user: Option<Arc<User>>,
+    user: Option<Arc<Principal>>,
     /// Address of the client; `None`: the call comes from within this node.
     address: Option<Arc<str>>,
     /// True if the client can follow keys to other groups.
@@ -96,7 +96,7 @@ impl Deref for ClientCall {
 }
 
 impl ClientCall {
-    pub(super) fn by(self, user: Option<Arc<User>>, has_map: bool) -> Self {
+    pub(super) fn by(self, user: Option<Arc<Principal>>, has_map: bool) -> Self {
         Self { user, has_map, ..self }
     }
 
@@ -109,7 +109,7 @@ impl ClientCall {
         Self { shared, user: None, address: None, has_map: true, memory: ReplyMemory::default() }
     }
 
-    pub(super) fn user(&self) -> Option<&User> {
+    pub(super) fn user(&self) -> Option<&Principal> {
         self.user.as_deref()
     }
 
@@ -125,7 +125,7 @@ impl ClientCall {
 
     /// Returns true if the caller may see what only administrators may.
     pub(super) fn is_admin(&self) -> bool {
-        self.user.as_ref().is_none_or(|user| user.role >= UserRole::Admin)
+        self.user.as_ref().is_none_or(|user| user.has_role(UserRole::Admin))
     }
 
     /// Returns true if the caller's prefixes cover all keys with this one.

@@ -101,7 +101,7 @@ pub(super) async fn token_of(
         Some(name) => match known_s3_user(call, name).await? {
             Some(found) if found.user.covers(prefix) => return Ok(Ok(Some(found.token.clone()))),
             Some(_) => format!("the user {name} may no longer read the bucket"),
-            None => format!("the user {name} was removed, or is no S3 user"),
+            None => format!("the user {name} was removed, has expired, or is no S3 user"),
         },
     };
     Ok(Err(format!("{why}: set the notifications as an S3 user of the bucket")))
