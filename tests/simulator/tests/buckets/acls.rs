@@ -303,6 +303,7 @@ fn acl_of_a_bucket_allows_only_its_list() {
             assert_eq!(is_public(&node, name).await, name == "public", "{name}");
         }
         assert!(is_listed().await);
+        visit(&node.http(1), "missing").await.fails(404, "NoSuchKey");
         s3.send("PUT /shop?policy", &[], read_policy("img/")).await.ok();
         for acl in [PRIVATE, PUBLIC, PRIVATE] {
             s3.send("PUT /shop?acl", &acl, "").await.ok();

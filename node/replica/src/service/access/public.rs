@@ -42,7 +42,8 @@ pub(super) async fn check(shared: &Arc<Shared>, request: &impl Method) -> Result
 
 /// Returns the version for a read of the public that has passed [`check`] and the barrier.
 ///
-/// Without a policy, only the current version counts, and only with its mark. A missing key gets the same refusal as a private one.
+/// Without a policy, only the current version counts, and only with its mark. A missing key gets the same refusal as a private one,
+/// unless a list would show that it is missing.
 pub(in crate::service) async fn find_for_public(
     call: &ClientCall,
     get: &GetRequest,
@@ -57,6 +58,7 @@ pub(in crate::service) async fn find_for_public(
     };
     match find_soon(call, &GetRequest { at_revision: None, ..get.clone() }).await? {
         Some(item) if is_published(&item) => Ok(Some(item)),
+        None if table.is_listable(&get.key) => Ok(None),
         _ => Err(KvError::denied("no policy and no ACL lets everyone read this object")),
     }
 }
