@@ -26,9 +26,10 @@ pub async fn run(args: Share, context: &mut Context) -> Result<Exit, Failure> {
         None => Origin::new(context.global.tls_ca.is_some(), &context.one_node().await?),
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let url = format!("{origin}{}", signer.path(origin.host(), &args.key.0, now, args.ttl).map_err(failure)?);
+    let lifetime = signer.lifetime(now, args.ttl);
+    let url = format!("{origin}{}", signer.path(origin.host(), &args.key.0, now, lifetime).map_err(failure)?);
     client.info(args.key.0.clone()).await?.ok_or_else(|| no_such_key(&args.key.0))?;
-    let expires_at = now + args.ttl.as_secs();
+    let expires_at = now + lifetime.as_secs();
     if context.out.is_json() {
         context.out.json(&json!({ "url": url, "expires_at": expires_at }))?;
     } else {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kv_api::users::UserChange;
 use kv_client::manage::{UserExtras, demotes, last_administrator, user_prefixes, user_warnings};
@@ -122,8 +122,11 @@ fn grants_of(options: &args::UserGrants) -> Vec<Grant> {
 }
 
 fn expiry_of(options: &args::UserGrants) -> Option<u64> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    options.expires.map(|time| now.saturating_add(time).as_secs())
+    options.expires.map(|time| now().saturating_add(time).as_secs())
+}
+
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Adds a user, and returns the token.
@@ -304,7 +307,8 @@ fn role_text(user: &Principal, extras: UserExtras) -> String {
     let roles = Vec::from_iter(roles.iter().map(UserRole::to_string)).join(" and ");
     let bypass = if extras.bypass_governance { ", bypasses governance" } else { "" };
     let limit = if extras.objects_only { ", objects-only" } else { "" };
-    let end = user.expires_at.map(|time| format!(", until {}", views::seconds(time))).unwrap_or_default();
+    let state = if user.has_expired(&|| now().as_secs() * 1000) { "expired" } else { "until" };
+    let end = user.expires_at.map(|time| format!(", {state} {}", views::seconds(time))).unwrap_or_default();
     format!("{roles}{bypass}{limit}{end}")
 }
 

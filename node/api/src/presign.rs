@@ -39,6 +39,8 @@ pub enum PresignError {
 pub struct Presigner {
     access_key: String,
     secret: Token,
+    /// Expiry of the user, in seconds since 1970.
+    expires_at: Option<u64>,
 }
 
 impl Presigner {
@@ -48,7 +50,13 @@ impl Presigner {
     /// [`PresignError::NoS3User`].
     pub fn new(user: Option<OwnUser>, token: Option<Token>) -> Result<Self, PresignError> {
         let (own, secret) = user.filter(|own| own.has_secret_key).zip(token).ok_or(PresignError::NoS3User)?;
-        Ok(Self { access_key: own.user.name, secret })
+        Ok(Self { access_key: own.user.name, secret, expires_at: own.user.expires_at })
+    }
+
+    /// Returns the time for which a link can work: it ends with its user.
+    #[must_use]
+    pub fn lifetime(&self, now: u64, wanted: Duration) -> Duration {
+        self.expires_at.map_or(wanted, |end| wanted.min(Duration::from_secs(end.saturating_sub(now))))
     }
 
     /// Returns path and query of a link. It works only with this header `Host`. `now`: in seconds since 1970.

@@ -130,8 +130,14 @@ impl Principal {
         } else if is_admin && self.grants.iter().any(|grant| grant.role != UserRole::Admin) {
             // Handlers ask whether the caller is an administrator without naming a key.
             refuse("an administrator has that role for all of its prefixes: add a second user for the other keys".into())
+        } else if self
+            .grants
+            .iter()
+            .any(|grant| grant.role == UserRole::Read && self.may(UserRole::Write, grant.start()))
+        {
+            refuse("grants only add rights, so a prefix to read cannot lie within one to write: name narrower prefixes to write".into())
         } else if is_admin && self.expires_at.is_some() {
-            refuse("an administrator cannot expire, because it could add a user that does not: remove it in time".into())
+            refuse("an administrator cannot expire, because it could add a user that does not: leave the expiry out, or end it with --never-expires".into())
         } else {
             Ok(())
         }
@@ -155,6 +161,7 @@ mod tests {
         let ann = || Principal::new("ann");
         assert!(!ann().may(Read, b"a") && !ann().has_role(Read));
         assert!(ann().validate().is_err() && ann().grant(Read, "").validate().is_err());
+        assert!(ann().grant(Write, "a/").grant(Read, "a/only-read/").validate().is_err());
         let mixed = ann().grant_all(Read).grant(Write, "a/");
         assert!(mixed.validate().is_ok() && mixed.may(Write, b"a/b") && !mixed.may(Write, b"a"));
         assert_eq!(mixed.summary(), User { name: "ann".into(), role: Read, prefixes: Vec::new() });

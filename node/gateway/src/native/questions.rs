@@ -160,6 +160,7 @@ impl Asker<'_> {
             self.sender.token().filter(|_| !self.sender.is_signed()).and_then(|token| token.parse().ok());
         let signer = Presigner::new(own_user(self.client).await?, token)?;
         let now = self.s3.now();
+        let lifetime = signer.lifetime(now, lifetime);
         let path = signer.path(header(self.headers, HOST).unwrap_or_default(), &key, now, lifetime)?;
         self.client.stored_info(key).await?.ok_or_else(no_such_key)?;
         Ok(json!({ "path": path, "expires_at": now + lifetime.as_secs() }))

@@ -115,7 +115,8 @@ impl S3Api {
         match self.host().s3_user(access_key).await {
             Ok(Some(user)) => Ok(Some(user)),
             Ok(None) => Err(S3Code::InvalidAccessKeyId.because(format!(
-                "no S3 user has this access key: {ADVICE}; without tokens, access key and secret key are `anonymous`"
+                "no S3 user has this access key: {ADVICE}, or renews an expired one with `kvadmin user set NAME --expires TIME`; \
+                 without tokens, access key and secret key are `anonymous`"
             ))),
             Err(error) => Err(S3Code::SlowDown.because(format!("cannot look up the access key: {error}"))),
         }

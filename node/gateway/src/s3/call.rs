@@ -42,7 +42,7 @@ impl S3Call {
     pub(super) fn check_may_write(&self, key: &[u8]) -> Result<(), S3Error> {
         match &self.user {
             Some(user) if !self.may(UserRole::Write, key) => Err(S3Code::AccessDenied.because(format!(
-                "user {} may not write the key {}: `kvadmin user list` shows its role and prefixes",
+                "user {} may not write the key {}: an administrator sees its grants with `kvadmin user list`",
                 user.name,
                 String::from_utf8_lossy(key)
             ))),

@@ -283,6 +283,7 @@ fn wrong_requests_change_nothing() {
             ("/shop/?set-bucket", json!({ "public": "a" }), 400),
             ("/shop/?set-bucket", json!({ "expire": "", "days": 1 }), 400),
             ("/shop/?set-bucket", json!({ "public": "shop/a/" }), 409),
+            ("/?add-user", json!({ "name": "a", "token": token(9), "grants": [{ "role": "read" }] }), 400),
             (
                 "/?add-user",
                 json!({ "name": "a", "token": token(9), "role": "read", "prefixes": [{ "key": "shop" }] }),

@@ -92,12 +92,17 @@ fn unpinned_bucket_can_be_pruned_by_its_writer() {
 #[test]
 fn user_gets_several_roles_and_an_expiry() {
     let shop = Shop::without_versions();
-    shop.json("user add train --read shop/ --write out/ --expires 3d --out {dir}/train.token");
+    shop.json("user add train --s3 --read shop/ --write out/ --expires 3d --out {dir}/train.token");
     shop.shows("user list", &["read and write, until 20", "read shop/, write out/"]);
     shop.json("put out/a 1 --token-file {dir}/train.token");
     shop.run("put shop/a 1 --token-file {dir}/train.token")
         .fails_with_code(5, &["may write only keys below out/"]);
     shop.shows("cluster health", &["train expires within 72 h"]);
+    let link = shop.json("share out/a --ttl 7d --token-file {dir}/train.token");
+    assert_eq!(link["expires_at"], shop.json("user list")[0]["expires_at"]);
+    shop.run("user set train --expires 99999d").fails_with_code(1, &["100 years"]);
+    shop.json("user set train --expires 0s");
+    shop.shows("user list", &["expired 20"]);
     shop.json("user set train --expires 90d");
     assert!(!shop.run("cluster health").expect_code(0).contains("expires"));
     let changed = shop.json("user set train --read * --write out/ --never-expires");

@@ -69,7 +69,9 @@ pub(super) struct JsonRemoval {
 #[serde(deny_unknown_fields)]
 struct JsonGrant {
     role: UserRole,
-    prefix: JsonPrefix,
+    /// `null`: all keys. With this attribute, the field cannot be left out.
+    #[serde(deserialize_with = "Option::deserialize")]
+    prefix: Option<JsonPrefix>,
 }
 
 /// The form that [`named`] gives.
@@ -194,7 +196,8 @@ fn decoded_grants(grants: Vec<JsonGrant>) -> Result<Vec<Grant>, HttpError> {
     if grants.is_empty() {
         return Err(HttpError::invalid("a user needs at least one grant"));
     }
-    let grant = |JsonGrant { role, prefix }| Ok(Grant { role, prefix: decoded(vec![prefix])?.pop() });
+    let grant =
+        |JsonGrant { role, prefix }| Ok(Grant { role, prefix: decoded(Vec::from_iter(prefix))?.pop() });
     grants.into_iter().map(grant).collect()
 }
 

@@ -10,6 +10,7 @@ use kv_lsm::WriteOutcome;
 use kv_manifest::names::ADMIN_TOKEN;
 use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
 
+use super::expiry::check_new_expiry;
 use super::{current_users, list_users};
 use crate::ranges::put;
 use crate::service::call::ClientCall;
@@ -63,6 +64,7 @@ pub(in crate::service) async fn add_user(
         None => UserRecord::native(token, rights),
     };
     check_record(&user.name, &record)?;
+    check_new_expiry(&call, user.expires_at)?;
     if current_users(&call).await?.users.len() >= USERS_MAX {
         return Err(too_many_users());
     }
@@ -110,6 +112,7 @@ pub(in crate::service) async fn change_user(
             "this user is the administrator of a node, and keeps its rights: add another user instead".into(),
         ));
     }
+    check_new_expiry(&call, change.expires_at)?;
     let record = record.with_rights(record.rights().changed(change)?);
     check_record(name, &record)?;
     replace_record(&call, name, &record, revision, "the set of rights").await.map(Some)

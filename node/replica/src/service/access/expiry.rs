@@ -1,5 +1,6 @@
 //! Users that expire. Each node decides by its own clock, at each request. The record stays, so that it can be renewed.
 
+use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::buckets::DAY_SECONDS;
 use kv_api::users::Principal;
@@ -11,9 +12,24 @@ use crate::service::shared::Shared;
 
 /// Time before an expiry from which on `cluster health` notes it.
 const NOTICE_SECONDS: u64 = 7 * DAY_SECONDS;
+/// Maximum time until an expiry.
+const LIFETIME_YEARS_MAX: u64 = 100;
 
 pub(super) fn has_expired(shared: &Shared, user: &Principal) -> bool {
     user.has_expired(&|| shared.store.unix_ms())
+}
+
+/// Refuses a new expiry that is probably a slip, such as one in milliseconds.
+pub(super) fn check_new_expiry(shared: &Shared, expires_at: Option<u64>) -> Result<(), KvError> {
+    let now = shared.store.unix_ms() / 1000;
+    // The clock of the client may lag, and a repeated call comes later.
+    let allowed = now.saturating_sub(DAY_SECONDS)..=now + LIFETIME_YEARS_MAX * 366 * DAY_SECONDS;
+    if expires_at.is_none_or(|time| allowed.contains(&time)) {
+        return Ok(());
+    }
+    Err(KvError::invalid(format!(
+        "an expiry counts in seconds since 1970, and must be within the next {LIFETIME_YEARS_MAX} years"
+    )))
 }
 
 /// Returns each user that expires soon, with the seconds until then.
