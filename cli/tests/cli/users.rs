@@ -21,7 +21,11 @@ fn a_token_is_written_to_a_new_private_file() {
         kvadmin(&node, ["user", "add", name, "--role", "admin", "-o", "json", "--out", path])
     };
     let added = add("root").json(0);
-    assert_eq!(added, json!({ "name": "root", "role": "admin", "prefixes": [], "token_file": path }));
+    let expected = json!({
+        "name": "root", "role": "admin", "prefixes": [], "grants": [{ "prefix": null, "role": "admin" }],
+        "expires_at": null, "token_file": path,
+    });
+    assert_eq!(added, expected);
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     let token = std::fs::read_to_string(&file).unwrap();
     assert!(token.starts_with("kvnode_") && token.ends_with('\n'), "{}", token.len());
@@ -44,10 +48,11 @@ fn list_shows_the_flags_with_which_users_were_added() {
     let node = Node::start(small_limits());
     kvadmin(&node, ["user", "add", "app", "--role", "write", "--objects-only"]).stdout(0);
     kvadmin(&node, ["user", "add", "boss", "--role", "write", "--bypass-governance"]).stdout(0);
-    let expected = json!([
-        { "name": "app", "role": "write", "prefixes": [], "objects_only": true },
-        { "name": "boss", "role": "write", "prefixes": [], "bypass_governance": true },
-    ]);
+    let writer = |name: &str, flag: &str| {
+        let grants = json!([{ "prefix": null, "role": "write" }]);
+        json!({ "name": name, "role": "write", "prefixes": [], "grants": grants, "expires_at": null, flag: true })
+    };
+    let expected = json!([writer("app", "objects_only"), writer("boss", "bypass_governance")]);
     assert_eq!(kvadmin(&node, ["user", "list", "-o", "json"]).json(0), expected);
 }
 

@@ -63,7 +63,10 @@ fn questions_need_the_rights_of_reads() {
         for id in cluster.ids() {
             let http = cluster.http(id);
             let ask = async |request: &str| http.send(request, &[("authorization", &bearer)], "").await;
-            let own = json!({ "name": "bob", "role": "read", "prefixes": [{ "key": "shop/own/" }], "can_share": false });
+            let own = json!({
+                "name": "bob", "role": "read", "prefixes": [{ "key": "shop/own/" }], "can_share": false,
+                "grants": [{ "prefix": { "key": "shop/own/" }, "role": "read" }], "expires_at": null,
+            });
             assert_eq!(ask("GET /?user").await.ok().json(), own);
             let sums = json!({
                 "folders": [{ "key": "shop/own/sub/", "keys": 1, "value_bytes": 5 }],

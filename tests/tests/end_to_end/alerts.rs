@@ -354,6 +354,16 @@ fn stopped_backups(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeBackupLate", nodes: vec![], minutes: 5, seen: vec![before, now] }]
 }
 
+/// The expiry of a user is moved from next month to tomorrow. The user itself never connects.
+fn expiring_user(dir: &Path) -> Vec<Case> {
+    let node = Node::start(&dir.join("data"));
+    node.kvadmin(["user", "add", "train", "--read", "datasets/", "--expires", "30d"]).expect_code(0);
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    node.kvadmin(["user", "set", "train", "--expires", "1d"]).expect_code(0);
+    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_users_expiring") == 1.0);
+    vec![Case { alert: "KvnodeUserExpires", nodes: vec![], minutes: 16, seen: vec![before, now] }]
+}
+
 /// A feed has had no consumer for 16 minutes.
 fn dead_consumer(dir: &Path) -> Vec<Case> {
     let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("feed"));
@@ -637,6 +647,11 @@ fn alerts_about_disks_fire() {
 #[test]
 fn alerts_about_backups_fire() {
     assert_alerts_fire(stopped_backups);
+}
+
+#[test]
+fn alerts_about_users_fire() {
+    assert_alerts_fire(expiring_user);
 }
 
 #[test]

@@ -324,7 +324,7 @@ async fn keys_of_the_system_are_decoded_without_their_secrets() {
     let offset = &put["groups"][0]["records"][0]["ops"][0]["offset"];
     for line in [r"find \x00kv/user/ann --dump-value".into(), format!("vlog inspect 1 --dump-value {offset}")]
     {
-        assert_eq!(site.dump(&line), [&[4][..], &[0; 65], b"\x01\x01\x05shop/", &[0; 3]].concat());
+        assert_eq!(site.dump(&line), [&[5][..], &[0; 65], b"\x01\x01\x01\x05shop/", &[0; 4]].concat());
     }
 }
 
