@@ -52,6 +52,10 @@ impl Browser {
     }
 
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
+        self.try_call(method, params).unwrap_or_else(|error| panic!("{method}: {error}"))
+    }
+
+    fn try_call(&mut self, method: &str, params: Value) -> Result<Value, Value> {
         self.calls += 1;
         let mut call = json!({ "id": self.calls, "method": method });
         call["params"] = params;
@@ -64,8 +68,7 @@ impl Browser {
             self.answers.read_until(0, &mut message).unwrap();
             let mut message: Value = serde_json::from_slice(message.strip_suffix(b"\0").unwrap()).unwrap();
             if message["id"] == self.calls {
-                assert!(message["error"].is_null(), "{method}: {message}");
-                return message["result"].take();
+                return if message["error"].is_null() { Ok(message["result"].take()) } else { Err(message) };
             }
             self.events.push(message);
         }
@@ -106,7 +109,12 @@ impl Browser {
         let look = format!(
             "(() => {{ try {{ if ({condition}) return true }} catch {{}} return document.body?.innerText }})()"
         );
-        wait().block_until(|| (condition, self.value_of(&look)), |(_, state)| *state == true);
+        let look = json!({ "expression": look, "returnByValue": true });
+        // The call fails if a new page replaces the old one meanwhile.
+        wait().block_until(
+            || (condition, self.try_call("Runtime.evaluate", look.clone()).unwrap_or_else(|error| error)),
+            |(_, answer)| answer["result"]["value"] == true,
+        );
     }
 
     /// Waits until the page has this text.

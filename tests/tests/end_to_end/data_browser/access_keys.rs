@@ -55,7 +55,8 @@ async fn key_from_compose_leads_to_a_public_photo_and_a_shared_link() {
     visit.choose("shop/");
     visit.wait_for_heading("shop/");
     // The first request after a reload has the wrong time.
-    visit.browser.value_of("document.querySelector('h1').remove(), location.reload()");
+    visit.browser.value_of("document.querySelector('h1').remove()");
+    visit.browser.call("Page.reload", json!({}));
     visit.wait_for_heading("shop/");
     visit.drop_on_page(&[&visit.file(PHOTO, GIF)]);
     visit.browser.wait_for("Stored 1 file");
