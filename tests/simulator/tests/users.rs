@@ -299,6 +299,21 @@ fn administrator_with_prefixes_stays_within_them() {
     });
 }
 
+/// Catches: a user without S3 that loses a grant, or whose token is stored as a secret key.
+#[test]
+fn principal_without_s3_has_its_grants_and_cannot_sign() {
+    simulate(async |world| {
+        let (node, anonymous) = node_with_bucket(world.nodes(1)).await;
+        let train = Principal::new("train").grant(UserRole::Read, "shop/").grant(UserRole::Write, "out/");
+        let token = node.client().admin().add_principal(&train).await.unwrap().reveal();
+        let client = world.client().endpoints(node.addresses()).token(&token).build().unwrap();
+        client.put("out/a", "1").await.unwrap();
+        assert!(client.get("shop/a").await.unwrap().is_none());
+        assert!(client.put("shop/a", "1").await.is_err());
+        assert_eq!(anonymous.as_user("train", &token).ask("GET /shop").await.status, 403);
+    });
+}
+
 /// Catches: an API on which the role of one grant holds for the keys of another; a change that widens a grant unasked.
 #[test]
 fn each_grant_has_its_own_role_on_each_api() {

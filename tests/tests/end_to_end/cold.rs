@@ -199,7 +199,8 @@ async fn without_its_storage_a_node_serves_all_that_is_local() {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_uploads_work_without_the_storage() {
     let place = Place::new();
-    let (node, prefix) = (place.launch("data").start(), "p".repeat(1023) + "/");
+    let node = place.launch("data").start();
+    let prefix = "p".repeat(1023) + "/";
     let token = node.kvadmin(["user", "add", "app", "--role=write", "--prefix", &prefix]).expect_code(0);
     let content = || futures::stream::iter([Ok::<_, std::io::Error>(bytes::Bytes::from(item(1).1))]);
     let _unfinished = node.client().upload("unfinished", content()).await.unwrap();
