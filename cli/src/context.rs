@@ -1,7 +1,7 @@
 //! Context of a command: the options, the output, and clients of the cluster.
 
 use std::io::IsTerminal as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
@@ -11,13 +11,11 @@ use futures::future::{BoxFuture, Either, LocalBoxFuture, select};
 use futures::stream::FuturesUnordered;
 use kv_api::ranges::GroupId;
 use kv_client::{Admin, Builder, Client, Error, Tls, Token};
-use kv_manifest::names::ADMIN_TOKEN;
-use kv_vfs::{RealVfs, Vfs as _};
 
 use crate::args::Global;
 use crate::exit::{Exit, Failure};
 use crate::local;
-use crate::offline::directory_of_node;
+use crate::node_token;
 use crate::output::Output;
 use crate::progress::{Style, message};
 use crate::stopped::StoppedNode;
@@ -286,25 +284,13 @@ fn token_text(global: &Global) -> Result<Option<String>, Failure> {
     // Read only once: the file may be a pipe.
     static TOKEN: OnceLock<Result<String, String>> = OnceLock::new();
     // An empty variable `KVADMIN_TOKEN_FILE` means that there is no file.
-    let file =
-        global.token_file.clone().or_else(token_file_of_node).filter(|file| !file.as_os_str().is_empty());
+    let file = global
+        .token_file
+        .clone()
+        .or_else(|| node_token::find(&global.endpoints))
+        .filter(|file| !file.as_os_str().is_empty());
     let token = file.map(|file| TOKEN.get_or_init(|| read_token(&file)).clone());
     token.transpose().map_err(|why| Failure::new(Exit::Usage, why))
-}
-
-/// Returns the file that a node with an S3 key has written, if this program runs in its container.
-fn token_file_of_node() -> Option<PathBuf> {
-    // A command can create several clients, but needs only one message.
-    static WARNED: Once = Once::new();
-    let file = directory_of_node()?.join(ADMIN_TOKEN);
-    let exists = RealVfs.exists(&file);
-    if exists.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied) {
-        let name = file.display();
-        let advice =
-            "if the node requires a token, run the command as the user of the node, or add --token-file";
-        WARNED.call_once(|| message(&format!("this user may not read {name}: {advice}")));
-    }
-    exists.unwrap_or(false).then_some(file)
 }
 
 /// Creates the client. Sends no request, so every error comes from the command line.

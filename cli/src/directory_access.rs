@@ -1,68 +1,90 @@
-//! Says who may use a node that starts on a new data directory, and how its operator gets in.
+//! Says who may use a node that starts on a restored or repaired directory.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use kv_api::cause::texts::WAY_IN;
+use bytes::Bytes;
+use kv_api::buckets::{BucketExtras, BucketSettings};
+use kv_api::cause::texts::{ON_HOLD, WAY_IN};
 use kv_lsm::key::InternalValue;
-use kv_lsm::{ScanRange, SettingsHistory, VersionUse};
-use kv_vlog::USER_PREFIX;
+use kv_lsm::{ScanRange, VersionUse};
+use kv_vlog::{ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
 
+use crate::keys;
 use crate::offline::OfflineDirectory;
 
-/// Start of a command line with which a node refuses clients without a token.
-pub const REQUIRE_TOKENS: &str = "KVNODE_REQUIRE_TOKENS=true ";
+/// Maximum number of users, and of buckets, that a note names.
+const NAMES_MAX: usize = 20;
 
-/// Protection of the data in a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DirectoryAccess {
-    /// There are no users.
-    Open,
-    /// There are users, but only the setting `require_tokens` closes a node.
-    BySetting,
-    /// The users cannot be read.
-    Unknown,
-    /// The store closes its nodes.
-    Closed,
+/// The keys with users and with settings of buckets. `None`: the value is outside of the tables, and cannot be read.
+struct Records(BTreeMap<Bytes, Option<Bytes>>);
+
+/// Returns the note for the operator, unless the store is open and has no public bucket.
+pub fn access_note(path: &Path) -> Option<String> {
+    let Some(records) = Records::read(path) else {
+        return Some(
+            "the users cannot be read: check `kvadmin user list` and `kvadmin bucket list` after the start"
+                .into(),
+        );
+    };
+    if records.0.contains_key(HOLD_KEY) {
+        return Some(ON_HOLD.into());
+    }
+    let users = named(records.names(USER_PREFIX).filter(|name| !name.starts_with(' ')));
+    let role = match records.value(ACCESS_KEY) {
+        Some(b"read") => Some("callers without a token may read all keys".into()),
+        Some(b"write") => Some("callers without a token may write all keys".into()),
+        Some(b"admin") | None if users.is_none() => None,
+        _ => Some(format!("this store is closed, and once its node runs, {WAY_IN}")),
+    };
+    let users = users
+        .map(|names| format!("these users and their tokens work, also if they were removed since: {names}"));
+    let public = named(records.names(BUCKET_PREFIX).filter(|name| records.may_be_public(name)));
+    let public = public.map(|names| format!("these buckets are public: {names}"));
+    [role, users, public].into_iter().flatten().reduce(|note, part| format!("{note}; {part}"))
 }
 
-impl DirectoryAccess {
-    /// Reads the users in a directory.
-    pub fn of(path: &Path) -> Self {
-        let Ok(directory) = OfflineDirectory::open(path) else { return Self::Unknown };
-        let mut access = Self::Open;
-        let visited = directory.replay().and_then(|replayed| {
-            replayed.visit(&ScanRange::prefix(USER_PREFIX), |version| {
-                access = access.max(match &version.value {
-                    _ if version.usage != VersionUse::Live => Self::Open,
-                    _ if version.key != SettingsHistory::KEY => Self::BySetting,
-                    InternalValue::Inline(record, _) if !SettingsHistory::closes(record) => Self::Open,
-                    _ => Self::Closed,
-                });
-            })
-        });
-        if visited.is_ok() { access } else { access.max(Self::Unknown) }
+fn named<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let mut shown = Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| keys::format(name.as_bytes())));
+    shown.extend(Some(names.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
+    (!shown.is_empty()).then(|| shown.join(", "))
+}
+
+impl Records {
+    fn read(path: &Path) -> Option<Self> {
+        let directory = OfflineDirectory::open(path).ok()?;
+        let replayed = directory.replay().ok()?;
+        let mut records = BTreeMap::new();
+        for prefix in [BUCKET_PREFIX, USER_PREFIX] {
+            let visited = replayed.visit(&ScanRange::prefix(prefix), |version| {
+                if version.usage == VersionUse::Live {
+                    let value = match &version.value {
+                        InternalValue::Inline(value, _) => Some(value.clone()),
+                        _ => replayed.pieces(&version.key).ok().and_then(|mut pieces| pieces.next()?.ok()),
+                    };
+                    records.insert(Bytes::copy_from_slice(&version.key), value);
+                }
+            });
+            visited.ok()?;
+        }
+        Some(Self(records))
     }
 
-    /// Returns the start of the command line for each node. An empty node needs it to join a closed one.
-    pub fn setting(self) -> &'static str {
-        if self == Self::Open { "" } else { REQUIRE_TOKENS }
+    /// Returns the rest of each key with this prefix. Leaves out the heads, and the further records of buckets.
+    fn names(&self, prefix: &'static [u8]) -> impl Iterator<Item = &str> {
+        let names = self.0.keys().filter_map(move |key| str::from_utf8(key.strip_prefix(prefix)?).ok());
+        names.filter(|name| !name.is_empty() && !name.contains('/'))
     }
 
-    /// Returns the advice for the operator.
-    pub fn note(self) -> Option<String> {
-        let state = match self {
-            Self::Open => return None,
-            Self::BySetting => {
-                "this store has users, but is open to everyone unless each node has require_tokens = true"
-            }
-            Self::Unknown => {
-                "the users cannot be read: if there are any, give each node require_tokens = true"
-            }
-            Self::Closed => {
-                "this store is closed: its node requires tokens. Without ranges, it accepts further nodes and groups only \
-                 with TLS or insecure_peers = true"
-            }
-        };
-        Some(format!("{state}. Earlier tokens stay valid; {WAY_IN}"))
+    fn value(&self, key: &[u8]) -> Option<&[u8]> {
+        self.0.get(key)?.as_deref()
+    }
+
+    fn may_be_public(&self, bucket: &str) -> bool {
+        let record = |name: &str| self.value(&[BUCKET_PREFIX, name.as_bytes()].concat());
+        let Some(Ok(mut settings)) = record(bucket).map(BucketSettings::decode) else { return true };
+        settings.extras =
+            record(&BucketExtras::record_name(bucket)).and_then(BucketExtras::decode).unwrap_or_default();
+        settings.public_access().is_some()
     }
 }

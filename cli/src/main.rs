@@ -21,6 +21,7 @@ mod key_failures;
 mod key_file;
 mod keys;
 mod local;
+mod node_token;
 mod offline;
 mod output;
 mod progress;

@@ -26,7 +26,7 @@ use crate::local;
 use crate::progress::message;
 
 /// Data directory of a node that starts without `--data-dir`.
-const DEFAULT_DIRECTORY: &str = "kvnode-data";
+pub const DEFAULT_DIRECTORY: &str = "kvnode-data";
 
 /// Number of times that a read begins again, because a running node has dropped files.
 const REREADS_MAX: usize = 3;

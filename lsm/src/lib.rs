@@ -223,7 +223,6 @@ mod parts;
 mod read;
 #[doc(hidden)]
 pub mod repair;
-mod settings_history;
 mod store;
 #[doc(hidden)]
 pub mod table;
@@ -299,7 +298,6 @@ pub use read::held::{HeldCensus, HeldValue};
 #[doc(hidden)]
 pub use read::versions::{KeptVersion, VersionUse};
 #[doc(hidden)]
-pub use settings_history::SettingsHistory;
 #[doc(hidden)]
 pub use store::{
     COUNTER_BYTES_END, Census, ChangeListStats, DiskMap, DiskPart, DiskParts, DiskSpace, EntryEffect,

@@ -52,9 +52,9 @@ pub struct Options {
     /// The new values are then recorded, and compaction may rewrite most tables. Default false: an open with
     /// other values is refused.
     pub accept_level_options: bool,
-    /// If true, a repair into a node's store with these options closes it if the users of the old one may be lost.
+    /// True if a repair puts the store of a node on hold when it may have lost users or settings of buckets.
     #[doc(hidden)]
-    pub closes_after_loss: bool,
+    pub holds_after_loss: bool,
     /// Minimum length in bytes of values that stay in the segments; tables only contain a pointer to them.
     /// Shorter values are stored in tables. Default 1 KiB.
     pub separate_bytes_min: u64,
@@ -207,7 +207,7 @@ impl Default for Options {
         Self {
             on_fatal: Arc::new(|_| {}),
             accept_level_options: false,
-            closes_after_loss: false,
+            holds_after_loss: false,
             separate_bytes_min: 1 << 10,
             part_bytes: 8 * MIB,
             compression: Compression::default(),

@@ -24,6 +24,9 @@ pub const DISKS: &str = "DISKS";
 /// The file with the token of a node's administrator. It has no [`FileName`].
 #[doc(hidden)]
 pub const ADMIN_TOKEN: &str = "node-admin.token";
+/// The file with the cluster secret, unless the settings name one. It has no [`FileName`].
+#[doc(hidden)]
+pub const CLUSTER_SECRET: &str = "cluster.secret";
 /// The file with the records of the jobs whose change-sets are in no packed history file yet. It has no [`FileName`].
 #[doc(hidden)]
 pub const HISTORY_JOBS: &str = "HISTORY-JOBS";
@@ -213,18 +216,18 @@ pub fn former_spare_name(number: u64) -> String {
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     name == FORK
-        || is_admin_token(name)
+        || is_credential(name)
         || is_disk_list(name)
         || is_history(name)
         || changes_start(name).is_some()
         || parse(name).is_some()
 }
 
-/// Returns true for [`ADMIN_TOKEN`], also while it is written.
+/// Returns true for [`ADMIN_TOKEN`] and [`CLUSTER_SECRET`], also while they are written.
 #[doc(hidden)]
 #[must_use]
-pub fn is_admin_token(name: &str) -> bool {
-    name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(name) == ADMIN_TOKEN
+pub fn is_credential(name: &str) -> bool {
+    [ADMIN_TOKEN, CLUSTER_SECRET].contains(&name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(name))
 }
 
 /// Returns true for [`DISKS`], also while it is written.

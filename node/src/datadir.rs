@@ -264,7 +264,7 @@ fn list_directory(vfs: &dyn Vfs, path: &Path) -> Result<DirectoryListing, DataDi
             continue;
         }
         // Operators use this name in other directories, too, so it proves nothing.
-        if names::is_admin_token(&entry.name) {
+        if names::is_credential(&entry.name) {
             continue;
         }
         listing.has_ours |= entry.name != names::LOCK;

@@ -52,8 +52,8 @@ pub trait HealthSource: Send + Sync + Debug {
     /// Returns metrics in Prometheus' text format, for a scraper with this token.
     fn metrics(&self, token: Option<Token>) -> BoxFuture<'_, String>;
     /// Returns a future for the JSON of the status page; or the reason why there is no page.
-    fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
-        Err("this server has no status page".into())
+    fn status(&self) -> BoxFuture<'_, Result<BoxFuture<'static, Bytes>, String>> {
+        Box::pin(async { Err("this server has no status page".into()) })
     }
     /// Returns true if a browser may use this value of the header `Host`.
     fn knows_host(&self, _host: &str) -> bool {
@@ -203,12 +203,12 @@ fn is_from_browser(headers: &HeaderMap) -> bool {
 }
 
 async fn page(State(health): State<Arc<dyn HealthSource>>) -> Response {
-    let page = health.status().map(|_| Bytes::from_static(kv_api::overview::PAGE.as_bytes()));
+    let page = health.status().await.map(|_| Bytes::from_static(kv_api::overview::PAGE.as_bytes()));
     page_response("text/html; charset=utf-8", page)
 }
 
 async fn status(State(health): State<Arc<dyn HealthSource>>) -> Response {
-    let json = match health.status() {
+    let json = match health.status().await {
         Ok(json) => Ok(json.await),
         Err(why) => Err(why),
     };

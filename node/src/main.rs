@@ -46,6 +46,7 @@ fn start(args: &Args) -> Result<(), ExitError> {
                 write_last_message(&format!("kvnode: warning: {warning}\n"));
             }
             server::check_cold_keys(&loaded.settings)?;
+            server::configured_secrets(&loaded.settings)?;
             let certificates = if tls::load(&loaded.settings)?.is_some() { ", certificates" } else { "" };
             let file = args.config.as_ref().map(|file| format!(", {}", file.display())).unwrap_or_default();
             let hint = if args.config.is_none() { "; no settings file was given (--config)" } else { "" };

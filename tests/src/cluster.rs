@@ -8,7 +8,8 @@ use std::time::Duration;
 use kv_client::{Client, NodeStatus};
 
 use crate::{
-    Detour, Distance, Launch, Link, NO_NODE, Node, PassedBytes, Process, Proxy, Signal, kvadmin, wait,
+    Detour, Distance, Launch, Link, NO_NODE, Node, PassedBytes, Process, Proxy, Signal, kvadmin, node_token,
+    wait,
 };
 
 /// Numbers of the nodes.
@@ -227,7 +228,7 @@ impl Cluster {
     pub async fn terminate_as_equals(&mut self) -> serde_json::Value {
         // A node answers a linearizable read only after it has applied all earlier entries.
         for address in self.nodes.keys().map(|id| &self.addresses[id]) {
-            let client = Client::builder().endpoints([address]).build().unwrap();
+            let client = Client::builder().token(node_token()).endpoints([address]).build().unwrap();
             client.get("any").await.unwrap();
         }
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
@@ -287,7 +288,12 @@ impl Cluster {
     /// unknown because the node died.
     #[must_use]
     pub fn client(&self) -> Client {
-        Client::builder().endpoints(self.addresses.values()).retry_unknown_writes(true).build().unwrap()
+        Client::builder()
+            .token(node_token())
+            .endpoints(self.addresses.values())
+            .retry_unknown_writes(true)
+            .build()
+            .unwrap()
     }
 
     /// Waits until a node answers that it leads, and returns its number. Of several such nodes, the one with

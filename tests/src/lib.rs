@@ -3,6 +3,7 @@
 
 pub mod calls;
 mod cluster;
+mod credentials;
 mod detour;
 mod ended;
 pub mod files;
@@ -21,6 +22,7 @@ mod time_limit;
 mod values;
 
 pub use cluster::{Cluster, IDS, next_node};
+pub use credentials::{cluster_secret, node_token, node_token_file, secret_file};
 pub use detour::Detour;
 pub use ended::ProcessResult;
 pub use kv_testkit::{StateWait, wait};

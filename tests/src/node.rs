@@ -9,7 +9,7 @@ use std::process::Command;
 
 use kv_client::Client;
 
-use crate::{Process, ProcessResult, kvadmin, programs};
+use crate::{Process, ProcessResult, kvadmin, kvadmin_command, node_token, programs, secret_file};
 
 /// Returns the environment variable of a setting such as `engine.compression`.
 #[must_use]
@@ -44,6 +44,7 @@ impl Launch {
                 command.env_remove(name);
             }
         }
+        command.env(variable_of("secret_file"), secret_file());
         Self { command, dir: dir.to_owned(), listen: "127.0.0.1:0".into() }
     }
 
@@ -51,6 +52,13 @@ impl Launch {
     #[must_use]
     pub fn setting(mut self, key: &str, value: impl Display) -> Self {
         self.command.env(variable_of(key), value.to_string());
+        self
+    }
+
+    /// Lets the node make its own cluster secret, as it does by default. It then refuses the token of the harness.
+    #[must_use]
+    pub fn with_own_secret(mut self) -> Self {
+        self.command.env_remove(variable_of("secret_file"));
         self
     }
 
@@ -138,16 +146,22 @@ impl Node {
         Launch::new(dir).start()
     }
 
-    /// Returns a client of this node.
+    /// Returns a client of this node, with the node's token.
     #[must_use]
     pub fn client(&self) -> Client {
-        Client::builder().endpoints([&self.listen]).build().unwrap()
+        Client::builder().endpoints([&self.listen]).token(node_token()).build().unwrap()
     }
 
     /// Runs kvadmin with this node as its endpoint.
     #[must_use]
     pub fn kvadmin<A: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = A>) -> ProcessResult {
         kvadmin(&self.listen, args)
+    }
+
+    /// Like [`Node::kvadmin`], without a token.
+    #[must_use]
+    pub fn kvadmin_without_token<A: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = A>) -> ProcessResult {
+        kvadmin_command(&self.listen).env_remove("KVADMIN_TOKEN_FILE").args(args).output().unwrap().into()
     }
 
     /// Sends a GET request to the HTTP server; returns the status code and the body.

@@ -1,5 +1,6 @@
 //! Definition of the command line. Each group of commands has its own file.
 
+mod access;
 mod backup_job;
 mod buckets;
 mod cluster;
@@ -23,6 +24,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand};
 
 use crate::output::Format;
+pub use access::{AccessAction, AnonymousRole};
 pub use backup_job::BackupJob;
 pub use buckets::{Bucket, PruneBucket};
 pub use cluster::{
@@ -115,8 +117,8 @@ pub struct Global {
     )]
     pub timeout: Option<Duration>,
 
-    /// File with the token of a user. `kvadmin user add` prints a token. [default: node-admin.token in $KVNODE_DATA_DIR, if it
-    /// is there]
+    /// File with the token of a user. `kvadmin user add` prints a token. [default: node-admin.token in $KVNODE_DATA_DIR, or in
+    /// ./kvnode-data if its node is an endpoint]
     #[arg(
         long,
         global = true,
@@ -221,6 +223,9 @@ pub enum Command {
     /// Add, list and remove users.
     #[command(subcommand)]
     User(User),
+    /// Set what callers without a token may do; end the hold after a repair.
+    #[command(subcommand)]
+    Access(AccessAction),
     /// Create S3 buckets, and show and change their settings: versions, public reads, CORS, expiry and quotas.
     #[command(subcommand)]
     Bucket(Bucket),

@@ -19,7 +19,6 @@ use x509_parser::pem::parse_x509_pem;
 
 use crate::args::{CertifiedNode, Certs, CreateCerts};
 use crate::context::Context;
-use crate::directory_access::REQUIRE_TOKENS;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, NewFile};
 use crate::progress::message;
@@ -274,7 +273,7 @@ fn next_steps(args: &CreateCerts, is_new_ca: bool, file_prefix: &str) -> Vec<Str
             String::new()
         };
         lines.push(format!(
-            "  {REQUIRE_TOKENS}kvnode --node-id {id} --listen {address}{own}{cluster} --tls-cert {directory}/{file_prefix}node{id}.crt \
+            "  kvnode --node-id {id} --listen {address}{own}{cluster} --tls-cert {directory}/{file_prefix}node{id}.crt \
              --tls-key {directory}/{file_prefix}node{id}.key --tls-ca {directory}/ca.crt"
         ));
     }
@@ -285,8 +284,6 @@ fn next_steps(args: &CreateCerts, is_new_ca: bool, file_prefix: &str) -> Vec<Str
             "  {kvadmin} --tls-cert {directory}/node{id}.crt --tls-key {directory}/node{id}.key user add root --role admin \
              --out root.token"
         ));
-    } else {
-        lines.push(format!("Leave out {REQUIRE_TOKENS}only if the other nodes are open to everyone."));
     }
     lines.push("Connect:".into());
     lines.push(format!("  {kvadmin} --token-file root.token cluster health"));
@@ -313,6 +310,5 @@ mod tests {
             "{renewed}"
         );
         assert_eq!((created.matches("kvnode --node-id").count(), renewed.matches("--join").count()), (2, 1));
-        assert_eq!(created.matches("KVNODE_REQUIRE_TOKENS=true kvnode ").count(), 2, "{created}");
     }
 }

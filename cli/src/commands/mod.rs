@@ -1,5 +1,6 @@
 //! The commands, one file each. This file also has `completions` and `man-pages`.
 
+mod access;
 mod backup;
 mod backup_damage;
 mod backup_job;
@@ -167,6 +168,7 @@ async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Failu
         Command::Group(action) => boxed(ranges::group(action, context)).await,
         Command::Range(action) => boxed(ranges::range(action, context)).await,
         Command::User(command) => boxed(users::run(command, context)).await,
+        Command::Access(action) => boxed(access::run(action, context)).await,
         Command::Bucket(command) => boxed(buckets::run(command, context)).await,
         Command::Status => boxed(cluster::run(&Cluster::Status, context)).await,
         Command::Stats { figures, nodes } => boxed(stats::run(&figures, nodes, context)).await,

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::repair;
 use crate::args::{Recover, Repair};
 use crate::context::Context;
-use crate::directory_access::DirectoryAccess;
 use crate::exit::{Exit, Failure};
 use crate::local::read_up_to;
 use crate::offline::{OfflineDirectory, directory_number, failure, lock_to_read};
@@ -284,16 +283,11 @@ fn plan(mut surveys: Vec<Survey>, context: &mut Context) -> Result<Exit, Failure
         0 => ("N".to_owned(), " --node-id N"),
         node => (node.to_string(), ""),
     };
-    let tokens = match DirectoryAccess::of(&best.data_dir) {
-        // The directory may be on another machine. `recover apply` reads it again, and gives its own advice.
-        DirectoryAccess::Unknown => "",
-        access => access.setting(),
-    };
     let steps = [
         format!("kvadmin recover apply --data-dir {} --into {new}{option}", best.data_dir.display()),
-        format!("{tokens}kvnode --data-dir {new} --node-id {node} --listen HOST:PORT"),
+        format!("kvnode --data-dir {new} --node-id {node} --listen HOST:PORT"),
         format!(
-            "{tokens}kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{}",
+            "kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{}",
             best.node
         ),
     ];

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::args::Repair;
 use crate::cold_source::ColdSource;
 use crate::context::Context;
-use crate::directory_access::DirectoryAccess;
+use crate::directory_access::access_note;
 use crate::exit::{Exit, Failure};
 use crate::local::UnfinishedDirectory;
 use crate::offline::{environment, failure, lock_to_read, new_directory, require_outside_of, sole_voter_of};
@@ -76,7 +76,7 @@ pub fn create_repaired(
             )
         }));
     }
-    report.notes.extend(DirectoryAccess::of(&args.into).note());
+    report.notes.extend(access_note(&args.into));
     context.out.result(&report_json(&report), &report_lines(&report, message_if_complete).join("\n"))?;
     if report.is_complete() {
         return Ok(Exit::Ok);
@@ -101,7 +101,7 @@ fn copy_intact(
         node_id: args.node_id,
         // `None`: the whole log counts only if no other node votes.
         whole_log: args.whole_log.then_some(true),
-        store: kv_lsm::Options { cold, closes_after_loss: true, ..RepairOptions::default().store },
+        store: kv_lsm::Options { cold, holds_after_loss: true, ..RepairOptions::default().store },
     };
     let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
     let advance = |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);

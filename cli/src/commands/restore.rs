@@ -21,7 +21,7 @@ use crate::backup::target::Target;
 use crate::backup::{Catalogue, GroupBackup, StoredFile};
 use crate::cold_storage;
 use crate::context::Context;
-use crate::directory_access::DirectoryAccess;
+use crate::directory_access::access_note;
 use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
 use crate::offline::{environment, failure, new_directory};
@@ -99,7 +99,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
             ))
         })?;
     }
-    let store = Options { cold: cold_of_repaired, closes_after_loss: true, ..Options::default() };
+    let store = Options { cold: cold_of_repaired, holds_after_loss: true, ..Options::default() };
     let home_of_copy = cold.home;
     let home_of_repaired = store.cold.home;
     let options = RestoreOptions { node_id: node, store, ..RestoreOptions::default() };
@@ -126,17 +126,15 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
     }
     drop(lock);
     RealVfs.sync_dir(dir.parent().unwrap_or(&dir))?;
-    let access = DirectoryAccess::of(&dir);
-    let tokens = access.setting();
+    let access = access_note(&dir);
     let dir = dir.display();
     let setting = match &disks {
         Some(disks) => disks.node_setting() + " ",
         None if cold_files > 0 => cold_storage::node_settings(&cold_url),
         None => String::new(),
     };
-    let next = format!(
-        "{tokens}{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT"
-    );
+    let next =
+        format!("{setting}kvnode --data-dir {dir} --node-id {node} --listen HOST:PORT --http HOST:PORT");
     let Catalogue { backup, revision, .. } = catalogue;
     let mut json = json!({
         "backup": backup, "data_dir": dir.to_string(), "node_id": node, "revision": revision, "next": next,
@@ -146,12 +144,10 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
         format!("restored backup {backup}, up to revision {revision}, to {dir}"),
         format!("Start it without --initial-cluster and --join: {next}"),
         format!(
-            "To add nodes: {tokens}kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{node}"
+            "To add nodes: kvnode --data-dir EMPTY --node-id N --listen HOST:PORT --join HOST:PORT-OF-NODE-{node}"
         ),
-        "Users and tokens are those of the backup, also if they were removed since: check `kvadmin user list`"
-            .into(),
     ];
-    if let Some((note, fields)) = access.note().zip(json.as_object_mut()) {
+    if let Some((note, fields)) = access.zip(json.as_object_mut()) {
         lines.push(format!("note: {note}"));
         fields.insert("access".into(), note.into());
     }

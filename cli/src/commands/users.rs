@@ -5,9 +5,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kv_api::users::UserChange;
+use kv_api::cause::texts::WAY_IN;
+use kv_api::users::{ListedUser, UserChange};
 use kv_client::manage::{UserExtras, demotes, last_administrator, user_prefixes, user_warnings};
-use kv_client::{Client, Grant, Principal, Token, UserRole};
+use kv_client::{Client, Error, Grant, Principal, Token, UserRole};
 use kv_vfs::{RealVfs, Vfs as _};
 use serde::Serialize;
 use serde_json::json;
@@ -20,6 +21,8 @@ use crate::progress::{message, warn};
 use crate::{args, keys, question, views};
 
 const SHOWN_ONCE: &str = "store this token in a file that only its user can read: it is not shown again";
+
+const KEEP_TOKEN: &str = "keep the token: it works if `kvadmin user list` shows the user";
 
 /// The document of `-o json`: a user, and the token of a new one.
 #[derive(Serialize)]
@@ -129,21 +132,24 @@ fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Adds a user, and returns the token.
-async fn add_user(client: &Client, user: &Principal, extras: UserExtras) -> Result<String, Failure> {
-    let token = Token::new(rand::random());
-    let advice = "if `kvadmin user list` shows the user, remove it, and add it again";
-    client
-        .admin()
-        .add_user_with(user, extras, &token)
-        .await
-        .map_err(|error| failure_with_advice(error, advice))?;
+/// Adds a user with this token.
+async fn add_user(client: &Client, user: &Principal, extras: UserExtras, token: &Token) -> Result<(), Error> {
+    let was_open = client.admin().access().await?.anonymous == Some(UserRole::Admin);
+    // Afterwards, this client may have no right.
+    let warnings = user_warnings(client, user, extras, keys::format).await;
+    client.admin().add_user_with(user, extras, token).await?;
     if extras.s3 {
         message(&format!("for S3 clients, the access key is {}, and the secret key is the token", user.name));
         message("the cluster and its backups store this token: protect their files");
     }
-    warn(user_warnings(client, user, extras, keys::format).await);
-    Ok(token.reveal())
+    warn(warnings);
+    if was_open {
+        message(&format!("this first user has closed the store, so all clients need a token now; {WAY_IN}"));
+        message(
+            "to keep clients without a token working for now, run `kvadmin access set --anonymous write` with it",
+        );
+    }
+    Ok(())
 }
 
 async fn set(client: &Client, args: args::SetUser, context: &mut Context) -> Result<Exit, Failure> {
@@ -190,14 +196,19 @@ async fn add(
     extras: UserExtras,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    let token = add_user(client, user, extras).await?;
-    if context.out.is_json() {
-        context.out.json(&UserJson { token: Some(token), ..UserJson::with_extras(user, extras) })?;
-    } else {
-        message(SHOWN_ONCE);
-        context.out.line(&token)?;
+    let token = Token::new(rand::random());
+    let added = add_user(client, user, extras, &token).await;
+    if added.as_ref().err().is_none_or(Error::may_have_happened) {
+        let token = token.reveal();
+        if !context.out.is_json() {
+            message(SHOWN_ONCE);
+        }
+        context.out.result(
+            &UserJson { token: Some(token.clone()), ..UserJson::with_extras(user, extras) },
+            &token,
+        )?;
     }
-    Ok(Exit::Ok)
+    added.map(|()| Exit::Ok).map_err(|error| failure_with_advice(error, KEEP_TOKEN))
 }
 
 /// Adds a user, and writes the token to a new file.
@@ -208,16 +219,15 @@ async fn add_with_file(
     path: &Path,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
-    // Create the file before the user: a user whose token cannot be stored is of no use.
-    let file = create_token_file(path)?;
-    let token = add_user(client, user, extras).await?;
-    if let Err(error) = file.write(&format!("{token}\n")) {
-        let removed = client.admin().remove_user(&user.name).await;
-        let state = match removed {
-            Ok(_) => "; the user was not added",
-            Err(_) => "; the user was added, but its token is lost: remove the user, and add it again",
-        };
-        return Err(Failure::from(error).of(path.display()).and(state));
+    // Store the token first: this user may close the store, and be its only administrator.
+    let token = Token::new(rand::random());
+    let written = create_token_file(path)?.write(&format!("{}\n", token.reveal()));
+    written.map_err(|error| Failure::from(error).of(path.display()).and("; the user was not added"))?;
+    if let Err(error) = add_user(client, user, extras, &token).await {
+        if !error.may_have_happened() {
+            RealVfs.remove(path)?;
+        }
+        return Err(failure_with_advice(error, KEEP_TOKEN));
     }
     let file = path.display().to_string();
     let text = format!("added user {}; the token is in {file}", user.name);
@@ -300,6 +310,11 @@ async fn list(client: &Client, context: &mut Context) -> Result<Exit, Failure> {
     }
     table.end(&mut context.out)?;
     Ok(Exit::Ok)
+}
+
+/// Formats the roles and the prefixes of a user.
+pub(super) fn rights_text(listed: &ListedUser) -> String {
+    format!("{}, for {}", role_text(&listed.user, listed.into()), prefixes_text(&listed.user))
 }
 
 fn role_text(user: &Principal, extras: UserExtras) -> String {

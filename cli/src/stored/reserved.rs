@@ -9,8 +9,8 @@ use kv_lsm::Fork;
 use kv_lsm::keeping::KeepRules;
 use kv_lsm::offline::ownership_detail;
 use kv_vlog::{
-    BUCKET_PREFIX, FEED_PREFIX, KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY, PART_PREFIX, USER_PREFIX,
-    UploadId,
+    ACCESS_KEY, BUCKET_PREFIX, FEED_PREFIX, HOLD_KEY, KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY,
+    PART_PREFIX, USER_PREFIX, UploadId,
 };
 
 use super::UNKNOWN_FORMAT;
@@ -29,6 +29,8 @@ type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
 
 /// All kinds of reserved keys, by their prefixes.
 const KINDS: &[(&[u8], Describe)] = &[
+    (ACCESS_KEY, access),
+    (HOLD_KEY, |_, _| Some("hold after a repair".into())),
     (kv_api::backups::RECORD_PREFIX, backup),
     (BUCKET_PREFIX, bucket),
     (b"\0kv/feature/", mark),
@@ -56,6 +58,7 @@ pub fn meaning(key: &[u8], value: Option<&[u8]>) -> Option<String> {
 /// Returns a value with zeros in place of its secret; `None` if such a key has no secret.
 pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
     let secret = match value.first() {
+        _ if key == ACCESS_KEY || key == HOLD_KEY => return None,
         Some(0 | 1) if key.starts_with(USER_PREFIX) => 1..1 + SECRET_BYTES,
         // The hash comes first. In an S3 user, the mark of an option and the token follow.
         Some(4 | 5)
@@ -75,6 +78,11 @@ pub fn without_secret(key: &[u8], value: &[u8]) -> Option<Bytes> {
 /// Returns the user if the bytes are exactly its record, which has no secret after the rights.
 fn whole_user_without_password(value: &[u8]) -> Option<UserRecord> {
     UserRecord::decode(value).filter(|_| UserRecord::ends_without_secret(value))
+}
+
+fn access(_: &[u8], role: Option<&[u8]>) -> Option<String> {
+    let role = role.map(|role| format!(": {}", keys::format(role))).unwrap_or_default();
+    Some(format!("role of callers without a token{role}"))
 }
 
 fn mark(name: &[u8], value: Option<&[u8]>) -> Option<String> {

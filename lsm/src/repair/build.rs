@@ -1,6 +1,6 @@
 //! Imports the newest version of each key into the new store, and reports those that are lost or doubtful.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -8,6 +8,7 @@ use super::buckets::{LostSettings, SETTINGS_LOST, SETTINGS_MAY_BE_LOST};
 use super::doubts::DoubtfulChange;
 use super::found::{Inventory, RepairReport, RepairedKey, ReportedKey};
 use super::histories::ObjectHistories;
+use super::hold::KnownLosses;
 use super::key_spaces::FoundKeySpaces;
 use super::newest::{ExistingKeys, FoundState, NewestVersion};
 use super::sources::VersionSources;
@@ -61,15 +62,16 @@ impl<'a> Build<'a> {
         let seq_max = visible_after(last.index);
         let state = FoundState { tables, scratch, salvaged: *salvaged, lost, seq_max, time: log.time };
         let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
-        let closing = inventory.closing.map(|evidence| evidence.stand_in(state, log.complete_from, report));
-        let settings_history = closing.transpose()?.flatten();
+        let has_rights = inventory.has_rights;
         let values = ValueCopier::open(inventory, report);
+        let losses = KnownLosses { state, log, undecided: &undecided, values: &values, report };
+        let hold = if has_rights { losses.hold_records()? } else { VecDeque::new() };
         Self { state, sources, values, key_spaces, undecided, into, report, progress, each_key, total_bytes }
-            .pass(settings_history)
+            .pass(hold)
     }
 
-    /// `settings_history`: a record that the new store gets in place of that of the old one.
-    fn pass(mut self, mut settings_history: Option<NewestVersion>) -> Result<(), StoreError> {
+    /// `hold`: records that the new store gets in place of those of the old one.
+    fn pass(mut self, mut hold: VecDeque<NewestVersion>) -> Result<(), StoreError> {
         let sources = self.sources;
         let mut keys = ExistingKeys::new(self.state);
         let mut histories = ObjectHistories::new(self.state, &sources.log);
@@ -82,12 +84,13 @@ impl<'a> Build<'a> {
                 continue;
             }
             self.add_marker(histories.move_to(Some(&found.key), &self.values)?)?;
-            if let Some(record) = settings_history.take_if(|record| record.key <= found.key) {
-                let is_replaced = record.key == found.key;
+            let mut is_replaced = false;
+            while let Some(record) = hold.pop_front_if(|record| record.key <= found.key) {
+                is_replaced = record.key == found.key;
                 self.add(record)?;
-                if is_replaced {
-                    continue;
-                }
+            }
+            if is_replaced {
+                continue;
             }
             if let Some(key) = settings.check_bucket(&found.key)? {
                 self.list_doubtful(&key, 0, SETTINGS_MAY_BE_LOST);
@@ -114,7 +117,7 @@ impl<'a> Build<'a> {
             }
         }
         self.add_marker(histories.move_to(None, &self.values)?)?;
-        if let Some(record) = settings_history {
+        for record in hold {
             self.add(record)?;
         }
         self.take_undecided(None);

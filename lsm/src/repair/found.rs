@@ -14,7 +14,6 @@ use kv_manifest::{
 use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Position, SalvageFile, Salvaged};
 
-use super::closing::ClosingEvidence;
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::fork::Fork;
@@ -76,8 +75,8 @@ pub(super) struct Inventory {
     pub applied_at_least: Option<u64>,
     /// True if `segments` lacks cold files, because they are not read.
     pub skips_cold: bool,
-    /// `None`: the loss of users does not close the new store.
-    pub closing: Option<ClosingEvidence>,
+    /// True if the store may have users and settings of buckets, whose loss puts it on hold.
+    pub has_rights: bool,
 }
 
 /// A file with the name of a table.

@@ -13,6 +13,7 @@ use kv_vlog::{
 use super::base::{ReplayBase, flushed};
 use super::doubts::{Certainty, Doubts, StateBefore};
 use super::found::{FoundSegment, Inventory, RepairReport};
+use super::hold::RIGHTS_PREFIXES;
 use super::log_end;
 use super::lost::{FoundKeys, Lost, Scratch, first_seq_of};
 use super::stamps::LostStamps;
@@ -63,6 +64,8 @@ pub(super) struct RestoredLog {
     /// Keys of the entries whose outcome is not certain.
     pub doubts: Doubts,
     pub stamps: LostStamps,
+    /// Users and settings of buckets that an entry changes which is left out, although it may have been acknowledged.
+    pub rights_left_out: BTreeSet<Bytes>,
 }
 
 /// Reads the log into the scratch tables.
@@ -198,9 +201,24 @@ impl<'a> LogReading<'a> {
     }
 
     fn into_result(self) -> RestoredLog {
+        let left_out = self.pending.iter().filter(|_| self.report.uncommitted > 0);
+        let changed = left_out.flat_map(|entry| entry.payload.ops()).filter(|op| op.is_change()).map(Op::key);
+        let is_right = |key: &&Bytes| RIGHTS_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
+        let rights_left_out = changed.filter(is_right).cloned().collect();
         let Self { last, complete_from, term, time, sessions, ownership, rules, doubts, stamps, .. } = self;
         let had_sessions = !sessions.encode(time).is_empty();
-        RestoredLog { last, complete_from, term, time, had_sessions, ownership, rules, doubts, stamps }
+        RestoredLog {
+            last,
+            complete_from,
+            term,
+            time,
+            had_sessions,
+            ownership,
+            rules,
+            doubts,
+            stamps,
+            rights_left_out,
+        }
     }
 
     fn segment(&mut self, found: &FoundSegment, is_newest: bool) -> Result<(), StoreError> {

@@ -12,7 +12,7 @@
 //! - Log entries count if they are known to be committed, if no other node votes, or if [`RepairOptions::whole_log`] is set.
 //! - If a lost table may have overwritten or deleted a key, the key is copied, and reported as doubtful.
 //! - A write whose outcome depends on lost data is left out, and its keys are reported as doubtful (`doubts.rs`).
-//! - A store that was closed stays closed, also if its users are lost (`closing.rs`).
+//! - A store that may have lost users or settings of buckets is put on hold (`hold.rs`).
 //! - Under a keep rule, no old version becomes current (`histories.rs`), and no lock ends unreported (`stamps.rs`).
 //!
 //! A report is complete only with a proof, which has two halves:
@@ -25,10 +25,10 @@
 mod base;
 mod buckets;
 mod build;
-mod closing;
 mod doubts;
 mod found;
 mod histories;
+mod hold;
 mod key_spaces;
 mod log;
 mod log_end;
@@ -59,7 +59,6 @@ use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
 use crate::store::{Environment, Store, StoreIdentity};
 use build::Build;
-use closing::ClosingEvidence;
 use found::Inventory;
 #[doc(hidden)]
 pub use found::ReportedKey;
@@ -180,10 +179,8 @@ fn copy_intact(
         owner,
         last_entry,
     };
-    let has_admin_token = vfs.exists(&dir.join(names::ADMIN_TOKEN))?;
-    let has_users = store_options.closes_after_loss && node_id > 0 && !inventory.is_embedded();
-    let inventory =
-        Inventory { closing: has_users.then_some(ClosingEvidence { has_admin_token }), ..inventory };
+    let has_rights = store_options.holds_after_loss && node_id > 0 && !inventory.is_embedded();
+    let inventory = Inventory { has_rights, ..inventory };
     let new = StoreIdentity { node_id, ..new_identity(environment) };
     kv_vfs::create_dir(&**vfs, &work)?;
     let created = Store::open(environment, &work, store_options, Some(new)).and_then(|store| {

@@ -14,7 +14,7 @@ use crate::{
     overview::{KeyHistory, Overview, PartBytes, PrefixUsage},
     ranges::SpanSet,
     stats::Stats,
-    users::{ListedUser, OwnUser, Principal, SecretKey, TokenHash, UserChange},
+    users::{ListedUser, OwnUser, Principal, SecretKey, StoreAccess, TokenHash, UserChange, UserRole},
 };
 
 pub use crate::problem::{Problem, WITHHELD};
@@ -418,6 +418,12 @@ pub trait Admin {
     async fn record_backup(target: String, event: BackupEvent) -> Result<Option<BackupRecord>, KvError>;
     /// Changes the rights of a user, and returns the user; `None`: there is none with this name.
     async fn change_user(name: String, change: UserChange) -> Result<Option<OwnUser>, KvError>;
+    /// Returns the role of callers without a token, and whether the store is on hold.
+    async fn access() -> Result<StoreAccess, KvError>;
+    /// Gives callers without a token this role. Repeating the call changes nothing.
+    async fn set_anonymous(role: Option<UserRole>) -> Result<(), KvError>;
+    /// Ends the hold after a repair. Repeating the call changes nothing.
+    async fn confirm_access() -> Result<(), KvError>;
     /// Returns the disks of this node, and its refill.
     async fn disks() -> Result<NodeDisks, KvError>;
     /// Adds or retires a value disk of this node, or releases a hold.

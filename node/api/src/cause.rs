@@ -122,6 +122,7 @@ pub(crate) mod as_number {
 pub mod texts {
     use super::Cause;
     use crate::uploads::UPLOADS_MAX;
+    use crate::users::UserRole;
     use crate::{KvError, Reason};
 
     const UPLOADS_ADVICE: &str = "`kvadmin uploads` lists and ends them";
@@ -138,17 +139,28 @@ pub mod texts {
         ))
     }
 
-    /// Advice for an operator who is locked out of a closed node.
-    pub const WAY_IN: &str = "if you have no administrator's token, restart the node with s3.access_key and s3.secret_key \
-        (the former ones, if it had any), and use node-admin.token in its data directory; only require_tokens = false \
-        opens a closed store, to everyone";
+    /// Advice for an operator who has no token.
+    pub const WAY_IN: &str =
+        "the file node-admin.token in the data directory of each node has an administrator's token";
 
-    /// Returns the error for a client without a token, while no user exists who could create one.
+    /// State of a store after a repair that may have lost rights, and the way out.
+    pub const ON_HOLD: &str = "the store is on hold, because its repair may have brought back old users or settings of \
+        buckets: run `kvadmin --token-file DATA_DIR/node-admin.token access confirm`";
+
+    /// Returns the error for each caller of a store that is on hold.
     #[must_use]
-    pub fn no_users(advice: &str) -> KvError {
+    pub fn on_hold() -> KvError {
+        KvError::Denied(Reason::new(Cause::NoToken, ON_HOLD))
+    }
+
+    /// Returns the error for a client without a token that may do less than it has asked for.
+    #[must_use]
+    pub fn beyond_anonymous_role(role: UserRole, needed: UserRole) -> KvError {
         KvError::Denied(Reason::new(
             Cause::NoToken,
-            format!("this node requires a token, but there are no users yet: {advice}"),
+            format!(
+                "callers without a token have the role {role}, so this request requires a token with the role {needed}; {WAY_IN}"
+            ),
         ))
     }
 

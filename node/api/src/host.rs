@@ -42,8 +42,8 @@ pub trait GatewayHost: Send + Sync {
     /// Returns true if this node has applied all that its group had committed a moment ago.
     fn is_current(&self) -> bool;
 
-    /// Returns true if this node refuses clients without a token. Only the check of a request decides a right.
-    fn requires_tokens(&self) -> bool;
+    /// Returns true if callers without a token have no role, by all that this node has applied.
+    fn requires_tokens(&self) -> BoxFuture<'_, bool>;
 
     /// Returns the time in seconds since 1970.
     fn unix_seconds(&self) -> u64;

@@ -392,8 +392,8 @@ impl Builder {
         self
     }
 
-    /// Sets the token of a user, as `kvadmin user add` prints it. Nodes with the setting `require_tokens`
-    /// refuse clients without a token.
+    /// Sets the token of a user, as `kvadmin user add` prints it. A store with users
+    /// refuses clients without a token.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(token.into());
         self

@@ -120,7 +120,7 @@ pub use kv_api::{
     stats::Stats,
     transport::{Dialer, Tls, TlsError},
     uploads::{UnfinishedUpload, UploadName},
-    users::{Grant, Principal, Token, User, UserRole},
+    users::{Grant, Principal, StoreAccess, Token, User, UserRole},
     watch::{Change, ChangeKind, ChangedValue, FeedChange, WatchPosition},
 };
 #[doc(inline)]

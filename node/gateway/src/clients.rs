@@ -40,7 +40,7 @@ impl OwnNode for Inside {
 
 impl Dialer for Inside {
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxIo>> {
-        // The certificate of this node would give each caller the rights of an administrator.
+        // The certificate of this node, or its `secrets`, would give each caller the rights of an administrator.
         self.dialer.dial_anonymously(address)
     }
 }

@@ -44,6 +44,12 @@ impl Address {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
 
+    /// Returns true if a connection to this address stays on this machine.
+    #[must_use]
+    pub fn is_this_machine(&self) -> bool {
+        self.is_loopback() || self.is_wildcard()
+    }
+
     fn ip(&self) -> Option<IpAddr> {
         self.host.parse().ok()
     }

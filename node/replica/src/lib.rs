@@ -24,5 +24,5 @@ mod value_disks;
 pub use fixed_limits::FixedLimits;
 pub use members::certificates::check_certificates;
 pub use raft::retention::RETAINED_BYTES_DEFAULT;
-pub use ranges::Provisioner;
-pub use users::{AccessKey, ConfiguredKey, Provision, TokenRule};
+pub use ranges::{Provisioner, SecretEpoch, SecretSource};
+pub use users::{AccessKey, AccessRules, ConfiguredKey, Provision, TokenRule, why_secret_is_needed};

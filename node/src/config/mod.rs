@@ -72,7 +72,6 @@ impl Loaded {
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut out = String::from("# Effective settings, and the source of each.\n");
-        let data_decides = !self.settings.require_tokens && !self.settings.stays_open;
         let mut last_section = "";
         for spec in all() {
             let (section, name) = spec.section_and_name();
@@ -83,8 +82,10 @@ impl Loaded {
             let origin = printable(&self.origins.of(spec.key).label());
             let _ = writeln!(out, "\n# {}", spec.effect());
             let _ = match spec.show(&self.settings) {
-                // In a settings file, this line would open a closed store.
-                Some(value) if spec.key == "require_tokens" && data_decides => {
+                // In a settings file, either value would mean more than this default.
+                Some(value)
+                    if spec.key == "require_tokens" && *self.origins.of(spec.key) == Origin::Default =>
+                {
                     writeln!(out, "#{name} = {value}  # {origin}")
                 }
                 Some(value) => writeln!(out, "{name} = {value}  # {origin}"),
@@ -172,7 +173,7 @@ fn merge_layers(
     }
     if *origins.of("require_tokens") == Origin::Default {
         if let Some(name) = minio_key.filter(|_| settings.s3.access_key.is_none()) {
-            let why = "is not set, and this variable of MinIO has no effect, so a new store would be open to everyone: set \
+            let why = "is not set, and this variable of MinIO has no effect, so the store would lack this key: set \
                        KVNODE_S3_ACCESS_KEY and KVNODE_S3_SECRET_KEY, or unset the variables of MinIO";
             return Err(ConfigError::Value {
                 key: "s3.access_key",
@@ -180,10 +181,8 @@ fn merge_layers(
                 why: why.into(),
             });
         }
-        // The data directory may close the node, too: see `server/closure.rs`.
-        settings.require_tokens = settings.s3.access_key.is_some();
-    } else {
-        settings.stays_open = !settings.require_tokens;
+        settings.require_tokens = settings.s3.access_key.is_some() || !settings.listen.is_loopback();
+        settings.is_closed_by_default = settings.require_tokens;
     }
     let warning = [warning, overridden]
         .into_iter()

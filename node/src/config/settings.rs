@@ -143,21 +143,21 @@ section! {
     learner: bool = false, SettingKind::Switch, flag "learner";
     /// Allow unencrypted connections without authentication on addresses that other machines can reach.
     insecure_plaintext: bool = false, SettingKind::Switch, flag "insecure-plaintext";
-    /// Accept the calls of other nodes on a single node without TLS that has ever had `s3.access_key`. Any caller can then act as a
-    /// node, and needs no key.
-    insecure_peers: bool = false, SettingKind::Switch;
-    /// Refuse clients without a token: see `docs/security.md`. If it is not set, a store that has ever had
-    /// `s3.access_key` does so. Setting it to false opens such a store to everyone.
+    /// File from `kvadmin key new` with the secret that proves a node to the others. Without TLS, nodes that meet beyond loopback
+    /// need the same one. Not set: the cluster makes its own.
+    secret_file: Option<PathBuf> = None, SettingKind::File, flag "secret-file";
+    /// True: refuse clients without a token, and close a store that `kvadmin access set` has not opened. False: a new store begins
+    /// open; none is opened. Not set: a new store begins closed beyond loopback, or with `s3.access_key`.
     require_tokens: bool = false, SettingKind::Switch;
-    /// Serve the status page although `require_tokens` is set and other machines can reach `http`. The page needs no
+    /// Serve the status page although the store is closed and other machines can reach `http`. The page needs no
     /// token. It shows addresses, sizes and problems, but no keys and no values.
     public_status_page: bool = false, SettingKind::Switch;
     /// Logging on standard error: off, error, warn, info, debug or trace. The variable RUST_LOG overrides it.
     log_level: LogLevel = LogLevel::Info, SettingKind::Level;
 
     derived {
-        /// True if the operator has set `require_tokens` to false, so that no data closes the node.
-        stays_open: bool,
+        /// True if the operator has not set `require_tokens`, so that the access record decides.
+        is_closed_by_default: bool,
     }
 
     sections {
@@ -248,8 +248,7 @@ section! {
 
     /// Answer HTTP requests with an AWS signature as S3 does. Needs `web.enabled`.
     enabled: bool = true, SettingKind::Switch;
-    /// Name of an S3 user to create, who may write all keys. The node also writes the token of an administrator to
-    /// `node-admin.token` in its data directory.
+    /// Name of an S3 user to create, who may write all keys.
     access_key: Option<AccessKey> = None, SettingKind::Name;
     /// Password of that user, with 8 to 1,024 characters. It is applied only when it or `s3.access_key` has changed.
     secret_key: Option<Password> = None, SettingKind::Secret;

@@ -75,10 +75,11 @@ pub(super) struct Assignment {
 }
 
 /// Settings that an empty text does not unset: `${UNSET}` in a template must not open a store, or turn encryption off.
-const PROTECTIONS: [&str; 9] = [
+const PROTECTIONS: [&str; 10] = [
     "s3.access_key",
     "s3.secret_key",
     "s3.secret_key_file",
+    "secret_file",
     "tls.cert",
     "tls.key",
     "tls.ca",

@@ -273,14 +273,21 @@ fn a_printed_configuration_gives_the_same_settings_again() {
     }
 }
 
-/// Catches: a printed file that opens a closed store, or that loses the choice of the operator.
+/// Catches: a printed file that turns a default into a choice of the operator, or that loses such a choice.
 #[test]
-fn a_printed_configuration_opens_a_store_only_if_the_operator_did() {
-    for (file, stays_open) in
-        [("", false), ("require_tokens = true", false), ("require_tokens = false", true)]
-    {
-        let printed = loaded(file, &[], &[]).to_toml();
-        assert_eq!(loaded(&printed, &[], &[]).settings.stays_open, stays_open, "{file}");
+fn a_store_begins_closed_beyond_loopback_also_from_a_printed_configuration() {
+    for (file, is_required, is_by_default) in [
+        ("", false, false),
+        ("require_tokens = true", true, false),
+        ("listen = '0.0.0.0:1'", true, true),
+        ("listen = '0.0.0.0:1'\nrequire_tokens = false", false, false),
+    ] {
+        let settings = loaded(&loaded(file, &[], &[]).to_toml(), &[], &[]).settings;
+        assert_eq!(
+            (settings.require_tokens, settings.is_closed_by_default),
+            (is_required, is_by_default),
+            "{file}"
+        );
     }
 }
 

@@ -140,7 +140,16 @@ impl Settings {
         for (key, address) in [("listen", &self.listen), ("http", &self.http)] {
             require(is_allowed || address.is_loopback(), key, || why_not_plaintext(address))?;
         }
-        Ok(())
+        let listed = self.initial_cluster.iter().flat_map(|cluster| cluster.members());
+        let others = listed.filter(|member| member.id != self.node_id).map(|member| &member.address);
+        let mut peers = others.chain(self.join.iter().flat_map(|join| &join.0));
+        let remote = peers.find(|address| !address.is_this_machine());
+        match remote.filter(|_| !self.tls.is_on() && self.secret_file.is_none()) {
+            Some(peer) => {
+                Err(Invalid { key: "secret_file", why: kv_replica::why_secret_is_needed(&peer.to_string()) })
+            }
+            None => Ok(()),
+        }
     }
 
     fn check_cluster(&self) -> Check {

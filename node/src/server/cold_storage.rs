@@ -49,7 +49,7 @@ fn configured_keys(settings: &Settings) -> Result<Option<KeyRing>, ExitError> {
     keys.map_err(|why| ExitError::config(format!("cold.key_file: {why}")))
 }
 
-fn read_keys(file: &Path) -> Result<KeyRing, String> {
+pub(super) fn read_keys(file: &Path) -> Result<KeyRing, String> {
     let contents = RealVfs.read_all(file, KeyRing::FILE_BYTES_MAX).map_err(|error| error.to_string())?;
     let (text, ..) = encoding_rs::UTF_8.decode(&contents);
     KeyRing::parse(text.as_bytes()).map_err(|why| format!("{}: {why}", file.display()))

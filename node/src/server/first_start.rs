@@ -1,20 +1,15 @@
-//! Job that applies the settings `s3.access_key`, `s3.secret_key` and `s3.buckets`.
+//! Job that applies the settings `s3.access_key`, `s3.secret_key`, `s3.buckets` and `require_tokens`.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::KvError;
-use kv_api::blocking::run_blocking;
-use kv_manifest::names::ADMIN_TOKEN;
-use kv_replica::service::Shared;
+use kv_replica::service::{Shared, requires_tokens};
 use kv_replica::{ConfiguredKey, Provision, Provisioner};
-use kv_vfs::Vfs;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::admin_token;
 use crate::config::Settings;
 use crate::process::ExitError;
 
@@ -28,9 +23,7 @@ const LONG_PAUSE: Duration = Duration::from_secs(2);
 /// Clones share the progress.
 #[derive(Clone, Debug)]
 pub(super) struct FirstStart {
-    /// `None`: the settings create nothing.
-    provision: Option<Provision>,
-    has_admin_token: bool,
+    provision: Provision,
     /// Cancelled when the node need not wait any longer.
     waiting: CancellationToken,
     /// Reason why the key cannot be applied at this start.
@@ -38,48 +31,23 @@ pub(super) struct FirstStart {
 }
 
 impl FirstStart {
-    /// With a key, writes the token of the administrator into the data directory, which must be locked.
-    pub(super) async fn prepare(settings: &Settings, vfs: Arc<dyn Vfs>) -> Result<Self, ExitError> {
+    pub(super) fn new(settings: &Settings) -> Self {
         let s3 = &settings.s3;
-        let file = settings.data_dir.join(ADMIN_TOKEN);
-        let had_key = vfs.exists(&file).unwrap_or(false);
-        let mut key = None;
-        if let (Some(access_key), Some(password)) = (&s3.access_key, s3.secret_key.clone()) {
-            let dir = settings.data_dir.clone();
-            let token = run_blocking(move || admin_token::read_or_create(&*vfs, &dir)).await;
-            let token = token.map_err(io::Error::other).flatten().map_err(|error| {
-                ExitError::refused(format!(
-                    "cannot use {}: {error}; without the file, the node makes a new one",
-                    file.display()
-                ))
-            })?;
-            key = Some(ConfiguredKey {
-                access_key: access_key.to_string(),
-                password,
-                admin_token: token.hash(),
-                is_objects_only: s3.objects_only,
-            });
-        }
+        let key = s3.access_key.as_ref().zip(s3.secret_key.clone()).map(|(access_key, password)| {
+            ConfiguredKey { access_key: access_key.to_string(), password, is_objects_only: s3.objects_only }
+        });
         let buckets = s3.buckets.clone().map(|names| names.0).unwrap_or_default();
-        let has_admin_token = had_key || key.is_some();
-        if has_admin_token {
-            tracing::info!(
-                "the token of an administrator is in {}: give it to kvadmin with --token-file",
-                file.display()
-            );
-        }
-        let provision = (key.is_some() || !buckets.is_empty()).then_some(Provision { key, buckets });
-        Ok(Self { provision, has_admin_token, waiting: CancellationToken::new(), conflict: Arc::default() })
+        let provision = Provision { key, buckets, closes: settings.require_tokens };
+        Self { provision, waiting: CancellationToken::new(), conflict: Arc::default() }
     }
 
-    /// Returns true if the data directory has the token of an administrator.
-    pub(super) fn has_admin_token(&self) -> bool {
-        self.has_admin_token
+    fn creates_anything(&self) -> bool {
+        self.provision.key.is_some() || !self.provision.buckets.is_empty()
     }
 
-    /// Returns true while a client of this node might miss its key or its bucket.
+    /// Returns true while a client of this node might miss its key or its bucket. Or while a stop would leave an open store.
     pub(super) fn is_pending(&self) -> bool {
-        self.provision.is_some() && !self.waiting.is_cancelled()
+        (self.creates_anything() || self.provision.closes) && !self.waiting.is_cancelled()
     }
 
     /// Waits while the job is pending, for a limited time.
@@ -96,12 +64,17 @@ impl FirstStart {
 
     /// Runs until aborted, or until the key is refused.
     pub(super) async fn run(self, shared: Arc<Shared>) {
-        let Some(provision) = &self.provision else { return };
+        let provision = &self.provision;
         while super::check_serves(&shared.raft).is_err() {
             sleep(SHORT_PAUSE).await;
         }
+        // The first entry closes a single, empty node.
+        let is_alone_and_empty = shared.raft.members().len() <= 1 && !shared.store.has_data();
+        if !self.creates_anything() && (is_alone_and_empty || !requires_tokens(&shared).await) {
+            return self.waiting.cancel();
+        }
         let provisioner = shared.ranges.provisioner();
-        let mut admin = provisioner.admin_name();
+        let mut group = provisioner.group();
         if let Some(conflict) = self.apply(provisioner, provision).await {
             // The job stays pending, so that the node does not report that it is ready.
             _ = self.conflict.set(conflict);
@@ -110,10 +83,10 @@ impl FirstStart {
         self.waiting.cancel();
         loop {
             // `group add` replaces the users of a cluster by those of the first group.
-            while provisioner.admin_name() == admin {
+            while provisioner.group() == group {
                 sleep(LONG_PAUSE).await;
             }
-            admin = provisioner.admin_name();
+            group = provisioner.group();
             // An exit would end all nodes of the new group at once.
             if let Some(conflict) = self.apply(provisioner, provision).await {
                 tracing::error!(
@@ -133,7 +106,9 @@ impl FirstStart {
                 Err(_) if since.elapsed() < PATIENCE => sleep(SHORT_PAUSE).await,
                 Err(error) => {
                     if last_logged.as_ref() != Some(&error) {
-                        tracing::warn!("s3.access_key and s3.buckets are not applied yet: {error}");
+                        tracing::warn!(
+                            "s3.access_key, s3.buckets and require_tokens are not applied yet: {error}"
+                        );
                     }
                     last_logged = Some(error);
                     self.waiting.cancel();

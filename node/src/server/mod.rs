@@ -1,18 +1,17 @@
 //! Starts and stops a node: data directory, engine, Raft and listeners.
 
-mod admin_token;
-mod closure;
 mod cold_storage;
 mod first_start;
 mod node;
 mod options;
+mod secret;
 mod value_disks;
 mod webhook_client;
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -27,12 +26,14 @@ use kv_manifest::names::LOCK;
 use kv_replica::check_certificates;
 use kv_replica::metrics::Metrics;
 use kv_replica::raft::RaftNode;
-use kv_replica::service::{Shared, add_node_metrics, may_see_names, warn_about_tokens};
+use kv_replica::service::{Shared, add_node_metrics, log_access, may_see_names, requires_tokens};
 use kv_vfs::{Clock, RealVfs, write_or_give_up};
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 pub use cold_storage::check_cold_keys;
 pub use node::{NodeEnvironment, RunningNode};
+pub use secret::configured_secrets;
 
 use crate::allocator;
 use crate::config::{Address, Settings, TlsSettings};
@@ -43,6 +44,10 @@ use crate::systemd::Systemd;
 use crate::tls;
 use first_start::FirstStart;
 use node::{warn_if_failed, with_reserve};
+use secret::OwnSecrets;
+
+/// Maximum time for which a node that has joined delays its announcement, until its token is that of the cluster.
+const SECRET_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs a node until the shutdown is requested.
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<(), ExitError> {
@@ -66,6 +71,7 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
         world.dialer = Arc::new(TlsDialer::new(world.dialer, tls.clone()));
     }
     world.objects = cold_storage::open(world.objects.take(), &settings)?;
+    world.secrets = world.secrets.take().or(configured_secrets(&settings)?);
     let clock = world.environment.clock.clone();
     let started_ms = clock.unix_ms();
     let bound = async {
@@ -98,13 +104,14 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     tracing::info!("node {} works in {}", settings.node_id, data_dir.display());
     let http_slots = http::slots(crate::process::http_connections_max(settings.limits.connections_max));
     let is_page_exempt = is_page_exempt(&settings, http_address);
-    let has_page = is_page_exempt || !node.shared.requires_tokens();
+    let has_page = is_page_exempt || !requires_tokens(&node.shared).await;
     let page = has_page.then(|| page_url(&settings, &node.shared.raft.address(), http_address)).flatten();
     let sampling =
         node.shared.clone().sample_load(clock.clone(), page, settings.web.enabled && settings.web.browser);
     let health = NodeHealth {
         shared: node.shared.clone(),
         first_start: node.first_start.clone(),
+        secrets: node.secrets.clone(),
         webhooks: node.webhooks.clone(),
         connections: node.connections.clone(),
         http: http_slots.clone(),
@@ -131,13 +138,16 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
             if settings.initial_cluster.is_none() && node.shared.raft.members().len() <= 1 {
                 node.first_start.wait().await;
             }
+            if settings.join.is_some() {
+                _ = timeout(SECRET_PATIENCE, node.secrets.settled()).await;
+            }
             announce(&ready_line);
             let raft = &node.shared.raft;
             // systemd would end a node that reports `READY` only after a transfer of hours. So only the status waits.
             let status =
                 || check_serves(raft).map_or_else(|why| format!("not ready: {why}"), |()| "ready".into());
             let reporting = systemd.report_while_running(status, || node.shared.silence());
-            tokio::join!(reporting, warn_about_tokens(&node.shared));
+            tokio::join!(reporting, log_access(&node.shared));
         }
         std::future::pending().await
     };
@@ -172,11 +182,15 @@ fn check_serves(raft: &RaftNode) -> Result<(), String> {
     raft.check_caught_up()
 }
 
-/// Like [`check_serves`], but also fails while a client might miss the key or a bucket of the settings.
-fn check_ready(raft: &RaftNode, first_start: &FirstStart) -> Result<(), String> {
+/// Like [`check_serves`], but also fails while a client might miss the key or a bucket of the settings, or read a token that
+/// is about to change.
+fn check_ready(raft: &RaftNode, first_start: &FirstStart, secrets: &OwnSecrets) -> Result<(), String> {
     check_serves(raft)?;
     if first_start.is_pending() {
         return Err("the node creates the user and the buckets of its settings".into());
+    }
+    if secrets.is_pending() {
+        return Err("the node asks the leader for the cluster secret".into());
     }
     Ok(())
 }
@@ -282,6 +296,7 @@ pub fn announce(line: &str) {
 struct NodeHealth {
     shared: Arc<Shared>,
     first_start: FirstStart,
+    secrets: Arc<OwnSecrets>,
     webhooks: Arc<WebhookSender>,
     /// Slots for connections of clients, operators and other nodes.
     connections: ListenerSlots,
@@ -306,17 +321,19 @@ impl HealthSource for NodeHealth {
         if self.shutdown.is_triggered() {
             return Err("the node is stopping".into());
         }
-        check_ready(&self.shared.raft, &self.first_start)
+        check_ready(&self.shared.raft, &self.first_start, &self.secrets)
     }
 
-    fn status(&self) -> Result<BoxFuture<'static, Bytes>, String> {
+    fn status(&self) -> BoxFuture<'_, Result<BoxFuture<'static, Bytes>, String>> {
         let off = "the status page is off, because this node requires tokens, and other machines can reach this \
                    port: use `kvadmin top`, or set public_status_page = true";
-        if self.is_page_exempt || !self.shared.requires_tokens() {
-            Ok(self.shared.clone().status_json())
-        } else {
-            Err(off.into())
-        }
+        Box::pin(async move {
+            if self.is_page_exempt || !requires_tokens(&self.shared).await {
+                Ok(self.shared.clone().status_json())
+            } else {
+                Err(off.into())
+            }
+        })
     }
 
     fn knows_host(&self, host: &str) -> bool {

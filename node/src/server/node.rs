@@ -11,24 +11,25 @@ use kv_api::blocking::run_blocking;
 use kv_api::erased::spawn;
 use kv_api::limits::REPLY_BYTES_MAX;
 use kv_api::transport::{
-    Acceptor, Connection, Dialer, ListenOptions, ListenerSlots, ServeOptions, Service, TcpDialer, listen_as,
+    Acceptor, ClusterSecret, Connection, Dialer, ListenOptions, ListenerSlots, ProvingDialer, ServeOptions,
+    Service, TcpDialer, listen_as,
 };
 use kv_gateway::{Gateway, WebhookSender, WebhookTransport};
 use kv_lsm::cold::ColdOptions;
-use kv_lsm::{Environment, Ownership, Store, StoreError, StoreIdentity};
+use kv_lsm::{Environment, Store, StoreError, StoreIdentity};
 use kv_manifest::{ManifestError, names};
 use kv_replica::disk::DiskGuard;
 use kv_replica::raft::{Join, NodeConfig, RaftNode, peer};
 use kv_replica::service::{self, Serving, Shared};
-use kv_replica::{FixedLimits, fatal};
+use kv_replica::{AccessRules, FixedLimits, fatal};
 use kv_vfs::{Objects, Reserve, ReserveVfs, SystemClock, Vfs};
 use kv_vlog::{OnFatal, VlogError};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use super::closure::Closure;
 use super::first_start::FirstStart;
-use super::options::{access_rules, cold_options, engine_options, gateway_options, object_storage_options};
+use super::options::{cold_options, engine_options, gateway_options, object_storage_options, token_rule};
+use super::secret::OwnSecrets;
 use super::value_disks::ConfiguredDisks;
 use super::webhook_client::WebhookClient;
 use crate::config::{Cluster, Settings};
@@ -54,6 +55,8 @@ pub struct NodeEnvironment {
     pub limits: FixedLimits,
     /// Object storage for cold files. If it is `None`, [`run_in`](super::run_in) opens that of `cold.url`.
     pub objects: Option<Arc<dyn Objects>>,
+    /// Cluster secrets, the newest first. If it is `None`, [`run_in`](super::run_in) reads those of `secret_file`.
+    pub secrets: Option<Vec<ClusterSecret>>,
 }
 
 impl NodeEnvironment {
@@ -71,6 +74,7 @@ impl NodeEnvironment {
             cluster_version: kv_api::transport::CLUSTER_VERSION,
             limits: FixedLimits::default(),
             objects: None,
+            secrets: None,
         }
     }
 }
@@ -88,6 +92,7 @@ pub struct RunningNode {
     pub(super) shared: Arc<Shared>,
     pub(super) connections: ListenerSlots,
     pub(super) first_start: FirstStart,
+    pub(super) secrets: Arc<OwnSecrets>,
     pub(super) webhooks: Arc<WebhookSender>,
     stop: CancellationToken,
     serving: JoinHandle<()>,
@@ -137,16 +142,25 @@ impl RunningNode {
         let store = open_store(&world, &dir, settings, disks, early.map_or(0, |(number, _)| number)).await?;
         let preparing = async {
             let identified = if let Some(early) = early { early } else { identify(&files, &dir).await? };
-            Ok((identified, FirstStart::prepare(settings, files.clone()).await?))
+            Ok((identified, OwnSecrets::open(files.clone(), settings, world.secrets.clone()).await?))
         };
-        let ((directory_number, is_moved), first_start) = match preparing.await {
+        let ((directory_number, is_moved), secrets) = match preparing.await {
             Ok(prepared) => prepared,
             Err(error) => {
                 stop_store(store).await;
                 return Err(error);
             }
         };
-        let closure = Closure::read(&store, first_start.has_admin_token()).await;
+        let first_start = FirstStart::new(settings);
+        let rules = AccessRules {
+            tokens: token_rule(settings),
+            secrets: secrets.clone(),
+            accepts_remote_peers: secrets.accepts_remote_peers(),
+        };
+        let dialer = match settings.tls.is_on() {
+            true => world.dialer.clone(),
+            false => Arc::new(ProvingDialer::new(world.dialer.clone(), secrets.clone())),
+        };
         let disk = DiskGuard::new(reserve_file, &world.limits);
         disk.measure(&store);
         let address = settings.advertise.as_ref().map_or_else(|| address.to_owned(), ToString::to_string);
@@ -155,7 +169,7 @@ impl RunningNode {
             members: members(settings, &address),
             directory_number,
             is_moved,
-            dialer: world.dialer.clone(),
+            dialer,
             clock: world.environment.clock.clone(),
             heartbeat_ms: settings.raft.heartbeat_ms,
             election_timeout_ms: settings.raft.election_timeout_ms_min..settings.raft.election_timeout_ms_max,
@@ -168,9 +182,9 @@ impl RunningNode {
             disk: disk.clone(),
             join: settings.join.as_ref().map(|join| Join {
                 addresses: join.0.iter().map(ToString::to_string).collect(),
-                requires_tokens: settings.require_tokens || closure.closes(settings, false),
                 learner: settings.learner,
             }),
+            first_ops: rules.tokens.first_ops(),
         };
         let raft = match RaftNode::start(&config, store.clone()).await {
             Ok(raft) => raft,
@@ -182,13 +196,6 @@ impl RunningNode {
                 });
             }
         };
-        let has_ranges = Ownership::of(&store).is_some();
-        let rules = access_rules(settings, raft.members().len(), has_ranges, &closure);
-        if has_ranges && let Err(why) = rules.check_accepts_peers() {
-            raft.shutdown().await;
-            stop_store(store).await;
-            return Err(ExitError::config(format!("this store has ranges: {why}")));
-        }
         let uploads = service::UploadLimits {
             ttl: std::time::Duration::from_millis(settings.limits.upload_ttl_ms),
             bytes_max: Some(settings.limits.upload_bytes_max).filter(|bytes| *bytes > 0),
@@ -199,7 +206,18 @@ impl RunningNode {
             day_seconds: settings.s3.lifecycle_day_ms / 1000,
         };
         let limits = settings.limits.wire();
-        let shared = Shared::new(raft, store, limits, disk, rules, uploads, buckets);
+        let shared = Shared::new(raft, store, limits, disk, rules.clone(), uploads, buckets);
+        // A copy that listens on loopback has left its former peers.
+        let peers = if settings.listen.is_loopback() {
+            Vec::new()
+        } else {
+            shared.ranges.secret_source().peer_addresses()
+        };
+        if let Err(why) = peers.iter().try_for_each(|peer| rules.check_peer(peer)) {
+            shared.raft.shutdown().await;
+            stop_store(shared.store.clone()).await;
+            return Err(ExitError::config(format!("secret_file: {why}")));
+        }
         let stop = CancellationToken::new();
         let connections = ListenerSlots::new(settings.limits.connections_max as usize);
         let ended = CancellationToken::new();
@@ -207,28 +225,27 @@ impl RunningNode {
         let options = gateway_options(settings);
         let is_ready = {
             let shared = shared.clone();
-            let first_start = first_start.clone();
-            Box::new(move || super::check_ready(&shared.raft, &first_start).is_ok())
+            let (first_start, secrets) = (first_start.clone(), secrets.clone());
+            Box::new(move || super::check_ready(&shared.raft, &first_start, &secrets).is_ok())
         };
         let gateway = Gateway::new(&options, host, address, world.dialer, is_ready);
         let webhooks = WebhookSender::new(&gateway, &options.webhooks, &world.webhooks);
-        let serving = spawn(serve(
-            acceptor,
-            settings,
-            shared.clone(),
-            connections.clone(),
-            stop.clone(),
-            gateway,
-            ended,
-        ));
+        let mut listening = ListenOptions::new(shared.welcome(), service::services());
+        listening.services.extend(settings.web.enabled.then_some(Service::HTTP));
+        listening.slots = Some(connections.clone());
+        listening.secrets = Some(rules.secrets);
+        let serving =
+            spawn(serve(acceptor, settings, shared.clone(), listening, stop.clone(), gateway, ended));
         let days = u32::try_from(settings.engine.scrub_days).unwrap_or(u32::MAX);
         let mut background = service::spawn_jobs(&shared, world.environment.clock, days, &world.on_fatal);
         background.push(spawn(first_start.clone().run(shared.clone())));
+        background.push(spawn(secrets.clone().follow(shared.clone())));
         background.push(spawn(stop.clone().run_until_cancelled_owned(webhooks.clone().run()).map(drop)));
         Ok(Self {
             shared,
             connections,
             first_start,
+            secrets,
             webhooks,
             stop,
             serving,
@@ -345,14 +362,11 @@ fn serve<A: Acceptor>(
     acceptor: A,
     settings: &Settings,
     shared: Arc<Shared>,
-    connections: ListenerSlots,
+    listening: ListenOptions,
     stop: CancellationToken,
     gateway: Arc<Gateway>,
     ended: CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<A> {
-    let mut listening = ListenOptions::new(shared.welcome(), service::offered_services(&shared));
-    listening.services.extend(settings.web.enabled.then_some(Service::HTTP));
-    listening.slots = Some(connections);
     let budget = u32::try_from(settings.limits.in_flight_bytes_max).unwrap_or(u32::MAX);
     let mut clients = ServeOptions::new(settings.limits.request_bytes_max(), budget);
     clients.reply_bytes_max = REPLY_BYTES_MAX;

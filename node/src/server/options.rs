@@ -1,6 +1,5 @@
 //! Translates the settings into the options of engine, replica and gateway.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +7,10 @@ use kv_gateway::{GatewayOptions, Webhook};
 use kv_lsm::Options;
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::gc::GcOptions;
-use kv_replica::FixedLimits;
-use kv_replica::service::AccessRules;
+use kv_replica::{FixedLimits, TokenRule};
 use kv_vfs::Objects;
 use kv_vlog::{Compression, OnFatal};
 
-use super::closure::Closure;
 use crate::config::{ColdSettings, Settings};
 
 pub(super) fn engine_options(settings: &Settings, limits: &FixedLimits, on_fatal: OnFatal) -> Options {
@@ -92,40 +89,11 @@ pub(super) fn cold_options(settings: &ColdSettings, of_storage: ColdOptions) -> 
     }
 }
 
-/// Returns the callers that a node accepts. `members`: number of the members that the data directory names.
-pub(super) fn access_rules(
-    settings: &Settings,
-    members: usize,
-    has_ranges: bool,
-    closure: &Closure,
-) -> AccessRules {
-    let tls = &settings.tls;
-    let has_key = settings.s3.access_key.is_some();
-    let listed = settings.initial_cluster.as_ref().map_or(0, |cluster| cluster.members().len());
-    // A group gets the record of a key from the other groups. Its only node must still start, and answer them.
-    let is_group_without_key = has_ranges && !matches!(closure, Closure::TokenFile);
-    let is_single = members.max(listed) <= 1 && settings.join.is_none() && !is_group_without_key;
-    let is_closed = closure.closes(settings, is_single);
-    let is_protected = has_key || is_closed;
-    let is_exposed = is_protected && !tls.is_on() && !settings.insecure_peers;
-    if is_exposed && !is_single {
-        tracing::warn!(
-            target: "kvnode::service::access::rules",
-            "without TLS, any caller of {} can act as another node, and needs no key: turn on TLS, or accept \
-             this with insecure_peers = true",
-            settings.listen
-        );
-    }
-    let shown = |file: &Option<PathBuf>| file.clone().unwrap_or_default().display().to_string();
-    let certificate_options = tls.is_on().then(|| {
-        format!("--tls-ca {} --tls-cert {} --tls-key {}", shown(&tls.ca), shown(&tls.cert), shown(&tls.key))
-    });
-    AccessRules {
-        tokens: closure.token_rule(settings, is_single),
-        refuses_peers: is_exposed && is_single,
-        has_key,
-        is_closed,
-        certificate_options,
+pub(super) fn token_rule(settings: &Settings) -> TokenRule {
+    match settings.require_tokens {
+        false => TokenRule::BeginsOpen,
+        true if settings.is_closed_by_default => TokenRule::BeginsClosed,
+        true => TokenRule::Always,
     }
 }
 
@@ -152,23 +120,5 @@ pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
         value_bytes_max: limits.wire().value_bytes_max,
         in_flight_bytes_max: limits.in_flight_bytes_max,
         connections_max: limits.connections_max,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: a further group that no longer starts once it has received the users of a closed store.
-    #[test]
-    fn only_node_of_a_closed_group_accepts_the_other_groups() {
-        let refuses = |has_ranges: bool, closure: &Closure| {
-            let rules = access_rules(&Settings::default(), 1, has_ranges, closure);
-            assert!(rules.is_closed);
-            rules.refuses_peers
-        };
-        assert!(!refuses(true, &Closure::Recorded));
-        assert!(refuses(false, &Closure::Recorded));
-        assert!(refuses(true, &Closure::TokenFile));
     }
 }

@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_api::admin::Role;
+use kv_api::transport::ClusterSecret;
 use kv_lsm::Environment;
 use kv_lsm::transfer::RoundLimits;
 use kv_proof::shelf::DiskShelf;
@@ -88,6 +89,8 @@ pub struct Cluster {
     pub settings: NodeSettings,
     /// Cluster versions of the programs that nodes run from their next start on. Others run that of kvnode.
     pub versions: BTreeMap<Host, u32>,
+    /// Cluster secrets of nodes from their next start on. Others have that of the tests.
+    pub secrets: BTreeMap<Host, Vec<ClusterSecret>>,
     /// Size of each disk after its next repair; `None`: more than a run writes.
     pub disk_bytes: Option<u64>,
     /// Receiver of the webhooks of the nodes that start from now on.
@@ -161,6 +164,7 @@ impl Cluster {
             },
             settings: NodeSettings::default(),
             versions: BTreeMap::new(),
+            secrets: BTreeMap::new(),
             disk_bytes: None,
             receiver: SimulatedReceiver::new(seed),
         }
@@ -335,6 +339,7 @@ impl Cluster {
         settings.raft.lease_reads = self.lease_reads;
         let cluster_version = self.versions.get(&id).copied().unwrap_or(kv_api::transport::CLUSTER_VERSION);
         let limits = self.limits.clone();
+        let secrets = self.secrets.get(&id).cloned().unwrap_or_else(|| vec![kv_tests::cluster_secret()]);
         let objects = objects().filter(|_| self.has_objects);
         let exits = self.expects_damage.then(|| self.exits.clone());
         let receiver = self.receiver.clone();
@@ -351,6 +356,7 @@ impl Cluster {
             cluster_version,
             limits,
             objects,
+            secrets: Some(secrets),
         };
         let started = match datadir::open(&vfs, &settings.data_dir, &settings.listen) {
             Ok(dir) => {

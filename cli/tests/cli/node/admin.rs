@@ -11,7 +11,7 @@ use kv_api::members::{Member, MemberChange, MemberRole, MembersChange};
 use kv_api::overview::{KeyGroup, KeyHistory, KeyRevision, Overview, PrefixUsage};
 use kv_api::report;
 use kv_api::stats::{Disk, Level, Stalls, Stats, Waits, Written};
-use kv_api::users::{ListedUser, Principal};
+use kv_api::users::{ListedUser, Principal, StoreAccess, UserRole};
 use kv_lsm::{Db, Environment, FilesExport, Options};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor};
 
@@ -135,6 +135,12 @@ impl State {
             Request::AddUser { user, bypass_governance, objects_only, .. } => {
                 Response::AddUser(self.add_user(ListedUser { user, bypass_governance, objects_only }))
             }
+            Request::Access {} => Response::Access(Ok(StoreAccess::new(
+                self.users.is_empty().then_some(UserRole::Admin),
+                false,
+            ))),
+            Request::SetAnonymous { .. } => Response::SetAnonymous(Ok(())),
+            Request::ConfirmAccess {} => Response::ConfirmAccess(Ok(())),
             Request::Users {} => Response::Users(Ok(self.users.clone())),
             // The user stays, so that tests can run the same command in both output formats.
             Request::RotateUser { name, .. } => {

@@ -23,7 +23,8 @@ use super::{
     frame::{Frame, FrameSink, READ_BYTES, Receiving, frames},
     io::{BoxIo, Dialer},
     message::{self, Notice, ToClient},
-    preamble::{Hello, PreambleError, Service, Welcome, greet_as},
+    preamble::{Hello, PreambleError, Service, Welcome, greet_as, greet_with_proof},
+    secret::Prover,
     tls::explained,
 };
 
@@ -58,20 +59,7 @@ pub async fn connect_as(
     address: &str,
     hello: &Hello,
 ) -> Result<(BoxIo, Welcome), PreambleError> {
-    exchange_preambles(dialer.dial(address).await?, hello).await
-}
-
-/// Connects like [`connect`], but without a certificate of this side: as a client without any rights of its
-/// own.
-///
-/// # Errors
-/// As [`connect`].
-pub async fn connect_anonymously(
-    dialer: &dyn Dialer,
-    address: &str,
-    service: Service,
-) -> Result<(BoxIo, Welcome), PreambleError> {
-    exchange_preambles(dialer.dial_anonymously(address).await?, &Hello::new(service, None)).await
+    exchange_preambles(dialer.dial(address).await?, hello, prover(dialer, address)).await
 }
 
 /// Connects like [`connect_as`], to a node whose number is known. See [`Dialer::dial_node`].
@@ -84,11 +72,23 @@ pub async fn connect_to_node(
     node_id: u64,
     hello: &Hello,
 ) -> Result<(BoxIo, Welcome), PreambleError> {
-    exchange_preambles(dialer.dial_node(address, node_id).await?, hello).await
+    exchange_preambles(dialer.dial_node(address, node_id).await?, hello, prover(dialer, address)).await
 }
 
-async fn exchange_preambles(mut io: BoxIo, hello: &Hello) -> Result<(BoxIo, Welcome), PreambleError> {
-    match greet_as(&mut io, hello).await {
+fn prover<'a>(dialer: &'a dyn Dialer, peer: &'a str) -> Option<Prover<'a>> {
+    dialer.secrets().map(|secrets| Prover { secrets, peer })
+}
+
+async fn exchange_preambles(
+    mut io: BoxIo,
+    hello: &Hello,
+    prover: Option<Prover<'_>>,
+) -> Result<(BoxIo, Welcome), PreambleError> {
+    let greeted = match prover {
+        Some(prover) => Box::pin(greet_with_proof(&mut io, hello, prover)).await,
+        None => greet_as(&mut io, hello).await,
+    };
+    match greeted {
         Ok(welcome) => Ok((io, welcome)),
         // With TLS 1.3, a node can refuse the certificate of this side after the handshake. Then the first
         // read fails with the reason.

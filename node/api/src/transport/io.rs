@@ -22,6 +22,7 @@ use tokio::{
 };
 
 use super::names;
+use super::secret::NodeSecrets;
 use super::tls::TlsContext;
 
 /// Maximum number of connections that the system keeps until a listener accepts them. Linux lowers it to
@@ -52,6 +53,12 @@ pub trait Dialer: Send + Sync + 'static {
     /// Connects like [`dial`](Self::dial), but never presents a certificate of this side.
     fn dial_anonymously<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxIo>> {
         self.dial(address)
+    }
+
+    /// Returns the secrets that the preamble of each connection proves. Only a node without TLS has any.
+    #[doc(hidden)]
+    fn secrets(&self) -> Option<&dyn NodeSecrets> {
+        None
     }
 }
 

@@ -20,6 +20,7 @@ use super::{
         self, ConnectionRefusal, HELLO_TIMEOUT, Hello, NEEDS_HTTPS, NEEDS_TLS, PreambleError, Service,
         Welcome,
     },
+    secret::{NodeSecrets, Prover},
     server::Connection,
     slots::{ConnectionSlot, ConnectionSlots, Entrance},
     tls::{AllowedNodes, TlsContext},
@@ -33,7 +34,7 @@ const IDLE_MIN: Duration = Duration::from_secs(1);
 const HTTP_SILENCE_MAX: Duration = Duration::from_secs(75);
 /// Maximum time for requests of other nodes in progress to finish after the connections of all clients have ended.
 const LAST_DRAIN: Duration = Duration::from_millis(500);
-/// Minimum time between two warnings about programs with another protocol version.
+/// Minimum time between two warnings about programs with another protocol version or cluster secret.
 const MISMATCH_PAUSE: Duration = Duration::from_secs(60);
 /// Answer to an HTTP request if the node has too many connections, or stops.
 const HTTP_UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nretry-after: 1\r\n\
@@ -88,13 +89,15 @@ pub struct ListenOptions {
     pub slots: Option<ListenerSlots>,
     /// Time for requests of clients in progress to finish after a stop. Default 5 s.
     pub drain: Duration,
+    /// Secrets that other nodes prove without TLS. Default: none, so only a certificate opens their services.
+    pub secrets: Option<Arc<dyn NodeSecrets>>,
 }
 
 impl ListenOptions {
     /// Returns the default settings for these services.
     pub fn new(welcome: Welcome, services: impl Into<Vec<Service>>) -> Self {
         let (connections_max, drain) = (1024, Duration::from_secs(5));
-        Self { welcome, services: services.into(), connections_max, slots: None, drain }
+        Self { welcome, services: services.into(), connections_max, slots: None, drain, secrets: None }
     }
 }
 
@@ -236,7 +239,7 @@ struct PendingConnection {
     mismatches: MismatchLog,
 }
 
-/// Log of the programs with another protocol version, with the time of its last warning. Clones share it.
+/// Log of the programs with another protocol version or cluster secret, with the time of its last warning. Clones share it.
 #[derive(Clone, Default)]
 struct MismatchLog(Arc<Mutex<Option<Instant>>>);
 
@@ -268,14 +271,16 @@ async fn admit<F, Fut>(
     let greeting = async {
         let refusal =
             |first: &[u8]| if has_http && preamble::is_http(first) { NEEDS_HTTPS } else { &NEEDS_TLS };
-        let (mut io, nodes) = match tls {
+        let has_tls = tls.is_some();
+        let secrets = options.secrets.as_deref().filter(|_| !has_tls);
+        let (mut io, certified) = match tls {
             // In a box, because the handshake needs more memory than the rest of this task.
             Some(tls) => Box::pin(tls.accept_with(io, refusal)).await?,
-            None => (io, AllowedNodes::Any),
+            None => (io, AllowedNodes::Named([].into())),
         };
         let first = preamble::first_bytes(&mut io).await?;
         let is_http = has_http && preamble::is_http(&first);
-        let mut decide = |service| {
+        let mut decide = |service, is_proven: bool| {
             pending_slot.note_answer();
             let is_client = service < Service::PEER_FIRST || is_http;
             let stop = if is_client { &stops.clients } else { &stops.others };
@@ -285,25 +290,34 @@ async fn admit<F, Fut>(
             if !options.services.contains(&service) || is_http != (service == Service::HTTP) {
                 return Err(ConnectionRefusal::UnknownService);
             }
-            if !is_client && nodes.is_empty() {
-                tracing::debug!(peer, "a service for nodes needs a certificate that names a node");
-                return Err(ConnectionRefusal::UnknownService);
+            if !is_client && !is_proven && certified.is_empty() {
+                tracing::debug!(
+                    peer,
+                    "a service for nodes needs the certificate of a node, or the cluster secret"
+                );
+                return Err(if has_tls {
+                    ConnectionRefusal::UnknownService
+                } else {
+                    ConnectionRefusal::Unproven
+                });
             }
             service_slot = slots.of(service).enter(stop);
             client = stops.client.upgrade().filter(|_| is_client);
             if service_slot.is_some() { Ok(&welcome) } else { Err(ConnectionRefusal::Busy) }
         };
         let hello = if !is_http {
-            preamble::answer_rest(&mut io, first, decide).await?
-        } else if decide(Service::HTTP).is_ok() {
+            let prover = secrets.map(|secrets| Prover { secrets, peer: &peer });
+            preamble::answer_rest(&mut io, first, prover, decide).await?
+        } else if decide(Service::HTTP, false).is_ok() {
             let (reader, writer) = tokio::io::split(io);
             io = Box::new(tokio::io::join(std::io::Cursor::new(first).chain(reader), writer));
-            Some(Hello::new(Service::HTTP, None))
+            Some((Hello::new(Service::HTTP, None), false))
         } else {
             let _ = timeout(HELLO_TIMEOUT, event_source::refuse(&mut io, HTTP_UNAVAILABLE)).await;
             None
         };
-        Ok::<_, PreambleError>((hello, io, nodes))
+        let nodes = if matches!(hello, Some((_, true))) { AllowedNodes::Any } else { certified };
+        Ok::<_, PreambleError>((hello.map(|(hello, _)| hello), io, nodes))
     };
     // One time limit for the handshake and the preamble.
     let greeting = timeout(if has_http { HTTP_SILENCE_MAX } else { HELLO_TIMEOUT }, greeting);
@@ -328,7 +342,9 @@ async fn admit<F, Fut>(
             handler(Connection { service, token, cluster_version, peer, nodes, io, stop, slot }).await;
         }
         (Ok(_), _) => tracing::debug!(peer, "connection refused"),
-        (Err(error @ PreambleError::Version { .. }), _) => mismatches.report(&peer, &error),
+        (Err(error @ (PreambleError::Version { .. } | PreambleError::Unproven)), _) => {
+            mismatches.report(&peer, &error)
+        }
         (Err(error), _) => tracing::debug!(peer, %error, "no preamble"),
     }
     drop(client);

@@ -10,6 +10,7 @@
 //! - `names`: addresses of host names
 //! - [`tls`]: encryption and certificates
 //! - [`preamble`]: first bytes of a connection, with version and service
+//! - [`secret`]: the proof of the cluster secret, between nodes without TLS
 //! - [`frame`]: length and body
 //! - `buffers`: reused memory for long frames
 //! - [`message`]: requests, cancellations and replies
@@ -34,6 +35,7 @@ pub mod message;
 mod names;
 pub mod preamble;
 pub mod reply;
+pub mod secret;
 pub mod server;
 pub mod slots;
 pub mod tls;
@@ -46,6 +48,7 @@ pub use listener::{ConnectionLimits, ListenOptions, ListenerSlots, listen, liste
 pub use names::resolve;
 pub use preamble::{CLUSTER_VERSION, ConnectionRefusal, Hello, PreambleError, Service, Welcome};
 pub use reply::{ReplyMemory, StreamedValue};
+pub use secret::{ClusterSecret, NodeSecrets, ProvingDialer};
 pub use server::{Connection, RefusedRequests, ServeOptions, release_request_memory, run_to_end, serve};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotStats};
 pub use tls::{AllowedNodes, Tls, TlsAcceptor, TlsContext, TlsDialer, TlsError};

@@ -3,7 +3,7 @@
 use std::{fmt, io, time::Duration};
 
 use bytes::{Buf, BufMut};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::timeout,
@@ -12,6 +12,7 @@ use tokio::{
 use super::{
     codec::named,
     io::{BoxIo, send_and_close},
+    secret::{Challenge, Proof, Prover, Side, Transcript},
     tls::{HANDSHAKE, TlsError},
 };
 use crate::Reason;
@@ -31,17 +32,22 @@ pub const NEEDS_TLS: [u8; ANSWER_BYTES] = *b"port needs TLS\n";
 /// The same answer to a client that speaks HTTP.
 pub const NEEDS_HTTPS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
     connection: close\r\n\r\nthis port needs TLS: use https://\n";
-/// Maximum size of a serialised [`Welcome`] that a client accepts, in bytes.
+/// Maximum size of a serialised [`Welcome`], challenge or proof, in bytes.
 pub const WELCOME_BYTES_MAX: u32 = 4096;
 
 /// Length of the preamble of a client, without a token.
 const HELLO_BYTES: usize = 16;
 /// Length of a token.
 const TOKEN_BYTES: u8 = 32;
+/// Announces, in place of the length of a token, that a node will prove the cluster secret.
+const WITH_PROOF: u8 = 255;
 /// Time for which a node waits until a program with another protocol version has closed the connection.
 const MISMATCH_LINGER: Duration = Duration::from_secs(1);
 /// Length of the answer of a node, without its [`Welcome`].
 const ANSWER_BYTES: usize = 15;
+
+const OTHER_SECRET: &str = "has another cluster secret: without TLS, give all nodes the same secret_file, which \
+    `kvadmin key new` makes. Nodes on loopback addresses need none if one user runs them all";
 
 /// Number of the service of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -126,6 +132,8 @@ pub enum ConnectionRefusal {
     Busy,
     /// The node is stopping. Ask another node.
     Stopping,
+    /// The service is for nodes, and the caller has not proved the cluster secret.
+    Unproven,
 }
 
 impl ConnectionRefusal {
@@ -135,6 +143,7 @@ impl ConnectionRefusal {
             ConnectionRefusal::UnknownService => 2,
             ConnectionRefusal::Busy => 3,
             ConnectionRefusal::Stopping => 4,
+            ConnectionRefusal::Unproven => 5,
         }
     }
 
@@ -144,6 +153,7 @@ impl ConnectionRefusal {
             ConnectionRefusal::UnknownService,
             ConnectionRefusal::Busy,
             ConnectionRefusal::Stopping,
+            ConnectionRefusal::Unproven,
         ]
         .into_iter()
         .find(|refusal| refusal.status() == status)
@@ -157,6 +167,7 @@ impl fmt::Display for ConnectionRefusal {
             ConnectionRefusal::UnknownService => "does not have this service",
             ConnectionRefusal::Busy => "has too many connections",
             ConnectionRefusal::Stopping => "is stopping",
+            ConnectionRefusal::Unproven => OTHER_SECRET,
         })
     }
 }
@@ -184,6 +195,9 @@ pub enum PreambleError {
     /// The other side is a kvnode and refused the connection.
     #[error("{0}")]
     Refused(ConnectionRefusal),
+    /// The other side has not proved the cluster secret.
+    #[error("{OTHER_SECRET}")]
+    Unproven,
     /// No preamble within [`HELLO_TIMEOUT`].
     #[error("no preamble within {} s", HELLO_TIMEOUT.as_secs())]
     Timeout,
@@ -211,13 +225,33 @@ pub async fn greet_as<S>(io: &mut S, hello: &Hello) -> Result<Welcome, PreambleE
 where
     S: AsyncRead + AsyncWrite + Unpin + ?Sized,
 {
+    decode_welcome(&exchange(io, &encode_hello(hello, None)).await?)
+}
+
+/// Sends the preamble of a node, and exchanges proofs of the cluster secret. The caller sets the time limit.
+pub(super) async fn greet_with_proof(
+    io: &mut BoxIo,
+    hello: &Hello,
+    prover: Prover<'_>,
+) -> Result<Welcome, PreambleError> {
+    let of_listener = decode_part(&exchange(io, &encode_hello(hello, Some(WITH_PROOF))).await?)?;
+    let transcript = Transcript { service: hello.service, of_dialer: prover.challenge()?, of_listener };
+    let own = prover.prove(Side::Dialer, &transcript).await;
+    let welcome = exchange(io, &encode_part(&(&transcript.of_dialer, own))?).await?;
+    if !prover.accepts(&read_part(io).await?, Side::Listener, &transcript) {
+        return Err(PreambleError::Unproven);
+    }
+    decode_welcome(&welcome)
+}
+
+/// Sends these bytes, and returns the body of the node's answer.
+async fn exchange<S>(io: &mut S, bytes: &[u8]) -> Result<Vec<u8>, PreambleError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + ?Sized,
+{
     // Another kind of server may answer and close before it has read everything. Its answer explains more
     // than the failed write, so the answer is checked first.
-    let sent = async {
-        io.write_all(&encode_hello(hello)).await?;
-        io.flush().await
-    }
-    .await;
+    let sent = send(io, bytes).await;
     let mut answer = Vec::with_capacity(ANSWER_BYTES);
     let received = fill(io, &mut answer, ANSWER_BYTES).await;
     if answer == NEEDS_TLS {
@@ -231,10 +265,14 @@ where
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => PreambleError::Closed,
         _ => error.into(),
     })?;
-    let bytes = decode_answer(&answer)?;
-    let mut welcome = Vec::new();
-    fill(io, &mut welcome, bytes).await?;
-    decode_welcome(&welcome)
+    let mut body = Vec::new();
+    fill(io, &mut body, decode_answer(&answer)?).await?;
+    Ok(body)
+}
+
+async fn send<S: AsyncWrite + Unpin + ?Sized>(io: &mut S, bytes: &[u8]) -> io::Result<()> {
+    io.write_all(bytes).await?;
+    io.flush().await
 }
 
 /// Decision of a node about a connection: welcome or refusal.
@@ -266,7 +304,7 @@ pub async fn answer_hello<'a, S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + ?Sized,
 {
-    answer_rest(io, Vec::new(), decide).await
+    Ok(answer_rest(io, Vec::new(), None, |service, _| decide(service)).await?.map(|(hello, _)| hello))
 }
 
 /// Reads the first bytes of a connection, but not more than a preamble has; none if the other side has closed it.
@@ -281,12 +319,14 @@ pub(super) fn is_http(first: &[u8]) -> bool {
     first.first().is_some_and(|byte| byte.is_ascii_uppercase() && !MAGIC.starts_with(&[*byte]))
 }
 
-/// [`answer_hello`] for a preamble that begins with `hello`.
+/// [`answer_hello`] for a preamble that begins with `hello`. The argument of `decide`, and the result, also have true if the
+/// other side has proved the cluster secret.
 pub(super) async fn answer_rest<'a, S>(
     io: &mut S,
     mut hello: Vec<u8>,
-    decide: impl FnOnce(Service) -> Verdict<'a>,
-) -> Result<Option<Hello>, PreambleError>
+    prover: Option<Prover<'_>>,
+    decide: impl FnOnce(Service, bool) -> Verdict<'a>,
+) -> Result<Option<(Hello, bool)>, PreambleError>
 where
     S: AsyncRead + AsyncWrite + Unpin + ?Sized,
 {
@@ -313,20 +353,71 @@ where
         let theirs = fields.try_get_u16_le().map_err(short)?;
         // The rest of the preamble has another meaning in other versions.
         if theirs != PROTOCOL_VERSION {
-            let refusal = encode_answer(Err(ConnectionRefusal::Version))?;
+            let refusal = encode_refusal(ConnectionRefusal::Version)?;
             let _ = timeout(MISMATCH_LINGER, send_and_close(io, &refusal)).await;
             return Err(PreambleError::Version { ours: PROTOCOL_VERSION, theirs });
         }
         let service = Service(fields.try_get_u8().map_err(short)?);
         let token_bytes = fields.try_get_u8().map_err(short)?;
         let cluster_version = fields.try_get_u32_le().map_err(short)?;
-        let token = read_token(io, token_bytes).await?;
-        let verdict = decide(service);
-        io.write_all(&encode_answer(verdict)?).await?;
-        io.flush().await?;
-        Ok(verdict.is_ok().then_some(Hello { service, token, cluster_version }))
+        let (token, proof) = match token_bytes {
+            WITH_PROOF => (None, Some(check_proof(io, service, prover).await?)),
+            bytes => (read_token(io, bytes).await?, None),
+        };
+        let verdict = decide(service, proof.is_some());
+        let mut answer = encode_answer(verdict)?;
+        if let Some(proof) = proof.as_ref().filter(|_| verdict.is_ok()) {
+            answer.extend(encode_part(proof)?);
+        }
+        send(io, &answer).await?;
+        Ok(verdict.is_ok().then_some((Hello { service, token, cluster_version }, proof.is_some())))
     };
     timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(PreambleError::Timeout))
+}
+
+/// Challenges a dialer. Returns the proof of this side if the dialer's is valid, and else refuses the connection.
+async fn check_proof<S>(
+    io: &mut S,
+    service: Service,
+    prover: Option<Prover<'_>>,
+) -> Result<Proof, PreambleError>
+where
+    S: AsyncRead + AsyncWrite + Unpin + ?Sized,
+{
+    if let Some(prover) = prover {
+        let of_listener = prover.challenge()?;
+        send(io, &encode_answer(Ok(&of_listener))?).await?;
+        let (of_dialer, proof): (Challenge, Proof) = read_part(io).await?;
+        let transcript = Transcript { service, of_dialer, of_listener };
+        // In this order, so that no stranger can make this node read a file.
+        if prover.accepts(&proof, Side::Dialer, &transcript) {
+            return Ok(prover.prove(Side::Listener, &transcript).await);
+        }
+    }
+    send(io, &encode_refusal(ConnectionRefusal::Unproven)?).await?;
+    Err(PreambleError::Unproven)
+}
+
+/// Returns the length and the bytes of a challenge or a proof.
+fn encode_part(part: &impl Serialize) -> io::Result<Vec<u8>> {
+    let body = named::encode(Vec::new(), part).map_err(io::Error::other)?;
+    Ok([&u32::try_from(body.len()).map_err(io::Error::other)?.to_le_bytes()[..], &body].concat())
+}
+
+async fn read_part<T: DeserializeOwned, S: AsyncRead + Unpin + ?Sized>(
+    io: &mut S,
+) -> Result<T, PreambleError> {
+    let bytes = io.read_u32_le().await?;
+    if bytes > WELCOME_BYTES_MAX {
+        return Err(PreambleError::NotKvnode(format!("a proof of {bytes} bytes").into()));
+    }
+    let mut part = Vec::new();
+    fill(io, &mut part, bytes as usize).await?;
+    decode_part(&part)
+}
+
+fn decode_part<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, PreambleError> {
+    named::decode_reply(bytes).map_err(|error| PreambleError::NotKvnode(format!("proof: {error}").into()))
 }
 
 /// Reads until `into` has `bytes` bytes.
@@ -345,15 +436,17 @@ fn can_be_preamble(start: &[u8]) -> bool {
     start.iter().zip(&MAGIC).all(|(byte, magic)| byte == magic)
 }
 
-fn encode_hello(hello: &Hello) -> Vec<u8> {
+/// `announced`: a credential in place of the token.
+fn encode_hello(hello: &Hello, announced: Option<u8>) -> Vec<u8> {
+    let token = hello.token.as_ref().filter(|_| announced.is_none());
     let mut bytes = Vec::with_capacity(HELLO_BYTES + usize::from(TOKEN_BYTES));
     bytes.put_slice(&MAGIC);
     bytes.put_u16_le(PROTOCOL_VERSION);
     bytes.put_u8(hello.service.0);
     // Not 1 for a token: a node of protocol 2 would then wait for 52 bytes before it tells its version.
-    bytes.put_u8(if hello.token.is_some() { TOKEN_BYTES } else { 0 });
+    bytes.put_u8(announced.or(token.map(|_| TOKEN_BYTES)).unwrap_or(0));
     bytes.put_u32_le(hello.cluster_version);
-    if let Some(token) = &hello.token {
+    if let Some(token) = token {
         bytes.put_slice(token.bytes());
     }
     bytes
@@ -375,9 +468,14 @@ async fn read_token<S: AsyncRead + Unpin + ?Sized>(
     }
 }
 
-fn encode_answer(verdict: Verdict<'_>) -> Result<Vec<u8>, PreambleError> {
+fn encode_refusal(refusal: ConnectionRefusal) -> Result<Vec<u8>, PreambleError> {
+    encode_answer::<Welcome>(Err(refusal))
+}
+
+/// Returns the answer with a welcome, a challenge or a refusal.
+fn encode_answer<T: Serialize>(verdict: Result<&T, ConnectionRefusal>) -> Result<Vec<u8>, PreambleError> {
     let body = match verdict {
-        Ok(welcome) => named::encode(Vec::new(), welcome).map_err(io::Error::other)?,
+        Ok(body) => named::encode(Vec::new(), body).map_err(io::Error::other)?,
         Err(_) => Vec::new(),
     };
     let mut answer = Vec::with_capacity(ANSWER_BYTES + body.len());

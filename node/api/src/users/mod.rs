@@ -81,6 +81,24 @@ pub struct OwnUser {
     pub has_secret_key: bool,
 }
 
+/// Rules of a store for all callers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoreAccess {
+    /// Role of callers without a token, for all keys. `None`: the store is closed. With [`UserRole::Admin`], it is open.
+    pub anonymous: Option<UserRole>,
+    /// True after a repair that may have lost users or settings of buckets. Only the token or certificate of a node works then.
+    pub is_on_hold: bool,
+}
+
+impl StoreAccess {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(anonymous: Option<UserRole>, is_on_hold: bool) -> Self {
+        Self { anonymous, is_on_hold }
+    }
+}
+
 /// New rights of a user. `None` keeps the present value.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ mod bytes_on_wire;
 mod connections;
 mod growth;
 mod hostile;
+mod secret;
 mod sizes;
 mod slow;
 mod stops;

@@ -204,7 +204,6 @@ async fn the_limit_for_clients_does_not_block_operators_and_nodes() {
     let _client = node.client().await;
     // These connections send nothing, so the node replaces them by later ones.
     let _silent: Vec<_> = (0..100).map(|_| node.pipe()).collect();
-    for service in [Service::ADMIN, Service::PEER_FIRST] {
-        greet(&mut node.pipe(), service).await.unwrap();
-    }
+    greet(&mut node.pipe(), Service::ADMIN).await.unwrap();
+    node.peer().await;
 }

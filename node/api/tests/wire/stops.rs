@@ -12,7 +12,7 @@ use kv_api::{
     },
 };
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream},
     time::{Instant, timeout},
 };
 
@@ -27,7 +27,7 @@ async fn connect(node: &Node, service: Service) -> DuplexStream {
     io
 }
 
-async fn receive(io: &mut DuplexStream) -> ToClient {
+async fn receive(io: &mut (impl AsyncRead + Unpin)) -> ToClient {
     decode_to_client(read_frame(io, 10_000, None).await.unwrap().unwrap().body).unwrap()
 }
 
@@ -83,15 +83,14 @@ async fn other_nodes_are_served_until_the_last_client_has_its_answer() {
     let echo = Echo::default();
     let services = [Service::KV, Service::PEER_FIRST];
     let node = Node::start(echo.clone(), ListenOptions::new(welcome(), services), serve_options());
-    let (mut client, mut known_peer) =
-        (connect(&node, Service::KV).await, connect(&node, Service::PEER_FIRST).await);
+    let (mut client, mut known_peer) = (connect(&node, Service::KV).await, node.peer().await);
     client.write_all(&get_frame(1, "wait")).await.unwrap();
     echo.arrived.notified().await;
     node.stop.cancel();
     assert_eq!(receive(&mut client).await.notice(), Some(Notice::EndsSoon));
     let refused = greet(&mut node.pipe(), Service::KV).await.unwrap_err();
     assert!(matches!(refused, PreambleError::Refused(ConnectionRefusal::Stopping)), "{refused:?}");
-    let mut new_peer = connect(&node, Service::PEER_FIRST).await;
+    let mut new_peer = node.peer().await;
     for peer in [&mut known_peer, &mut new_peer] {
         peer.write_all(&get_frame(2, "k")).await.unwrap();
         assert!(receive(peer).await.outcome.is_ok());

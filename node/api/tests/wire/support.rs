@@ -2,11 +2,14 @@
 
 use std::{future::Future, io, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use kv_api::{
     KvError, Limits,
     kv::*,
     transport::{
-        Acceptor, BoxIo, ClientTransport, Connection, ListenOptions, ServeOptions, Service, Welcome,
+        Acceptor, BoxIo, ClientTransport, ClusterSecret, Connection, Dialer, ListenOptions, NodeSecrets,
+        ProvingDialer, ServeOptions, Service, Welcome,
+        client::connect,
         codec::{Decode, Encode, EncodeError, Malformed},
         frame::OutFrame,
         listen, message, serve,
@@ -96,6 +99,21 @@ pub fn welcome() -> Welcome {
     Welcome { cluster_id: [7; 16], node_id: 3, ..Welcome::default() }
 }
 
+fn secret() -> Arc<dyn NodeSecrets> {
+    Arc::new(ClusterSecret::new([5; 32]))
+}
+
+/// Dialer whose connections all go to one node.
+struct PipeDialer(mpsc::UnboundedSender<DuplexStream>);
+
+impl Dialer for PipeDialer {
+    fn dial<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<BoxIo>> {
+        let (ours, theirs) = tokio::io::duplex(64 << 10);
+        self.0.send(theirs).unwrap();
+        Box::pin(async { Ok(Box::new(ours) as BoxIo) })
+    }
+}
+
 /// A node on in-memory pipes.
 pub struct Node {
     pub connect: mpsc::UnboundedSender<DuplexStream>,
@@ -118,6 +136,7 @@ impl Node {
     {
         let (connect, pipes) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
+        let options = ListenOptions { secrets: options.secrets.or_else(|| Some(secret())), ..options };
         let task = tokio::spawn(listen(Pipes(pipes), options, stop.clone(), handler));
         Self { connect, stop, task }
     }
@@ -125,6 +144,12 @@ impl Node {
     /// Starts a node with default settings and only the `Kv` service.
     pub fn plain(echo: Echo) -> Self {
         Self::start(echo, ListenOptions::new(welcome(), [Service::KV]), serve_options())
+    }
+
+    /// Opens a connection as another node.
+    pub async fn peer(&self) -> BoxIo {
+        let dialer = ProvingDialer::new(Arc::new(PipeDialer(self.connect.clone())), secret());
+        connect(&dialer, "node:1", Service::PEER_FIRST).await.unwrap().0
     }
 
     /// Opens a connection. The caller sends the preamble.

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use kv_api::transport::{
     AllowedNodes, BoxIo, Connection, ConnectionRefusal, Dialer, Hello, ListenOptions, PreambleError, Service,
     Tls, TlsAcceptor, TlsContext, TlsDialer, TlsError, Welcome,
-    client::{connect, connect_anonymously, connect_to_node},
+    client::{connect, connect_to_node},
     listen,
     preamble::{HELLO_TIMEOUT, NEEDS_TLS},
 };
@@ -159,7 +159,8 @@ async fn wrong_certificate_is_named_by_the_error() {
     let expired = || ca.with(ca.issue(&["client"], 2001));
     assert_eq!(kv(&pipe, expired()).await, refused("CertificateExpired"));
     // Without its certificate, the client is accepted.
-    assert!(connect_anonymously(&dialer(&pipe, expired()), ADDRESS, Service::KV).await.is_ok());
+    let mut anonymous = dialer(&pipe, expired()).dial_anonymously(ADDRESS).await.unwrap();
+    kv_api::transport::preamble::greet(&mut anonymous, Service::KV).await.unwrap();
 
     // Certificates of nodes that the client refuses.
     let (expired_node, _accepted) = node(Some(ca.with(ca.issue(&["localhost"], 2001))));

@@ -540,6 +540,9 @@ fn connect_failure(error: PreambleError, options: &DialOptions) -> ConnectFailur
         PreambleError::Refused(
             refusal @ (ConnectionRefusal::UnknownService | ConnectionRefusal::Version),
         ) => ConnectFailure::Permanent(Error::Protocol { endpoint, what: refusal.to_string() }),
+        PreambleError::Unproven => {
+            ConnectFailure::Permanent(Error::Protocol { endpoint, what: error.to_string() })
+        }
         PreambleError::Closed => ConnectFailure::Closed,
         PreambleError::Timeout => {
             ConnectFailure::Transient(format!("{endpoint}: no connection within {:?}", options.timeout))

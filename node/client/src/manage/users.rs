@@ -2,6 +2,7 @@
 
 use kv_api::users::{ListedUser, OwnUser, UserChange};
 
+use crate::details::own_user;
 use crate::{Client, Error, Grant, User, UserRole};
 
 /// Rights of a user beside role and prefixes.
@@ -56,8 +57,10 @@ pub fn demotes(change: &UserChange) -> bool {
 /// # Errors
 /// See [`Error`].
 pub async fn last_administrator(client: &Client, name: &str) -> Result<Option<String>, Error> {
-    Ok(is_last_administrator(&client.admin().users().await?, name).then(|| {
-        format!("{name} is the last administrator of all keys: without one, no token allows to change users and members")
+    // Any other caller keeps its own way in.
+    let is_caller = own_user(client).await?.is_some_and(|own| own.user.name == name);
+    Ok((is_caller && is_last_administrator(&client.admin().users().await?, name)).then(|| {
+        format!("{name} is the last administrator of all keys: without one, only the node-admin.token of a node allows to change users and members")
     }))
 }
 

@@ -133,7 +133,7 @@ impl Caller {
         {
             return response;
         }
-        if let Some(credential) = Credential::of_sdk(s3, &head) {
+        if let Some(credential) = Credential::of_sdk(s3, &head).await {
             return Box::pin(self.s3.respond(head, credential, body)).await;
         }
         if let Some(file) =
@@ -145,7 +145,7 @@ impl Caller {
         let admitted = native.admit(&head);
         // The native API ignores a bucket in the name of the host, and would look for another key.
         let is_for_s3 = admitted.is_err()
-            || self.gateway.resources.host.requires_tokens()
+            || self.gateway.resources.host.requires_tokens().await
             || s3.host_bucket(&head).is_some();
         if is_for_s3 && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
             return Box::pin(self.s3.respond(head, credential, body)).await;

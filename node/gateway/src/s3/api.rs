@@ -106,7 +106,7 @@ impl S3Api {
     pub(super) async fn find_user(&self, access_key: &str) -> Result<Option<Arc<S3User>>, S3Error> {
         const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
         if access_key == SecretKey::ANONYMOUS {
-            return match self.host().requires_tokens() {
+            return match self.host().requires_tokens().await {
                 true => Err(S3Code::AccessDenied
                     .because(format!("this node requires the access key of a user: {ADVICE}"))),
                 false => Ok(None),

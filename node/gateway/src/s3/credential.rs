@@ -45,16 +45,18 @@ impl Credential {
     }
 
     /// Returns `None` unless an SDK of S3 has sent the request to an open node. The native API would give it another meaning.
-    pub(crate) fn of_sdk(api: &S3Api, head: &Parts) -> Option<Self> {
+    pub(crate) async fn of_sdk(api: &S3Api, head: &Parts) -> Option<Self> {
         // A page of another site gets only what is public.
-        (is_unsigned_of_sdk(head) && !api.host().requires_tokens() && api.identity(head, None, false).is_ok())
-            .then_some(Self::Anonymous)
+        (is_unsigned_of_sdk(head)
+            && !api.host().requires_tokens().await
+            && api.identity(head, None, false).is_ok())
+        .then_some(Self::Anonymous)
     }
 
     /// Returns `None` unless the request reads a bucket that has a policy or ACLs, even if a block suspends them. Or an
     /// SDK of S3 has sent it to a closed node: it could not read the refusal of the native API.
     pub(crate) async fn of_public(api: &S3Api, head: &Parts) -> Option<Self> {
-        if is_unsigned_of_sdk(head) && api.host().requires_tokens() {
+        if is_unsigned_of_sdk(head) && api.host().requires_tokens().await {
             return api.host().current_buckets().await.ok().map(Self::Public);
         }
         let bucket = unsigned_path(api, head)?.bucket;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use kv_api::KvError;
 use kv_api::admin::{AdminClient, AdminRequest, AdminResponse};
 use kv_api::members::{Member, MemberChange};
-use kv_api::transport::client::{connect, connect_anonymously};
+use kv_api::transport::client::connect;
 use kv_api::transport::{ClientTransport, Service, Welcome, context};
 use tarpc::client::RpcError;
 use tokio::sync::watch;
@@ -31,19 +31,6 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of redirects to a leader in one round.
 const REDIRECTS_MAX: usize = 3;
-
-const NEEDS_TOKENS: &str = "the nodes of the cluster refuse clients without a token, and this node would give \
-     them all data: start it with `require_tokens = true` in its settings, or with the environment variable \
-     KVNODE_REQUIRE_TOKENS=true";
-
-/// Identity of this node on a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Identity {
-    /// Node, which its certificate proves.
-    Node,
-    /// Client without a certificate.
-    Anonymous,
-}
 
 /// Entry of this node into a cluster, and the search for members that have moved.
 pub(crate) struct Joining {
@@ -104,16 +91,7 @@ impl Joining {
             let mut to_ask: VecDeque<String> = join.addresses.iter().cloned().collect();
             let mut redirects = 0;
             while let Some(address) = to_ask.pop_front() {
-                // If the cluster refuses clients without a token, this node must do so, too. Otherwise it
-                // would give them all data.
-                let would_expose_data =
-                    if join.requires_tokens { Ok(false) } else { self.node_requires_tokens(&address).await };
-                let asked = match would_expose_data {
-                    Ok(true) => return Err(NEEDS_TOKENS.into()),
-                    Ok(false) => self.ask_to_join(&address, &change).await,
-                    Err(error) => Err(error),
-                };
-                let why = match asked {
+                let why = match self.ask_to_join(&address, &change).await {
                     Ok(()) => {
                         tracing::info!(target: LOG, "joined the cluster through {address}");
                         return Ok(());
@@ -122,19 +100,6 @@ impl Joining {
                         redirects += 1;
                         to_ask.push_front(leader);
                         continue;
-                    }
-                    // The cluster requires tokens. Without TLS, this node cannot prove that it is a node.
-                    Err(KvError::Denied(_)) => {
-                        if self.core.admission().is_member() {
-                            tracing::info!(target: LOG, "an administrator has added this node to the cluster");
-                            return Ok(());
-                        }
-                        let (id, own) = (self.core.id(), self.core.address());
-                        let learner = if join.learner { " --learner" } else { "" };
-                        format!(
-                            "the cluster requires tokens, so an administrator must run `kvadmin cluster \
-                             add-node {id} {own}{learner}`, with --endpoints and --token-file"
-                        )
                     }
                     Err(KvError::Invalid(why) | KvError::Failed(why)) => {
                         let id = self.core.id();
@@ -202,7 +167,7 @@ impl Joining {
             all_know_this_address = true;
             let reported = self.core.peers().addresses.reported().into_values();
             for address in configured.iter().cloned().chain(reported).collect::<BTreeSet<String>>() {
-                let Ok((welcome, members)) = self.ask_for_members(&address, Identity::Node).await else {
+                let Ok((welcome, members)) = self.ask_for_members(&address).await else {
                     continue;
                 };
                 // Check the cluster only if this node holds writes. The cluster id comes from `--initial-cluster`,
@@ -222,21 +187,14 @@ impl Joining {
         }
     }
 
-    /// Returns true if the node at `address` refuses clients without a token.
-    async fn node_requires_tokens(&self, address: &str) -> Result<bool, KvError> {
-        let (_, members) = self.ask_for_members(address, Identity::Anonymous).await?;
-        Ok(matches!(members, Err(KvError::Denied(_))))
-    }
-
     /// Asks the node at `address` for its list of members. The outer error: no connection or no answer. The
     /// inner error: the node refuses to give the list.
     async fn ask_for_members(
         &self,
         address: &str,
-        identity: Identity,
     ) -> Result<(Welcome, Result<Vec<Member>, KvError>), KvError> {
         let call = async |client: AdminClient| client.members(context(ADMIN_DEADLINE)).await;
-        self.ask_admin(address, identity, call).await
+        self.ask_admin(address, call).await
     }
 
     async fn ask_to_join(&self, address: &str, change: &MemberChange) -> Result<(), KvError> {
@@ -244,22 +202,17 @@ impl Joining {
         let call = async |client: AdminClient| {
             client.change_members(context(ADMIN_DEADLINE), change.clone(), dry_run).await
         };
-        self.ask_admin(address, Identity::Node, call).await.and_then(|(_, answer)| answer.map(drop))
+        self.ask_admin(address, call).await.and_then(|(_, answer)| answer.map(drop))
     }
 
     /// Calls the admin service of the node at `address`, on a connection for this call only.
     async fn ask_admin<T>(
         &self,
         address: &str,
-        identity: Identity,
         call: impl AsyncFnOnce(AdminClient) -> Result<T, RpcError>,
     ) -> Result<(Welcome, T), KvError> {
         let asking = async {
-            let dialer = &*self.core.peers().dialer;
-            let connected = match identity {
-                Identity::Node => connect(dialer, address, Service::ADMIN).await,
-                Identity::Anonymous => connect_anonymously(dialer, address, Service::ADMIN).await,
-            };
+            let connected = connect(&*self.core.peers().dialer, address, Service::ADMIN).await;
             let (io, welcome) = connected.map_err(|error| unavailable(tls::explain(&error)))?;
             let limit = welcome.limits.frame_bytes_max;
             let transport = ClientTransport::<AdminRequest, AdminResponse>::new(io, limit);

@@ -112,11 +112,11 @@ replies!(AdminResponse, kind_of_error:
     CompareContents RebuildNode Overview PrefixUsage KeyHistory ColdStatus Recall
     ChangeRanges StoreStatus ReleaseBackup
     RotateUser DamagedKeys CollectSegment RecordBackup ChangeUser
-    Disks ChangeDisks DiskHolds Reclaim VotersAt;
+    Disks ChangeDisks DiskHolds Reclaim VotersAt Access SetAnonymous ConfirmAccess;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Survey Share Reset Start Abort Begin Page Accept Cancel
     NewerMap Users ShareBuckets Buckets ReportBuckets Weigh Restored Recall DirectoryEntry EmptyParts Provision
-    CreateBucket);
+    CreateBucket ClusterSecret);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote Transfer ReadIndex Status SpaceForSnapshot Moved Facts Versions Outcome Entry Compare
     RangeEnd BeginTransfer TransferStep EndTransfer Distrust CanRead Values);

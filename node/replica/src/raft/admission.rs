@@ -334,6 +334,11 @@ impl Admission {
         self.view().directories.get(&self.0.node) == Some(&Directory::Is(self.0.directory))
     }
 
+    /// Returns true if this directory may lack entries from before it came: the cluster has not recorded it yet.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        !self.is_member() && self.view().directories.get(&self.0.node) != Some(&Directory::Unrecorded)
+    }
+
     /// Fails until the cluster is bootstrapped, and while this node is claimed. An empty directory says nothing about the
     /// keys then: another node may have them.
     pub(super) fn check_founded(&self) -> Result<(), String> {

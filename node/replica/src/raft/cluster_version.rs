@@ -108,6 +108,8 @@ pub struct ClusterVersion {
     stored: watch::Sender<VersionKeys>,
     /// Held from the read of the keys until their write, so that concurrent requests cause one entry.
     raising: Mutex<()>,
+    /// See [`NodeConfig::first_ops`](super::NodeConfig::first_ops).
+    first_ops: Vec<Op>,
 }
 
 impl ClusterVersion {
@@ -118,9 +120,19 @@ impl ClusterVersion {
         facts: Arc<MemberFacts>,
         system_changes: Arc<AtomicU64>,
         stored: VersionKeys,
+        first_ops: Vec<Op>,
     ) -> Self {
         let stored = watch::Sender::new(stored);
-        Self { core, bootstrap, timekeeper, facts, system_changes, stored, raising: Mutex::default() }
+        Self {
+            core,
+            bootstrap,
+            timekeeper,
+            facts,
+            system_changes,
+            stored,
+            raising: Mutex::default(),
+            first_ops,
+        }
     }
 
     /// Returns the version of this program.
@@ -206,6 +218,9 @@ impl ClusterVersion {
                 put(VERSION_KEY, number.to_string().into()),
             ];
             ops.extend((!stored.has_sessions).then(|| put(SESSIONS_KEY, Bytes::new())));
+            if !self.core.store().has_data() {
+                ops.extend(self.first_ops.iter().cloned());
+            }
             ops.extend(lacks_checksum.then(|| put(CHECKSUM_KEY, Bytes::new())));
             // Like a delete: otherwise a full disk could not delete after its upgrade.
             self.core.peers().disk.admit_write(self.core.store(), Entry::log_bytes_of(&ops)).await?;

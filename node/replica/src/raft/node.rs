@@ -174,6 +174,7 @@ impl RaftNode {
             facts.clone(),
             progress.system_changes.clone(),
             stored_version,
+            config.first_ops.clone(),
         ));
         let recorder = Arc::new(DirectoryRecorder::new(core.clone(), bootstrap.clone(), version.clone()));
         let joining = Arc::new(Joining::new(core.clone(), members.clone(), recorder.clone(), joins, joined));

@@ -10,7 +10,7 @@ use kv_api::blocking::run_blocking;
 use kv_api::transport::Dialer;
 use kv_lsm::{Fork, ForkReaders, Store};
 use kv_vfs::Clock;
-use kv_vlog::{Entry, OnFatal, Payload, Vote};
+use kv_vlog::{Entry, OnFatal, Op, Payload, Vote};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::metrics::WaitError;
@@ -30,8 +30,6 @@ const LOG: &str = "kvnode::raft::start";
 pub struct Join {
     /// Addresses of nodes of the cluster.
     pub addresses: Vec<String>,
-    /// True if this node refuses clients without a token.
-    pub requires_tokens: bool,
     /// True if this node joins without a vote.
     pub learner: bool,
 }
@@ -72,6 +70,8 @@ pub struct NodeConfig {
     pub cluster_version: u32,
     /// Cluster that a node with a new directory joins. `None`: the node starts a new cluster with `members`.
     pub join: Option<Join>,
+    /// Operations that this node adds to the first entry of a new store.
+    pub first_ops: Vec<Op>,
 }
 
 /// Prepares a data directory that was repaired or restored, or is a checkpoint, for its own history. A repaired or

@@ -64,6 +64,7 @@ pub(crate) fn single_node(clock: Arc<dyn Clock>) -> NodeConfig {
     let empty_reserve = Reserve::open(Arc::new(MemVfs::new()), "/RESERVE".into(), 0);
     NodeConfig {
         join: None,
+        first_ops: Vec::new(),
         snapshot_bytes_per_second_max: 0,
         limits: Default::default(),
         node_id: 1,

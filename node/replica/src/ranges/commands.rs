@@ -251,10 +251,6 @@ pub(super) fn check_new_group(
     require!(group_in(store.map(), id).is_err(), "there is already a group {id}: choose another number");
     check_empty(new, store.map().store)?;
     require!(
-        new.terms.requires_tokens == terms.requires_tokens,
-        "all groups need the same setting require_tokens"
-    );
-    require!(
         new.terms.limits == terms.limits,
         "all groups need the same limits for keys, values, batches and pages"
     );

@@ -16,7 +16,9 @@ use tokio::time::{Instant, sleep};
 
 use super::attach::{GroupAttacher, unmark};
 use super::buckets::BucketSharing;
-use super::commands::{change_settings, check_move, check_new_group, check_removal, first_record, group_in};
+use super::commands::{
+    change_settings, check_move, check_new_group, check_removal, first_record, group_in, require,
+};
 use super::departures::Departures;
 use super::emptied::recall;
 use super::fit::FitCheck;
@@ -25,9 +27,9 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports, problem};
-use super::terms::OwnTerms;
 use super::watch::StoreWatch;
-use super::wire::{ReportDetail, SharedUsers};
+use super::wire::{GroupTerms, ReportDetail, SharedUsers};
+use crate::users::{StoredUsers, TokenRule};
 
 const LOG: &str = "kvnode::ranges::coordinator";
 
@@ -53,7 +55,8 @@ pub(crate) struct Coordinator {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
     buckets: Arc<BucketSharing>,
-    terms: OwnTerms,
+    terms: GroupTerms,
+    tokens: TokenRule,
     watch: Arc<StoreWatch>,
     /// Held by a command, and while the planner starts a move. It has the time until which the planner starts none.
     turn: tokio::sync::Mutex<Instant>,
@@ -75,7 +78,8 @@ impl Coordinator {
         group: Arc<OwnGroup>,
         links: Arc<GroupLinks>,
         buckets: Arc<BucketSharing>,
-        terms: OwnTerms,
+        terms: GroupTerms,
+        tokens: TokenRule,
         watch: Arc<StoreWatch>,
     ) -> Self {
         Self {
@@ -83,6 +87,7 @@ impl Coordinator {
             links,
             buckets,
             terms,
+            tokens,
             watch,
             turn: Instant::now().into(),
             attempts: Mutex::default(),
@@ -268,7 +273,13 @@ impl Coordinator {
             let place = MappedGroup { is_draining: known.is_draining, ..new.place };
             return if store.of(id).is_ok() { Ok(()) } else { self.record_group(id, place).await };
         }
-        check_new_group(&store, &self.terms.current(), id, &new)?;
+        check_new_group(&store, &self.terms, id, &new)?;
+        let users = self.group.read(StoredUsers::read).await?;
+        require!(
+            !new.is_closed || users.has_access_record() || users.access(self.tokens).anonymous.is_none(),
+            "the new group is closed, and would become as open as this store: close this store first, with `kvadmin \
+             access set --anonymous none`. To keep it open, run that command with `admin`"
+        );
         if !is_founded {
             self.found().await?;
         }
@@ -279,6 +290,9 @@ impl Coordinator {
         let place =
             self.links.call(&any, CALL_TIME, group_call!(enroll(id, map))).await.map_err(unreachable)?;
         self.buckets.share_before_attach(store_id, &place).await.map_err(unreachable)?;
+        // No key may reach the group before the access record.
+        let users = Some(SharedUsers::of(&self.group).await?);
+        self.links.call(&place, CALL_TIME, group_call!(share(map, users))).await.map_err(unreachable)?;
         self.record_group(id, place).await
     }
 

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use super::commands::group_in;
 use super::record::GroupRecord;
 use super::state::GroupState;
 use crate::disk::DiskGuard;
@@ -95,6 +96,19 @@ impl OwnGroup {
         let mut decoded = self.decoded.lock();
         decoded.take_if(|state| !std::ptr::eq(state.ownership(), &*ownership));
         Some(decoded.get_or_insert_with(|| Arc::new(GroupState::of(ownership))).clone())
+    }
+
+    /// Returns the number of this group. A cluster without ranges counts as the first one.
+    pub(super) fn id(&self) -> GroupId {
+        self.state().map_or(FIRST_GROUP, |state| state.record().group)
+    }
+
+    /// Returns the addresses and the identity of a group.
+    pub(super) fn place_of(&self, group: GroupId) -> Result<MappedGroup, KvError> {
+        match self.state() {
+            Some(state) => group_in(&self.map(&state), group).cloned(),
+            None => Ok(self.place()),
+        }
     }
 
     /// Returns false after the start of the process, and after it has stood still.

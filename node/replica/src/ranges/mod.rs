@@ -25,11 +25,11 @@ mod provisioner;
 mod receiver;
 mod record;
 mod responder;
+mod secret_source;
 mod space;
 mod state;
 mod status;
 mod survey;
-mod terms;
 mod uploads;
 mod users;
 mod watch;
@@ -55,16 +55,17 @@ use self::links::GroupLinks;
 use self::mover::RangeMover;
 pub use self::provisioner::Provisioner;
 use self::receiver::RangeReceiver;
-use self::responder::GroupResponder;
+use self::responder::{GroupResponder, OwnSettings};
+pub use self::secret_source::{SecretEpoch, SecretSource};
 use self::space::GroupSpace;
 pub(crate) use self::state::{GroupState, PastState, kept_span};
 use self::survey::Surveyor;
-use self::terms::OwnTerms;
 use self::watch::StoreWatch;
+use self::wire::GroupTerms;
 pub(crate) use self::wire::{BucketBytes, GROUPS, GroupPeer, GroupPeerResponse};
 use crate::metrics::Metrics;
 use crate::raft::RaftNode;
-use crate::users::TokenRule;
+use crate::users::AccessRules;
 
 /// All parts of ranges on one node.
 pub struct Ranges {
@@ -77,11 +78,12 @@ pub struct Ranges {
     directory: GroupDirectory,
     fence: GroupFence,
     provisioner: Provisioner,
+    secret_source: SecretSource,
     responder: GroupResponder,
 }
 
 impl Ranges {
-    pub(crate) fn new(raft: RaftNode, limits: &Limits, tokens: TokenRule) -> Arc<Self> {
+    pub(crate) fn new(raft: RaftNode, limits: &Limits, rules: AccessRules) -> Arc<Self> {
         let links = Arc::new(GroupLinks::new(
             raft.core().peers().dialer.clone(),
             raft.cluster_version().of_program(),
@@ -89,7 +91,7 @@ impl Ranges {
         let group = Arc::new(OwnGroup::new(raft));
         Ownership::drop_past_of(group.store(), state::without_past);
         let cold_url = crate::value_disks::object_storage_url(group.store());
-        let terms = OwnTerms::new(limits.clone(), tokens, cold_url);
+        let terms = GroupTerms { limits: limits.clone(), cold_url };
         let gate = Arc::new(RangeGate::new(group.clone()));
         let space = Arc::new(GroupSpace::new(group.clone()));
         let watch = Arc::<StoreWatch>::default();
@@ -99,8 +101,15 @@ impl Ranges {
         let fence = GroupFence::new(group.clone(), links.clone());
         let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
         let provisioner = Provisioner::new(group.clone(), links.clone());
-        let coordinator =
-            Coordinator::new(group.clone(), links, buckets.clone(), terms.clone(), watch.clone());
+        let secret_source = SecretSource::new(group.clone(), links.clone());
+        let coordinator = Coordinator::new(
+            group.clone(),
+            links,
+            buckets.clone(),
+            terms.clone(),
+            rules.tokens,
+            watch.clone(),
+        );
         let responder = GroupResponder::new(
             group.clone(),
             mover.clone(),
@@ -108,7 +117,7 @@ impl Ranges {
             surveyor.clone(),
             buckets.clone(),
             provisioner.clone(),
-            terms,
+            OwnSettings { terms, rules },
         );
         Arc::new(Self {
             gate,
@@ -120,6 +129,7 @@ impl Ranges {
             directory,
             fence,
             provisioner,
+            secret_source,
             responder,
         })
     }
@@ -139,6 +149,11 @@ impl Ranges {
     /// Returns the part that creates the users and buckets of the settings.
     pub fn provisioner(&self) -> &Provisioner {
         &self.provisioner
+    }
+
+    /// Returns the part that asks for the cluster secret.
+    pub fn secret_source(&self) -> &SecretSource {
+        &self.secret_source
     }
 
     pub(crate) fn responder(&self) -> GroupResponder {

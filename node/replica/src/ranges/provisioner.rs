@@ -9,17 +9,16 @@ use futures::future::BoxFuture;
 use kv_api::KvError;
 use kv_api::buckets::is_bucket_name;
 use kv_api::buckets::prefix_of;
-use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup};
+use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan};
 use kv_api::users::{SecretKey, Token};
-use kv_lsm::{SettingsHistory, Store, WriteOutcome};
+use kv_lsm::{Store, WriteOutcome};
 use kv_vlog::{Expect, Op};
 
 use super::buckets::StoredBuckets;
-use super::commands::{group_in, require};
+use super::commands::require;
 use super::group::{OwnGroup, again, put};
 use super::links::{CALL_TIME, GroupLinks, group_call};
-use crate::users::{AccessKey, NODE_ADMIN_PREFIX};
-use crate::users::{Provision, ProvisionPlan, StoredUsers, key_of};
+use crate::users::{AccessKey, Provision, ProvisionPlan, StoredUsers, key_of, set_anonymous};
 
 const LOG: &str = "kvnode::ranges::provisioner";
 
@@ -35,9 +34,10 @@ impl Provisioner {
         Self { group, links }
     }
 
-    /// Returns the name of this node's administrator. It changes when `group add` makes the cluster a further group.
-    pub fn admin_name(&self) -> String {
-        admin_name(self.own_group(), self.group.raft().id())
+    /// Returns the number of this node's group. It changes when `group add` makes the cluster a further group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group.id()
     }
 
     /// Applies the settings of this node. Returns the reason if its secret key is not applied.
@@ -46,19 +46,18 @@ impl Provisioner {
         Box::pin(async move {
             let raft = self.group.raft();
             raft.read_barrier().await?;
-            let group = self.own_group();
+            let group = self.group.id();
             let node = raft.id();
             // A plain restart must not depend on another group.
             let (_, plan) = self.plan(group, node, provision).await?;
-            if plan.records.is_empty() {
+            if plan.is_empty() {
                 return Ok(plan.conflict);
             }
-            // A single node may refuse all calls of nodes, its own included.
             if group == FIRST_GROUP && raft.is_leader() {
                 return self.apply(group, node, provision).await;
             }
             let call = group_call!(provision(group, node, provision));
-            let conflict = self.links.call(&self.place_of(FIRST_GROUP)?, CALL_TIME, call).await?;
+            let conflict = self.links.call(&self.group.place_of(FIRST_GROUP)?, CALL_TIME, call).await?;
             // Until this node has applied the entry, it would accept the old secret.
             raft.read_barrier().await?;
             Ok(conflict)
@@ -79,14 +78,10 @@ impl Provisioner {
         if let Some(state) = &state {
             self.group.check_attached(state)?;
         }
-        require!(self.own_group() == FIRST_GROUP, "this is not the first group");
+        require!(self.group.id() == FIRST_GROUP, "this is not the first group");
         let (users, plan) = self.plan(group, node, provision).await?;
-        if plan.records.is_empty() {
+        if plan.is_empty() {
             return Ok(plan.conflict);
-        }
-        // From this mark on, a repair takes a missing history for a loss. In an entry of its own, it outlasts the loss of the next.
-        if self.group.read(|store| store.find(&SettingsHistory::FEATURE_KEY.into())).await?.is_none() {
-            self.write(vec![put(SettingsHistory::FEATURE_KEY.into(), Bytes::new())]).await?;
         }
         for bucket in &plan.buckets {
             let owner = state.as_ref().map_or(FIRST_GROUP, |state| state.owner_of(&prefix_of(bucket)));
@@ -100,7 +95,7 @@ impl Provisioner {
             Some(value) => put(key_of(name), value.clone()),
             None => Op::Delete { key: key_of(name) },
         });
-        let ops = unchanged.chain(changes).collect();
+        let ops = unchanged.chain(changes).chain(plan.closes.then(|| set_anonymous(None))).collect();
         self.write(ops).await?;
         log_changes(group, node, &users, &plan);
         Ok(plan.conflict)
@@ -113,8 +108,11 @@ impl Provisioner {
         provision: &Provision,
     ) -> Result<(StoredUsers, ProvisionPlan), KvError> {
         let users = self.group.read(StoredUsers::read).await?;
-        let plan =
-            provision.plan(&admin_name(group, node), &users, SecretKey::new(&Token::new(rand::random())))?;
+        let plan = provision.plan(
+            &name_in_history(group, node),
+            &users,
+            SecretKey::new(&Token::new(rand::random())),
+        )?;
         Ok((users, plan))
     }
 
@@ -123,7 +121,7 @@ impl Provisioner {
             return self.create_bucket(bucket.into()).await;
         }
         let call = group_call!(create_bucket(bucket));
-        self.links.call(&self.place_of(owner)?, CALL_TIME, call).await
+        self.links.call(&self.group.place_of(owner)?, CALL_TIME, call).await
     }
 
     /// Writes the marker of a bucket, unless that has a marker or settings.
@@ -156,30 +154,20 @@ impl Provisioner {
             _ => Err(again()),
         }
     }
-
-    fn own_group(&self) -> GroupId {
-        self.group.state().map_or(FIRST_GROUP, |state| state.record().group)
-    }
-
-    fn place_of(&self, group: GroupId) -> Result<MappedGroup, KvError> {
-        match self.group.state() {
-            Some(state) => group_in(&self.group.map(&state), group).cloned(),
-            None => Ok(self.group.place()),
-        }
-    }
 }
 
-fn admin_name(group: GroupId, node: u64) -> String {
+/// Returns the name under which the stored history has the settings of a node.
+fn name_in_history(group: GroupId, node: u64) -> String {
     if group == FIRST_GROUP {
-        format!("{NODE_ADMIN_PREFIX}{node}")
+        format!("admin@node-{node}")
     } else {
-        format!("{NODE_ADMIN_PREFIX}{node}.group-{group}")
+        format!("admin@node-{node}.group-{group}")
     }
 }
 
 fn log_changes(group: GroupId, node: u64, before: &StoredUsers, plan: &ProvisionPlan) {
     let users = Vec::from_iter(plan.records.keys().filter(|name| !name.is_empty()));
-    tracing::info!(target: "kvnode::audit", group, node, ?users, buckets = ?plan.buckets, "settings applied");
+    tracing::info!(target: "kvnode::audit", group, node, ?users, buckets = ?plan.buckets, closes = plan.closes, "settings applied");
     for (name, value) in &plan.records {
         let new_token = plan.record(name).map(|record| record.token_hash());
         if before

@@ -7,6 +7,8 @@ use kv_api::kv::Revision;
 use kv_api::ranges::{
     FIRST_GROUP, GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, SpanSet, StoreMap,
 };
+use kv_api::transport::ClusterSecret;
+use kv_api::users::{TokenHash, UserRole};
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{LogTime, ScanRange, Store};
 use kv_vlog::{Op, RangeCheck};
@@ -22,12 +24,18 @@ use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
 use super::state::GroupState;
 use super::survey::Surveyor;
-use super::terms::OwnTerms;
 use super::wire::{
-    BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupPeer, GroupReport, MovedVersion,
-    ReportDetail, SharedBuckets, SharedUsers,
+    BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupPeer, GroupReport, GroupTerms,
+    MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
 };
-use crate::users::Provision;
+use crate::users::{AccessRules, Provision, StoredUsers};
+
+/// Settings of this node that other groups ask about.
+#[derive(Clone)]
+pub(super) struct OwnSettings {
+    pub terms: GroupTerms,
+    pub rules: AccessRules,
+}
 
 /// Implementation of [`GroupPeer`].
 #[derive(Clone)]
@@ -38,7 +46,7 @@ pub(crate) struct GroupResponder {
     surveyor: Arc<Surveyor>,
     buckets: Arc<BucketSharing>,
     provisioner: Provisioner,
-    terms: OwnTerms,
+    settings: OwnSettings,
 }
 
 impl GroupResponder {
@@ -49,9 +57,9 @@ impl GroupResponder {
         surveyor: Arc<Surveyor>,
         buckets: Arc<BucketSharing>,
         provisioner: Provisioner,
-        terms: OwnTerms,
+        settings: OwnSettings,
     ) -> Self {
-        Self { group, mover, receiver, surveyor, buckets, provisioner, terms }
+        Self { group, mover, receiver, surveyor, buckets, provisioner, settings }
     }
 }
 
@@ -73,9 +81,11 @@ impl GroupPeer for GroupResponder {
         };
         let member_of = state.map(|state| (state.record().map.store, state.record().group));
         let place = self.group.place();
-        let terms = self.terms.current();
+        let terms = self.settings.terms.clone();
         let voters = self.group.raft().core().voters().len() as u64;
-        Ok(ClusterDescription { place, terms, member_of, has_keys, voters })
+        let access = self.group.read(StoredUsers::read).await?.access(self.settings.rules.tokens);
+        let is_closed = access.anonymous != Some(UserRole::Admin);
+        Ok(ClusterDescription { place, terms, member_of, has_keys, is_closed, voters })
     }
 
     async fn enroll(self, context: Context, group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError> {
@@ -112,7 +122,7 @@ impl GroupPeer for GroupResponder {
         Ok(GroupReport {
             users_hash,
             place: self.group.place(),
-            terms: self.terms.current(),
+            terms: self.settings.terms.clone(),
             cluster_version: self.group.raft().cluster_version().current().await?,
             claim_number: claim.number,
             stamp: map.stamp(),
@@ -242,6 +252,11 @@ impl GroupPeer for GroupResponder {
 
     async fn create_bucket(self, _: Context, name: String) -> Result<(), KvError> {
         self.provisioner.create_bucket(name).await
+    }
+
+    async fn cluster_secret(self, _: Context, known: TokenHash) -> Result<Option<ClusterSecret>, KvError> {
+        self.group.newest().await?;
+        Ok(self.settings.rules.secrets.to_hand_over().filter(|secret| secret.admin_token().hash() != known))
     }
 
     async fn share_buckets(self, _: Context, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {

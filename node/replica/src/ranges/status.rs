@@ -122,21 +122,12 @@ impl StoreReports {
     fn problem_of_settings(&self) -> Option<Problem> {
         let terms: Vec<(GroupId, &GroupTerms)> =
             self.answers().map(|(id, report)| (id, &report.terms)).collect();
-        let with_tokens =
-            |are_required| terms.iter().find(|(_, terms)| terms.requires_tokens == are_required);
-        let message = if let Some(((open, _), (closed, _))) = with_tokens(false).zip(with_tokens(true)) {
-            format!(
-                "group {open} serves its keys without a token, although group {closed} requires one: set require_tokens \
-                 on all nodes of all groups"
-            )
-        } else {
-            let (first, wanted) = terms.first()?;
-            let (other, _) = terms.iter().find(|(_, terms)| terms.limits != wanted.limits)?;
-            format!(
-                "the groups {first} and {other} have different limits, so a write may fail after its key has moved: give \
-                 all nodes the same limits for keys, values, batches and pages"
-            )
-        };
+        let (first, wanted) = terms.first()?;
+        let (other, _) = terms.iter().find(|(_, terms)| terms.limits != wanted.limits)?;
+        let message = format!(
+            "the groups {first} and {other} have different limits, so a write may fail after its key has moved: give all \
+             nodes the same limits for keys, values, batches and pages"
+        );
         Some(problem("group-settings", message, None).vouched())
     }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_api::kv::Revision;
 use kv_api::ranges::{GroupId, GroupStatus, KeySpan, MapStamp, MappedGroup, PlannedMove, SpanSet, StoreMap};
-use kv_api::transport::Service;
+use kv_api::transport::{ClusterSecret, Service};
+use kv_api::users::TokenHash;
 use kv_api::{KvError, Limits};
 use kv_lsm::LogTime;
 use serde::{Deserialize, Serialize};
@@ -83,6 +84,8 @@ pub(crate) trait GroupPeer {
     async fn provision(group: GroupId, node: u64, provision: Provision) -> Result<Option<String>, KvError>;
     /// Creates a bucket whose marker this group serves.
     async fn create_bucket(name: String) -> Result<(), KvError>;
+    /// Returns the cluster secret, unless its token has this hash, or it must not travel on this connection.
+    async fn cluster_secret(known: TokenHash) -> Result<Option<ClusterSecret>, KvError>;
 }
 
 /// Facts about a group for people.
@@ -98,7 +101,6 @@ pub(crate) struct DirectoryEntry {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GroupTerms {
     pub limits: Limits,
-    pub requires_tokens: bool,
     pub cold_url: Option<String>,
 }
 
@@ -111,6 +113,8 @@ pub(crate) struct ClusterDescription {
     pub member_of: Option<(u64, GroupId)>,
     /// True if it has keys, or owns a range.
     pub has_keys: bool,
+    /// True if it refuses some request of callers without a token.
+    pub is_closed: bool,
     /// Number of its members with a vote.
     pub voters: u64,
 }

@@ -18,7 +18,9 @@ use kv_api::ranges::{KeySpan, RangeCommand, SpanSet, StoreStatus};
 use kv_api::report;
 use kv_api::stats::Stats;
 use kv_api::users::record::UserFlags;
-use kv_api::users::{ListedUser, OwnUser, Principal, SecretKey, TokenHash, UserChange};
+use kv_api::users::{
+    ListedUser, OwnUser, Principal, SecretKey, StoreAccess, TokenHash, UserChange, UserRole,
+};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::waiting;
 use kv_vfs::Patience;
@@ -188,7 +190,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
             withhold_from_problems(&mut of_members);
         }
         let of_feeds = Box::pin(super::feeds::notices(&call)).await;
-        let of_users = Box::pin(access::expiry_notices(&call)).await;
+        let mut of_users = Box::pin(access::expiry_notices(&call)).await;
+        of_users.extend(Box::pin(access::hold_notice(&call)).await);
         Ok([of_members, call.buckets.notices(&call).await, of_backups, of_feeds, of_users].concat())
     }
 
@@ -255,8 +258,8 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         dry_run: bool,
     ) -> Result<MembersChange, KvError> {
         let call = self.0.into();
-        if matches!(change, MemberChange::Add { .. } | MemberChange::Replace { .. }) {
-            call.access.rules().check_accepts_peers()?;
+        if let MemberChange::Add { addr, .. } | MemberChange::Replace { addr, .. } = &change {
+            call.access.rules().check_peer(addr)?;
         }
         call.raft.change_members(change, dry_run).await
     }
@@ -292,18 +295,35 @@ impl<C: Into<ClientCall>> Admin for AdminService<C> {
         Box::pin(access::rotate_user(self.0.into(), &name, token)).await
     }
 
+    async fn access(self, _: Context) -> Result<StoreAccess, KvError> {
+        let call = self.0.into();
+        call.raft.read_barrier().await?;
+        Box::pin(access::store_access(&call)).await
+    }
+
+    async fn set_anonymous(self, _: Context, role: Option<UserRole>) -> Result<(), KvError> {
+        Box::pin(access::set_role(self.0.into(), role)).await
+    }
+
+    async fn confirm_access(self, _: Context) -> Result<(), KvError> {
+        Box::pin(access::end_hold(self.0.into())).await
+    }
+
     async fn change_ranges(self, _: Context, command: RangeCommand) -> Result<SpanSet, KvError> {
         let call = self.0.into();
-        // A restored store must come back also on a single node that refuses peers.
-        if !matches!(command, RangeCommand::Attach { .. }) {
-            call.access.rules().check_accepts_peers()?;
+        match &command {
+            RangeCommand::AddGroup(_, address) => call.access.rules().check_peer(address)?,
+            RangeCommand::Attach { addresses, .. } if addresses.len() > 1 => {
+                addresses.values().try_for_each(|address| call.access.rules().check_peer(address))?;
+            }
+            _ => {}
         }
         Box::pin(call.ranges.coordinator().command(command)).await
     }
 
     async fn voters_at(self, _: Context, address: String) -> Result<u64, KvError> {
         let call = self.0.into();
-        call.access.rules().check_accepts_peers()?;
+        call.access.rules().check_peer(&address)?;
         Box::pin(call.ranges.coordinator().voters_at(address)).await
     }
 

@@ -68,8 +68,8 @@ impl GatewayHost for Host {
         self.shared.raft.core().catch_up().is_current()
     }
 
-    fn requires_tokens(&self) -> bool {
-        self.shared.requires_tokens()
+    fn requires_tokens(&self) -> BoxFuture<'_, bool> {
+        access::requires_tokens(&self.shared)
     }
 
     fn unix_seconds(&self) -> u64 {

@@ -50,7 +50,7 @@ use tarpc::ServerError;
 use tarpc::context::Context;
 use tokio::task::JoinHandle;
 
-pub use access::{AccessRules, may_see_names, warn_about_tokens};
+pub use access::{log_access, may_see_names, requires_tokens};
 pub use admin::AdminService;
 pub use buckets::BucketOptions;
 pub use host::gateway_host;
@@ -71,13 +71,6 @@ use crate::tasks::spawn_vital;
 #[must_use]
 pub fn services() -> Vec<Service> {
     vec![Service::KV, Service::ADMIN, peer::CONTROL, peer::ENTRIES, peer::SNAPSHOTS, GROUPS]
-}
-
-/// Returns those of them that this node's rules of access allow.
-#[must_use]
-pub fn offered_services(shared: &Shared) -> Vec<Service> {
-    let accepts_peers = shared.access.rules().check_accepts_peers().is_ok();
-    services().into_iter().filter(|service| accepts_peers || *service < Service::PEER_FIRST).collect()
 }
 
 /// Starts the background jobs of the service. They run until they are aborted.
@@ -104,10 +97,7 @@ pub fn add_node_metrics(shared: &Arc<Shared>, metrics: &mut Metrics<'_>) {
     metrics.health(&shared.raft, shared.ranges.problems());
     shared.ranges.metrics(metrics);
     metrics.requests(&shared.requests);
-    let help = "Requests of clients without a token, see docs/security.md.";
-    metrics.counter("kvnode_requests_without_token_total", help, shared.requests_without_token());
-    let help = "1 if this node refuses clients without a token, else 0.";
-    metrics.gauge("kvnode_tokens_required", help, shared.requires_tokens().into());
+    access::access_metrics(shared, metrics);
     let help = "Lines that the audit log has left out since start, because their sender had too many.";
     metrics.counter("kvnode_audit_lines_left_out_total", help, shared.access.audit_log().lines_left_out());
     metrics.scrubs(&shared.scrub_counts());
@@ -164,7 +154,7 @@ pub fn answer(connection: Connection, serving: Serving, shared: Arc<Shared>) -> 
                 let handle = move |call, request| {
                     tarpc::server::Serve::serve(AdminService(call).serve(), context, request).boxed()
                 };
-                call.answer(guard.clone().run(request, handle))
+                call.answer(guard.clone().run_admin(request, handle))
             })
             .await;
         } else if connection.service == GROUPS {

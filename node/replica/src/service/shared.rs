@@ -14,7 +14,7 @@ use kv_api::transport::Welcome;
 use kv_lsm::Store;
 use kv_vfs::{Clock, planted_bug};
 
-use super::access::{Access, AccessRules};
+use super::access::Access;
 use super::backups::OpenBackups;
 use super::buckets::{BucketOptions, Buckets};
 use super::call::{ColdReads, LongWork, PageTurns};
@@ -35,6 +35,7 @@ use crate::metrics::Metrics;
 use crate::metrics::requests::Requests;
 use crate::raft::RaftNode;
 use crate::ranges::Ranges;
+use crate::users::AccessRules;
 
 /// State that all request handlers share.
 #[derive(Debug)]
@@ -84,7 +85,7 @@ impl Shared {
         uploads: UploadLimits,
         buckets: BucketOptions,
     ) -> Arc<Self> {
-        let ranges = Ranges::new(raft.clone(), &limits, rules.tokens.clone());
+        let ranges = Ranges::new(raft.clone(), &limits, rules.clone());
         let cold_reads = ColdReads::of(&store);
         let overviews = Overviews::new(raft.clone(), store.clone(), ranges.clone());
         Arc::new(Self {
@@ -127,12 +128,6 @@ impl Shared {
     #[must_use]
     pub fn silence(&self) -> Duration {
         self.housekeeping.silence()
-    }
-
-    /// Returns the number of client requests without a token since the start of the node.
-    #[must_use]
-    pub fn requests_without_token(&self) -> u64 {
-        self.access.requests_without_token()
     }
 
     /// Wakes the watchers whose ranges change. Runs until aborted.
@@ -195,12 +190,6 @@ impl Shared {
             sessions: self.raft.offer_sessions(),
             cluster_version: self.raft.cluster_version().of_program(),
         }
-    }
-
-    /// Returns true if this node refuses clients without a token.
-    #[must_use]
-    pub fn requires_tokens(&self) -> bool {
-        self.access.rules().requires_tokens()
     }
 
     /// Returns statistics that are at most some seconds old. Does not ask the store, so that no caller waits

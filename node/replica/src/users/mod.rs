@@ -1,9 +1,10 @@
 //! Users as the store contains them. Each is a key below [`USER_PREFIX`], so users are replicated like all data.
 //! `docs/dev/format/objects.md` describes the bytes.
 
+mod access_record;
 mod provision;
+mod rules;
 mod s3_key;
-mod token_rule;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +17,12 @@ use kv_api::users::record::UserRecord;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::USER_PREFIX;
 
+pub use self::access_record::TokenRule;
+pub(crate) use self::access_record::{lacks_access_record, set_anonymous};
 pub(crate) use self::provision::ProvisionPlan;
 pub use self::provision::{ConfiguredKey, Provision};
+pub use self::rules::{AccessRules, why_secret_is_needed};
 pub use self::s3_key::AccessKey;
-pub(crate) use self::s3_key::NODE_ADMIN_PREFIX;
-pub use self::token_rule::TokenRule;
 
 /// All keys below [`USER_PREFIX`] as of one time: value and revision, by the rest of the key.
 #[derive(Debug, Default)]
@@ -39,8 +41,12 @@ impl StoredUsers {
         Ok(Self(stored))
     }
 
+    /// Returns the names of the users, without those of the other records among them.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str).filter(|name| *name != provision::HISTORY_NAME)
+        self.0
+            .keys()
+            .map(String::as_str)
+            .filter(|name| *name != provision::HISTORY_NAME && !name.starts_with(' '))
     }
 
     /// Returns `None` if there is no such user, or if its format is unknown.

@@ -1,4 +1,4 @@
-//! Decides what the settings `s3.access_key`, `s3.secret_key` and `s3.buckets` of a node change in the store.
+//! Decides what the settings `s3.access_key`, `s3.secret_key`, `s3.buckets` and `require_tokens` of a node change in the store.
 //!
 //! The store remembers what each node had configured, and only a difference is applied. So a restart undoes no command of an
 //! operator. Nor does it bring back the old secret while a new one is rolled out to one node after the other.
@@ -13,7 +13,7 @@ use kv_api::users::{SecretKey, TokenHash, UserRole};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use super::{StoredUsers, too_many_users};
+use super::{StoredUsers, TokenRule, too_many_users};
 
 /// The history is stored among the users, so that it reaches all groups with them. No user has this name.
 pub(super) const HISTORY_NAME: &str = "";
@@ -32,17 +32,17 @@ pub struct Provision {
     pub key: Option<ConfiguredKey>,
     /// The setting `s3.buckets`.
     pub buckets: Vec<String>,
+    /// True if the node closes a store without an access record.
+    pub closes: bool,
 }
 
-/// An S3 key, and the token of the node's administrator.
+/// An S3 key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConfiguredKey {
     /// The setting `s3.access_key`.
     pub access_key: String,
     /// The setting `s3.secret_key`.
     pub password: Password,
-    /// Hash of the token in the data directory.
-    pub admin_token: TokenHash,
     /// The setting `s3.objects_only`.
     pub is_objects_only: bool,
 }
@@ -58,9 +58,9 @@ struct KeyDigest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct History {
     last_key: Option<KeyDigest>,
-    /// Last key of each node, by the name of its administrator.
+    /// Last key of each node, by the name of the node.
     keys: BTreeMap<String, KeyDigest>,
-    /// Last token of each of these administrators.
+    /// Only older data has any. They keep their place in the stored form.
     admin_tokens: BTreeMap<String, TokenHash>,
     buckets: BTreeSet<String>,
     /// Keys that later ones have replaced, newest first.
@@ -72,13 +72,20 @@ struct History {
 pub(crate) struct ProvisionPlan {
     /// Buckets to create, before the records are written.
     pub buckets: Vec<String>,
-    /// New values by name, for one entry; `None`: the user is removed. Empty if all is applied.
+    /// New values by name, for one entry; `None`: the user is removed.
     pub records: BTreeMap<String, Option<Bytes>>,
+    /// True if that entry also closes the store.
+    pub closes: bool,
     /// Reason why the key cannot be applied. The rest can, so that an administrator can remove the reason.
     pub conflict: Option<String>,
 }
 
 impl ProvisionPlan {
+    /// Returns true if all is applied.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty() && !self.closes
+    }
+
     /// Returns the user with this name as the plan writes it.
     pub(crate) fn record(&self, name: &str) -> Option<UserRecord> {
         UserRecord::decode(self.records.get(name)?.as_ref()?)
@@ -86,10 +93,10 @@ impl ProvisionPlan {
 }
 
 impl Provision {
-    /// Plans the changes for the node whose administrator has this name. `token`: a random one, for a new password.
+    /// Plans the changes for the node with this name. `token`: a random one, for a new password.
     pub(crate) fn plan(
         &self,
-        admin: &str,
+        node: &str,
         users: &StoredUsers,
         token: SecretKey,
     ) -> Result<ProvisionPlan, KvError> {
@@ -99,23 +106,26 @@ impl Provision {
         plan.buckets
             .extend(self.buckets.iter().filter(|name| history.buckets.insert((*name).clone())).cloned());
         if let Some(key) = &self.key {
-            if history.admin_tokens.insert(admin.into(), key.admin_token) != Some(key.admin_token) {
-                let rights = UserRights::of_role(UserRole::Admin, &[]);
-                let record = UserRecord::native(key.admin_token, rights);
-                plan.records.insert(admin.into(), Some(record.encode()));
-            }
-            plan.conflict = key.apply(admin, users, token, &mut history, &mut plan).err();
+            plan.conflict = key.apply(node, users, token, &mut history, &mut plan).err();
             key.restrict(users, &mut plan);
         }
         let added = plan.records.keys().filter(|name| users.value(name).is_none()).count();
         if added > 0 && users.names().count() + added > USERS_MAX {
             return Err(too_many_users());
         }
+        let rule = if self.closes { TokenRule::BeginsClosed } else { TokenRule::BeginsOpen };
+        let is_closed = added > 0 || users.access(rule).anonymous.is_none();
+        plan.closes = is_closed && users.is_open_without_users();
         if history != before {
             plan.records.insert(HISTORY_NAME.into(), Some(history.encode()?));
         }
         Ok(plan)
     }
+}
+
+/// Returns true if a node has ever had an access key in its settings, or if that is unknown.
+pub(super) fn had_key(users: &StoredUsers) -> bool {
+    !History::of(users).is_ok_and(|history| history.last_key.is_none())
 }
 
 impl ConfiguredKey {
@@ -127,7 +137,7 @@ impl ConfiguredKey {
 
     fn apply(
         &self,
-        admin: &str,
+        node: &str,
         users: &StoredUsers,
         token: SecretKey,
         history: &mut History,
@@ -135,8 +145,8 @@ impl ConfiguredKey {
     ) -> Result<(), String> {
         let digest = self.digest();
         let name = &self.access_key;
-        if history.keys.get(admin) != Some(&digest) && history.last_key.as_ref() != Some(&digest) {
-            if !history.keys.contains_key(admin) && history.retired.contains(&digest) {
+        if history.keys.get(node) != Some(&digest) && history.last_key.as_ref() != Some(&digest) {
+            if !history.keys.contains_key(node) && history.retired.contains(&digest) {
                 return Err(
                     "the cluster has replaced this key before this node came: give it the key of the others"
                         .into(),
@@ -165,7 +175,7 @@ impl ConfiguredKey {
                 history.retired.truncate(RETIRED_KEYS_MAX);
             }
         }
-        history.keys.insert(admin.into(), digest);
+        history.keys.insert(node.into(), digest);
         Ok(())
     }
 
@@ -208,9 +218,9 @@ impl History {
     }
 
     fn encode(&self) -> Result<Bytes, KvError> {
-        if self.admin_tokens.len() + self.buckets.len() > HISTORY_NAMES_MAX {
+        if self.keys.len() + self.buckets.len() > HISTORY_NAMES_MAX {
             return Err(KvError::invalid(format!(
-                "settings can create {HISTORY_NAMES_MAX} buckets and administrators: use kvadmin or S3 for further ones"
+                "the store remembers the settings of {HISTORY_NAMES_MAX} buckets and nodes: create further buckets with kvadmin or S3"
             )));
         }
         postcard::to_vec(&(HISTORY_FORMAT, self))
@@ -230,19 +240,17 @@ mod tests {
     }
 
     fn provision(access_key: &str, password: &str) -> Provision {
-        let admin_token = Token::new([2; 32]).hash();
         let key = ConfiguredKey {
             access_key: access_key.into(),
             password: password.parse().unwrap(),
-            admin_token,
             is_objects_only: false,
         };
-        Provision { key: Some(key), buckets: Vec::new() }
+        Provision { key: Some(key), buckets: Vec::new(), closes: true }
     }
 
     /// Starts a node with a key. Returns the conflict.
-    fn start(users: &mut StoredUsers, admin: &str, access_key: &str, password: &str) -> Option<String> {
-        let plan = provision(access_key, password).plan(admin, users, secret()).unwrap();
+    fn start(users: &mut StoredUsers, node: &str, access_key: &str, password: &str) -> Option<String> {
+        let plan = provision(access_key, password).plan(node, users, secret()).unwrap();
         for (name, value) in plan.records {
             users.0.remove(&name);
             users.0.extend(value.map(|value| (name, (value, 1))));
@@ -276,21 +284,18 @@ mod tests {
         start(users, "1", "second", "password");
         users.0.insert("second".into(), (users.record("second").unwrap().rotated(secret()).encode(), 2));
         start(users, "1", "third", "password");
-        assert_eq!(Vec::from_iter(users.names()), ["1", "second", "third"]);
+        assert_eq!(Vec::from_iter(users.names()), ["second", "third"]);
     }
 
-    /// Catches: a setting that takes over the user of another program, or that locks the operator out.
+    /// Catches: a setting that takes over the user of another program.
     #[test]
     fn user_of_an_operator_is_never_replaced() {
         let users = &mut StoredUsers::default();
         start(users, "1", "shop", "password");
         let reader = UserRecord::s3(secret(), None, UserRights::of_role(UserRole::Read, &[]));
         users.0.insert("shop".into(), (reader.encode(), 2));
-        for name in ["1", "shop"] {
-            assert!(start(users, "2", name, "another one").unwrap().contains("there is already a user"));
-            assert_eq!(password_of(users, name), None);
-        }
-        assert!(users.record("2").unwrap().user("2").has_role(UserRole::Admin));
+        assert!(start(users, "2", "shop", "another one").unwrap().contains("there is already a user"));
+        assert_eq!(password_of(users, "shop"), None);
         users.0.remove("shop");
         assert_eq!(start(users, "2", "shop", "another one"), None);
         assert_eq!(password_of(users, "shop").unwrap(), "another one");
@@ -302,27 +307,29 @@ mod tests {
             let users = StoredUsers((0..count).map(|n| (format!("user{n}"), (Bytes::new(), 1))).collect());
             provision("shop", "password").plan("1", &users, secret()).is_ok()
         };
-        assert!(with_users(USERS_MAX - 2) && !with_users(USERS_MAX - 1));
+        assert!(with_users(USERS_MAX - 1) && !with_users(USERS_MAX));
         let with_buckets = |count| {
-            let provision =
-                Provision { key: None, buckets: (0..count).map(|n| format!("bucket{n}")).collect() };
+            let provision = Provision {
+                key: None,
+                buckets: (0..count).map(|n| format!("bucket{n}")).collect(),
+                closes: false,
+            };
             provision.plan("1", &StoredUsers::default(), secret()).is_ok()
         };
         assert!(with_buckets(HISTORY_NAMES_MAX) && !with_buckets(HISTORY_NAMES_MAX + 1));
     }
 
-    /// Catches: a new layout of the history that opens a store, or closes one that has only buckets; a repaired store to
-    /// which no key can be applied.
+    /// Catches: older data that opens after its users were removed, or that closes although it has only buckets.
     #[test]
-    fn only_a_history_with_a_key_closes() {
-        use kv_lsm::SettingsHistory;
-        assert_eq!(crate::users::key_of(HISTORY_NAME), SettingsHistory::KEY);
-        let of_buckets = History { buckets: ["shop".into()].into(), ..History::default() };
-        assert!(!SettingsHistory::closes(&of_buckets.encode().unwrap()));
-        for before in [of_buckets.encode().unwrap(), SettingsHistory::STAND_IN.into()] {
-            let users = &mut StoredUsers([(HISTORY_NAME.into(), (before, 1))].into());
+    fn history_with_a_key_closes_a_store_without_access_record() {
+        let of_buckets = History { buckets: ["shop".into()].into(), ..History::default() }.encode().unwrap();
+        let of_older_repair = Bytes::from_static(b"\x40\x01\0\0\0\0\0\0");
+        for (history, is_closed) in [(of_buckets, false), (of_older_repair, true)] {
+            let users = &mut StoredUsers([(HISTORY_NAME.into(), (history, 1))].into());
+            let without_settings = Provision { key: None, buckets: Vec::new(), closes: false };
+            assert_eq!(without_settings.plan("1", users, secret()).unwrap().closes, is_closed);
             assert_eq!(start(users, "1", "shop", "password"), None);
-            assert!(SettingsHistory::closes(users.value(HISTORY_NAME).unwrap()));
+            assert!(had_key(users));
         }
     }
 

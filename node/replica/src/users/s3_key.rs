@@ -5,9 +5,6 @@ use std::str::FromStr;
 
 use kv_api::users::{SecretKey, User, UserRole};
 
-/// Start of the names of the administrators that nodes with a key create.
-pub(crate) const NODE_ADMIN_PREFIX: &str = "admin@node-";
-
 /// Name of an S3 user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessKey(String);
@@ -18,9 +15,6 @@ impl FromStr for AccessKey {
     fn from_str(text: &str) -> Result<Self, String> {
         if text == SecretKey::ANONYMOUS {
             return Err(format!("the access key {text} means \"no user\": choose another name"));
-        }
-        if text.starts_with(NODE_ADMIN_PREFIX) {
-            return Err("such a name is that of a node's administrator: choose another one".into());
         }
         let user = User { name: text.into(), role: UserRole::Write, prefixes: Vec::new() };
         match user.validate() {

@@ -13,7 +13,7 @@ use kv_replica::metrics::Metrics;
 use kv_replica::service::{Shared, add_node_metrics};
 use kv_tests::http::HttpClient;
 use kv_tests::s3::S3Client;
-use kv_tests::{metric, wait};
+use kv_tests::{metric, node_token, wait};
 use kv_vfs::MemObjects;
 use kvnode::config::Settings;
 use tokio::task::JoinSet;
@@ -143,13 +143,19 @@ impl SimulatedCluster {
     /// Returns a new client that has the addresses of all nodes.
     #[must_use]
     pub fn client(&self) -> Client {
-        self.world.client().endpoints(self.addresses()).build().expect("a client")
+        self.world.client().token(node_token()).endpoints(self.addresses()).build().expect("a client")
     }
 
     /// Returns a new client that has only the address of one node.
     #[must_use]
     pub fn client_of(&self, id: Host) -> Client {
-        self.world.client().endpoints([self.address(id)]).build().expect("a client")
+        self.world.client().token(node_token()).endpoints([self.address(id)]).build().expect("a client")
+    }
+
+    /// Returns a new client of all nodes that has no token.
+    #[must_use]
+    pub fn anonymous_client(&self) -> Client {
+        self.world.client().endpoints(self.addresses()).build().expect("a client")
     }
 
     /// Returns a client of a node's HTTP API.

@@ -15,6 +15,7 @@ const ID_BYTES: usize = 8;
 #[derive(Clone)]
 pub struct EncryptionKey {
     id: String,
+    bytes: [u8; KEY_BYTES],
     for_streams: [u8; KEY_BYTES],
     for_names: hmac::Key,
 }
@@ -29,9 +30,9 @@ impl EncryptionKey {
     }
 
     fn parse(line: &[u8]) -> Option<Self> {
-        let mut secret = [0; KEY_BYTES];
-        hex::decode_to_slice(line, &mut secret).ok()?;
-        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&secret);
+        let mut bytes = [0; KEY_BYTES];
+        hex::decode_to_slice(line, &mut bytes).ok()?;
+        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&bytes);
         let derive = |purpose: &str| {
             let mut key = [0; KEY_BYTES];
             secret.expand(&[purpose.as_bytes()], hkdf::HKDF_SHA256).ok()?.fill(&mut key).ok()?;
@@ -39,6 +40,7 @@ impl EncryptionKey {
         };
         Some(Self {
             id: hex::encode(derive("kvnode key id")?.first_chunk::<ID_BYTES>()?),
+            bytes,
             for_streams: derive("kvnode streams")?,
             for_names: hmac::Key::new(hmac::HMAC_SHA256, &derive("kvnode names")?),
         })
@@ -48,6 +50,12 @@ impl EncryptionKey {
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
+    }
+
+    /// Returns the key as its file has it.
+    #[must_use]
+    pub fn bytes(&self) -> [u8; KEY_BYTES] {
+        self.bytes
     }
 
     /// Returns a hash of `text` that only the owners of the key can compute, for the name of an object.

@@ -32,9 +32,9 @@ pub(super) const HANDSHAKE: u8 = 0x16;
 /// Nodes as which the other side of a connection may act.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AllowedNodes {
-    /// Any node: the connection has no TLS.
+    /// Any node: the other side has proved the cluster secret.
     Any,
-    /// The nodes that the certificate of the other side names; none if it has not presented a certificate.
+    /// The nodes that the certificate of the other side names; none without a certificate.
     Named(Arc<[u64]>),
 }
 

@@ -54,7 +54,7 @@ impl Manager<'_> {
         key: &[u8],
         body: &mut RequestBody,
     ) -> Result<Response, HttpError> {
-        // `web.origins` opens the keys to a site. A user that it added would outlast that, and a later `require_tokens`.
+        // `web.origins` opens the keys to a site. A user that it added would outlast that, and close the store.
         if matches!(self.sender, Sender::Token(None)) && !is_from_own_site(self.headers) {
             let why = "another web site needs a token for this request, even if it is in web.origins";
             return Err(HttpError::new(StatusCode::FORBIDDEN, why));

@@ -34,8 +34,8 @@ const MOVING_MAX: Duration = Duration::from_secs(3600);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reason why a node answers [`ConnectionRefusal::UnknownService`] to another node.
-pub(crate) const NO_SERVICE_FOR_NODES: &str = "it accepts no calls of this node: with TLS, --tls-cert must name a node; \
-                                               without, a single node with s3.access_key needs insecure_peers";
+pub(crate) const NO_SERVICE_FOR_NODES: &str =
+    "it accepts no calls of this node: the certificate in --tls-cert must name a node";
 
 /// A peer and how to reach it.
 #[derive(Clone)]

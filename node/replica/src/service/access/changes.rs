@@ -1,22 +1,22 @@
 //! Adds and removes users, and replaces their tokens and rights.
 
+use std::sync::Arc;
+
 use kv_api::KvError;
-use kv_api::kv::{Revision, WriteOp, WriteRequest};
+use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
 use kv_api::ranges::KeySpan;
 use kv_api::users::record::{UserFlags, UserRecord, UserRights};
 use kv_api::users::{OwnUser, Principal, SecretKey, TokenHash, UserChange, UserRole};
 use kv_lsm::WriteOutcome;
-use kv_manifest::names::ADMIN_TOKEN;
 use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
 
+use super::current_users;
 use super::expiry::check_new_expiry;
-use super::{current_users, list_users};
 use crate::ranges::put;
 use crate::service::call::ClientCall;
-use crate::service::writing::write;
-use crate::users::NODE_ADMIN_PREFIX;
-use crate::users::{StoredUsers, key_of, too_many_users};
+use crate::service::shared::Shared;
+use crate::users::{StoredUsers, key_of, set_anonymous, too_many_users};
 
 const LOG: &str = "kvnode::service::access::changes";
 
@@ -70,19 +70,34 @@ pub(in crate::service) async fn add_user(
     }
     let name = &user.name;
     if put_record(&call, name, &record, Expect::Absent).await? {
-        // An error would lose the token.
-        if let Err(why) = call.ranges.coordinator().share_users().await {
-            tracing::warn!(target: LOG, "{why}: such a group refuses the new user until it answers again");
-        }
-        return Ok(());
+        return share_addition(&call).await;
     }
-    // An earlier attempt of this call may have added the user, and its answer was lost.
-    match current_users(&call).await?.with_token(&record.token_hash()) {
-        Some(found) if *found == user => Ok(()),
-        _ => Err(KvError::invalid(format!(
-            "there is already a user {name}: remove it, or choose another name"
-        ))),
+    repeat_addition(&call, &user, &record.token_hash()).await.unwrap_or_else(|| {
+        Err(KvError::invalid(format!("there is already a user {name}: remove it, or choose another name")))
+    })
+}
+
+/// Returns the result of an addition if an earlier attempt has made it, and its answer was lost. Changes nothing.
+pub(super) async fn repeat_addition(
+    shared: &Arc<Shared>,
+    user: &Principal,
+    token: &TokenHash,
+) -> Option<Result<(), KvError>> {
+    shared.raft.log_time().await.ok()?;
+    current_users(shared).await.ok()?.with_token(token).filter(|found| **found == *user)?;
+    Some(share_addition(shared).await)
+}
+
+async fn share_addition(shared: &Arc<Shared>) -> Result<(), KvError> {
+    let Err(why) = shared.ranges.coordinator().share_users().await else { return Ok(()) };
+    if current_users(shared).await?.users.len() == 1 {
+        return Err(KvError::unknown(format!(
+            "the first user is added, but {why}: such a group may stay open until it answers again"
+        )));
     }
+    // An error would lose the token.
+    tracing::warn!(target: LOG, "{why}: such a group refuses the new user until it answers again");
+    Ok(())
 }
 
 /// Gives a user a new token, and returns the user; `None` if there is none with this name.
@@ -92,11 +107,6 @@ pub(in crate::service) async fn rotate_user(
     token: SecretKey,
 ) -> Result<Option<OwnUser>, KvError> {
     let Some((record, revision)) = find_record(&call, name).await? else { return Ok(None) };
-    if name.starts_with(NODE_ADMIN_PREFIX) {
-        return Err(KvError::invalid(format!(
-            "this token belongs to a node: delete {ADMIN_TOKEN} in its data directory, and restart it with s3.access_key"
-        )));
-    }
     replace_record(&call, name, &record.rotated(token), revision, "the token").await.map(Some)
 }
 
@@ -107,11 +117,6 @@ pub(in crate::service) async fn change_user(
     change: UserChange,
 ) -> Result<Option<OwnUser>, KvError> {
     let Some((record, revision)) = find_record(&call, name).await? else { return Ok(None) };
-    if name.starts_with(NODE_ADMIN_PREFIX) {
-        return Err(KvError::Invalid(
-            "this user is the administrator of a node, and keeps its rights: add another user instead".into(),
-        ));
-    }
     check_new_expiry(&call, change.expires_at)?;
     let record = record.with_rights(record.rights().changed(change)?);
     check_record(name, &record)?;
@@ -120,10 +125,16 @@ pub(in crate::service) async fn change_user(
 
 /// Returns the newest record of a user, and its revision.
 async fn find_record(call: &ClientCall, name: &str) -> Result<Option<(UserRecord, Revision)>, KvError> {
+    let users = newest_users(call).await?;
+    Ok(users.record(name).zip(users.revision(name)))
+}
+
+/// Returns the users before a change. Fails on other nodes than the leader of the first group.
+pub(super) async fn newest_users(call: &ClientCall) -> Result<StoredUsers, KvError> {
+    call.raft.log_time().await?;
     call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
     call.raft.read_barrier().await?;
-    let users = call.read_store(StoredUsers::read).await?;
-    Ok(users.record(name).zip(users.revision(name)))
+    call.read_store(StoredUsers::read).await
 }
 
 /// Replaces the record with this revision in all groups. `part`: what differs, for a message.
@@ -153,30 +164,44 @@ async fn put_record(
     record: &UserRecord,
     expect: Expect,
 ) -> Result<bool, KvError> {
-    let ops = vec![Op::Check { key: key_of(name), expect }, put(key_of(name), record.encode())];
-    // Fails on other nodes than the leader.
-    call.raft.log_time().await?;
-    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
+    let mut ops = vec![Op::Check { key: key_of(name), expect }, put(key_of(name), record.encode())];
+    ops.extend(newest_users(call).await?.is_open_without_users().then(|| set_anonymous(None)));
     // Otherwise the order of the names would decide whose rights the token has, and its removal would revoke nothing.
-    if current_users(call).await?.with_token(&record.token_hash()).is_some_and(|owner| owner.name != name) {
+    let token = record.token_hash();
+    if current_users(call).await?.with_token(&token).is_some_and(|owner| owner.name != name)
+        || call.access.rules.secrets.is_admin_token(&token)
+    {
         return Err(KvError::Invalid("another user has this token: make a new, random one".into()));
     }
+    write(call, ops).await
+}
+
+/// Returns false if a condition does not hold.
+async fn write(call: &ClientCall, ops: Vec<Op>) -> Result<bool, KvError> {
     // A disk that is too full for puts takes it: a stolen token must be replaced at once.
     call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
     Ok(matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. }))
 }
 
-/// Removes a user. Returns false if there is none with this name.
-pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
-    call.admit(|| vec![KeySpan::of_key(&key_of(name))]).await?;
-    if !list_users(&call).await?.iter().any(|listed| listed.user.name == name) {
-        return Ok(false);
+/// Changes keys among the users, without a condition. `done`: the change, for a message.
+pub(super) async fn write_to_all_groups(call: &ClientCall, ops: Vec<Op>, done: &str) -> Result<(), KvError> {
+    if !write(call, ops).await? {
+        return Err(KvError::Busy { retry_after_ms: 1 });
     }
-    let ops = vec![WriteOp::Delete { key: key_of(name) }];
-    let _ = write(call.clone(), WriteRequest { checks: vec![], ops }).await?;
-    call.ranges.coordinator().share_users().await.map(|()| true).map_err(|why| {
+    call.ranges.coordinator().share_users().await.map_err(|why| {
         KvError::unknown(format!(
-            "the user is removed, but {why}: such a group accepts the token until it answers again"
+            "{done}, but {why}: such a group keeps the former rights until it answers again"
         ))
     })
+}
+
+/// Removes a user. Returns false if there is none with this name.
+pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
+    let users = newest_users(&call).await?;
+    if !users.names().any(|known| known == name) {
+        return Ok(false);
+    }
+    let mut ops = vec![Op::Delete { key: key_of(name) }];
+    ops.extend(users.is_open_without_users().then(|| set_anonymous(None)));
+    write_to_all_groups(&call, ops, "the user is removed").await.map(|()| true)
 }

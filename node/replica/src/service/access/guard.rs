@@ -9,17 +9,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use kv_api::KvError;
+use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::audit::{AuditLine, AuditTopic};
 use kv_api::cause::texts;
-use kv_api::transport::{Connection, ConnectionSlot, ReplyMemory};
+use kv_api::transport::{AllowedNodes, Connection, ConnectionSlot, ReplyMemory};
 use kv_api::users::{Principal, Token, TokenHash, UserRole};
+use kv_vfs::planted_bug;
 use parking_lot::Mutex;
 use tarpc::ServerError;
 use tokio_util::sync::CancellationToken;
 
 use super::expiry::has_expired;
 use super::rights::{Method, check};
-use super::{Users, current_users, has_no_users, is_public, is_settled, public, stopping};
+use super::{NODE_ADMIN, Users, anonymous, changes, current_users, is_public, is_settled, public, stopping};
 use crate::metrics::requests::Reply as _;
 use crate::service::call::ClientCall;
 use crate::service::downloads::DownloadName;
@@ -39,8 +41,8 @@ pub(crate) struct Guard {
     /// Address of the client; `None`: it is the gateway of this node.
     address: Option<Arc<str>>,
     token: Option<TokenHash>,
-    /// User for requests without a token, if the certificate of the client names a node. Nodes have no
-    /// tokens, but send such requests to join the cluster and to read its members.
+    /// User for requests without a token, if a certificate or the cluster secret proves that the client is a node. Nodes send
+    /// such requests to join the cluster and to read its members.
     node: Option<Arc<Principal>>,
     last_found: Mutex<Option<FoundUser>>,
     repetitions: Repetitions,
@@ -54,11 +56,14 @@ pub(crate) struct Guard {
 
 impl Guard {
     pub(crate) fn new(connection: &Connection, shared: Arc<Shared>) -> Arc<Self> {
-        // Names of other users contain no space, so this name is unique.
-        let node = connection
-            .nodes
-            .first()
-            .map(|id| Principal::new(format!("node {id}")).grant_all(UserRole::Admin));
+        // Names of other users contain no space, so these are unique.
+        let node = match &connection.nodes {
+            AllowedNodes::Any => Some("a node".into()),
+            AllowedNodes::Named(ids) => ids.first().map(|id| format!("node {id}")),
+        };
+        let node = node
+            .filter(|_| connection.token.is_none())
+            .map(|name| Principal::new(name).grant_all(UserRole::Admin));
         let Connection { token, peer, stop, slot, .. } = connection;
         let inside = Self::inside(shared, token.as_ref(), stop.clone());
         Arc::new(Self {
@@ -112,6 +117,22 @@ impl Guard {
         }
     }
 
+    /// [`Guard::run`] for the service of operators. The first user closes the store. If the answer to that is lost, the client
+    /// repeats its request without any right, and would never learn that its token works.
+    pub(crate) async fn run_admin<F: Future<Output = Answer<AdminRequest>>>(
+        self: Arc<Self>,
+        request: AdminRequest,
+        handle: impl FnOnce(ClientCall, AdminRequest) -> F,
+    ) -> Answer<AdminRequest> {
+        if let AdminRequest::AddUser { user, token, .. } = &request
+            && self.token.is_none()
+            && let Some(result) = Box::pin(changes::repeat_addition(&self.shared, user, token)).await
+        {
+            return Ok(AdminResponse::AddUser(result));
+        }
+        self.run(request, handle).await
+    }
+
     /// Rare steps are in boxes, here and in the methods below, because each request copies this future.
     async fn check_and_handle<R: Method, F: Future<Output = Answer<R>>>(
         &self,
@@ -123,7 +144,7 @@ impl Guard {
         let download = request.download();
         let only_reads = request.only_reads();
         let is_write = request.role() != UserRole::Admin && !only_reads;
-        let user = match self.user_of(is_write).await {
+        let user = match self.user_of(request.needs_newest_rights()).await {
             Ok(user) => user,
             Err(error) => {
                 self.note_error(None, request.method(), request.keys().named(None), download, &error);
@@ -200,11 +221,12 @@ impl Guard {
         }
     }
 
-    /// Returns the user of a request. Before a write, a new leader applies the entries that may have removed this user.
-    async fn user_of(&self, is_write: bool) -> Result<Option<Arc<Principal>>, KvError> {
+    /// Returns the user of a request. Before a change, a new leader applies the entries that may have removed this user, or
+    /// closed the store.
+    async fn user_of(&self, is_change: bool) -> Result<Option<Arc<Principal>>, KvError> {
         let core = self.shared.raft.core();
-        if is_write
-            && self.token.is_some()
+        if is_change
+            && (self.token.is_some() || !planted_bug::is("an anonymous write passes an unapplied closing"))
             && let Some(term) = core.leading_term()
         {
             core.wait_term_applied(term).await?;
@@ -212,28 +234,30 @@ impl Guard {
         self.user().await
     }
 
-    /// Fails unless the token still belongs to this user, with the same rights. Needs no barrier: the handler has read
+    /// Fails unless the caller still is this user, with the same rights. Needs no barrier: the handler has read
     /// nothing newer than the users that this node knows now.
     async fn confirm(&self, user: Option<Arc<Principal>>) -> Result<(), KvError> {
-        let Some(token) = &self.token else { return self.check_without_token().await };
-        let now = self.valid_user(token).await?;
+        let now = match &self.token {
+            Some(token) => Some(self.valid_user(token).await?),
+            None if self.node.is_some() => return Ok(()),
+            None => anonymous::principal(&self.shared).await?,
+        };
         // The rights of the public are not in its user.
-        if !is_public(&now) && Some(&now) == user.as_ref() {
+        if !now.as_ref().is_some_and(is_public) && now == user {
             return Ok(());
         }
         // The next attempt is checked against the new rights.
         Err(KvError::Unavailable("the rights of the user have changed; it is safe to retry".into()))
     }
 
-    /// Returns the user of the connection; `None` if the client has no token, and needs none.
+    /// Returns the user of the connection; `None` if the client has no token, and the store is open.
     async fn user(&self) -> Result<Option<Arc<Principal>>, KvError> {
-        let access = &self.shared.access;
         let Some(token) = &self.token else {
             if self.node.is_some() {
                 return Ok(self.node.clone());
             }
-            access.requests_without_token.fetch_add(1, Ordering::Relaxed);
-            return self.check_without_token().await.map(|()| None);
+            self.shared.access.anonymous.count_request();
+            return anonymous::principal(&self.shared).await;
         };
         if let Some(user) = self.find(token).await?.filter(|user| !has_expired(&self.shared, user)) {
             return Ok(Some(user));
@@ -248,20 +272,14 @@ impl Guard {
         if has_expired(&self.shared, &user) { Err(texts::expired_user(&user.name)) } else { Ok(user) }
     }
 
-    /// Fails if the client needs a token.
-    async fn check_without_token(&self) -> Result<(), KvError> {
-        if self.node.is_some() || !super::requires_tokens(&self.shared).await? {
-            Ok(())
-        } else if Box::pin(has_no_users(&self.shared)).await {
-            Err(texts::no_users(&self.shared.access.rules.first_user_advice()))
-        } else {
-            Err(texts::no_token())
-        }
-    }
-
     /// Returns the user with this token. Searches the users only if they have changed since the last request.
     async fn find(&self, token: &TokenHash) -> Result<Option<Arc<Principal>>, KvError> {
+        // It needs no stored record, so it also gets into a store whose users are damaged or on hold.
+        if self.shared.access.rules.secrets.is_admin_token(token) {
+            return Ok(Some(NODE_ADMIN.clone()));
+        }
         let users = current_users(&self.shared).await?;
+        users.check_hold()?;
         let found = {
             let mut last_found = self.last_found.lock();
             last_found.take_if(|(searched, _)| !Arc::ptr_eq(searched, &users));

@@ -24,6 +24,9 @@ async fn flags_of(call: &ClientCall) -> Result<UserFlags, KvError> {
     if call.is_admin() {
         return Ok(UserFlags::BYPASSING);
     }
+    if call.named_user().is_none() {
+        return Ok(UserFlags::default());
+    }
     // The user may have been removed since the guard has admitted the request. That must not lift its limit.
     current_users(call).await?.flags.get(call.user_name()).copied().ok_or_else(texts::unknown_token)
 }

@@ -1,31 +1,35 @@
 //! Users and their rights. [`Guard`] checks each client request; requests between nodes are checked in
 //! `raft::admission` instead.
 
+mod anonymous;
 mod changes;
 mod expiry;
 mod guard;
 mod history;
 mod public;
 mod rights;
-mod rules;
 mod stopping;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv_api::KvError;
 use kv_api::audit::{AuditLog, Auditor};
-use kv_api::cause::texts::WAY_IN;
+use kv_api::cause::texts;
 use kv_api::host::S3User;
 use kv_api::users::record::{UserFlags, UserRecord};
-use kv_api::users::{ListedUser, Principal, Token, TokenHash};
-use kv_lsm::{SettingsHistory, Store, StoreError};
+use kv_api::users::{ListedUser, Principal, StoreAccess, Token, TokenHash, UserRole};
+use kv_lsm::{Store, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
+use anonymous::AnonymousCallers;
+pub(super) use anonymous::{
+    access_metrics, end_hold, hold_notice, is_anonymous, is_on_hold, set_role, store_access,
+};
+pub use anonymous::{log_access, requires_tokens};
 pub(super) use changes::{add_user, change_user, remove_user, rotate_user};
 use expiry::has_expired;
 pub(super) use expiry::{expiry_metrics, expiry_notices};
@@ -35,16 +39,16 @@ pub(super) use history::{
     explain_refused_bypass, may_bypass_governance, refuse_objects_only,
 };
 pub(super) use public::{find_for_public, is_public};
-pub use rules::AccessRules;
 
 use super::call::ClientCall;
 use super::shared::Shared;
-use crate::users::StoredUsers;
+use crate::users::{AccessRules, StoredUsers, TokenRule};
 
 const LOG: &str = "kvnode::service::access";
 
-/// Time between two attempts to learn whether there are users.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The holder of `node-admin.token`. No user can have this name, because of its blank.
+static NODE_ADMIN: LazyLock<Arc<Principal>> =
+    LazyLock::new(|| Principal::new("node admin").grant_all(UserRole::Admin).into());
 
 /// Maximum time for the look-up of an access key. An unknown one waits for a leader.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -61,8 +65,9 @@ fn as_s3_user(user: &Arc<Principal>, record: &UserRecord) -> Option<S3User> {
 }
 
 /// All users as of one time.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Users {
+    access: StoreAccess,
     users: Vec<(TokenHash, Arc<Principal>)>,
     /// Those of them who may sign S3 requests, by name.
     with_secret: BTreeMap<String, Arc<S3User>>,
@@ -73,9 +78,10 @@ struct Users {
 }
 
 impl Users {
-    fn read(store: &Arc<Store>, changes: u64) -> Result<Self, StoreError> {
+    fn read(store: &Arc<Store>, rule: TokenRule, changes: u64) -> Result<Self, StoreError> {
         let stored = StoredUsers::read(store)?;
-        let mut known = Self { changes, ..Self::default() };
+        let (users, with_secret, flags) = Default::default();
+        let mut known = Self { access: stored.access(rule), users, with_secret, flags, changes };
         for name in stored.names() {
             let Some(record) = stored.record(name) else {
                 tracing::warn!(
@@ -93,6 +99,10 @@ impl Users {
         Ok(known)
     }
 
+    fn check_hold(&self) -> Result<(), KvError> {
+        if self.access.is_on_hold { Err(texts::on_hold()) } else { Ok(()) }
+    }
+
     /// Returns the user with this token. Compares all tokens, so that the duration reveals nothing about
     /// them.
     fn with_token(&self, wanted: &TokenHash) -> Option<Arc<Principal>> {
@@ -103,11 +113,10 @@ impl Users {
 }
 
 /// Users that this node has read most recently, and its rules.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Access {
     rules: AccessRules,
-    /// Number of requests without a token.
-    requests_without_token: AtomicU64,
+    anonymous: AnonymousCallers,
     /// `None` before the first read.
     users: Mutex<Option<Arc<Users>>>,
     /// Held while the users are read.
@@ -117,7 +126,8 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) fn new(rules: AccessRules) -> Self {
-        Self { rules, ..Self::default() }
+        let (anonymous, users, reading, audit_log) = Default::default();
+        Self { rules, anonymous, users, reading, audit_log }
     }
 
     pub(super) fn rules(&self) -> &AccessRules {
@@ -132,58 +142,6 @@ impl Access {
     pub(super) fn auditor(&self, address: Option<Arc<str>>, user: Option<Arc<Principal>>) -> Auditor {
         Auditor::new(self.audit_log.clone(), address.unwrap_or_else(|| "http".into()), user)
     }
-
-    pub(super) fn requests_without_token(&self) -> u64 {
-        self.requests_without_token.load(Ordering::Relaxed)
-    }
-}
-
-/// Waits until the node has caught up, and ends the time in which its data can close it. Logs a warning if the result does
-/// not suit the users of the cluster.
-#[inline(never)]
-pub fn warn_about_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
-    Box::pin(async move {
-        // Until a read barrier succeeds, this node may not have received the users yet.
-        while shared.raft.read_barrier().await.is_err() {
-            sleep(RETRY_INTERVAL).await;
-        }
-        let rules = shared.access.rules();
-        if requires_tokens(shared).await.is_ok() {
-            rules.tokens.stop_following();
-        }
-        let Ok(known) = current_users(shared).await else { return };
-        let has_users = rules.has_key() || !known.users.is_empty();
-        if rules.requires_tokens() && !has_users {
-            let advice = rules.first_user_advice();
-            tracing::warn!(target: LOG, "this node requires tokens, but there are no users, so nobody can use it: {advice}");
-        } else if has_users && !rules.requires_tokens() {
-            tracing::warn!(
-                target: LOG,
-                "the cluster has users, but this node gives all rights to clients without a token: set require_tokens = true"
-            );
-        }
-    })
-}
-
-/// Returns true if tokens are required, by all that this node has applied.
-pub(super) async fn requires_tokens(shared: &Arc<Shared>) -> Result<bool, KvError> {
-    let rule = &shared.access.rules.tokens;
-    let changes = shared.raft.system_changes();
-    if rule.needs_check(is_settled(changes).then_some(changes)) {
-        let call = ClientCall::without_request(shared.clone());
-        if !Box::pin(call.read_store(|store| SettingsHistory::is_closed(store))).await? {
-            rule.found_open(changes);
-        } else if rule.close() {
-            tracing::warn!(target: LOG, "this node has received the data of a closed store, and now requires tokens; {WAY_IN}");
-        }
-    }
-    Ok(rule.is_required())
-}
-
-/// Returns true if this node knows no users, and not because it is behind.
-async fn has_no_users(shared: &Arc<Shared>) -> bool {
-    shared.raft.core().catch_up().behind().is_none()
-        && current_users(shared).await.is_ok_and(|known| known.users.is_empty())
 }
 
 /// Returns false for a count of system changes that was read during one. The store may then show newer users than any
@@ -207,7 +165,8 @@ async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
         return Ok(users);
     }
     let call = ClientCall::without_request(shared.clone());
-    let users = Arc::new(Box::pin(call.read_store(move |store| Users::read(store, changes))).await?);
+    let rule = access.rules.tokens;
+    let users = Arc::new(Box::pin(call.read_store(move |store| Users::read(store, rule, changes))).await?);
     *access.users.lock() = Some(users.clone());
     Ok(users)
 }
@@ -237,7 +196,12 @@ pub(crate) async fn s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<A
 
 /// Returns the user with this token, as far as this node knows.
 pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Arc<Principal>> {
-    current_users(shared).await.ok()?.with_token(&token.hash()).filter(|user| !has_expired(shared, user))
+    let token = token.hash();
+    if shared.access.rules.secrets.is_admin_token(&token) {
+        return Some(NODE_ADMIN.clone());
+    }
+    let users = current_users(shared).await.ok()?;
+    users.with_token(&token).filter(|user| !users.access.is_on_hold && !has_expired(shared, user))
 }
 
 /// Returns true if a scraper of metrics may learn the names of all buckets and feeds. Also reads the users, which the
@@ -248,7 +212,7 @@ pub fn may_see_names(shared: &Arc<Shared>, token: Option<Token>) -> BoxFuture<'_
         let decision = async {
             _ = current_users(shared).await;
             match &token {
-                _ if requires_tokens(shared).await == Ok(false) => true,
+                _ if !requires_tokens(shared).await => true,
                 Some(token) => known_user(shared, token).await.is_some_and(|user| user.covers(b"")),
                 None => false,
             }
@@ -259,17 +223,14 @@ pub fn may_see_names(shared: &Arc<Shared>, token: Option<Token>) -> BoxFuture<'_
 
 /// Returns the S3 user with this name, as far as this node knows.
 pub(super) async fn known_s3_user(shared: &Arc<Shared>, name: &str) -> Result<Option<Arc<S3User>>, KvError> {
-    Ok(current_users(shared)
-        .await?
-        .with_secret
-        .get(name)
-        .filter(|found| !has_expired(shared, &found.user))
-        .cloned())
+    let users = current_users(shared).await?;
+    users.check_hold()?;
+    Ok(users.with_secret.get(name).filter(|found| !has_expired(shared, &found.user)).cloned())
 }
 
 /// Returns the user of a call.
 pub(super) async fn own_user(call: &ClientCall) -> Result<Option<kv_api::users::OwnUser>, KvError> {
-    let Some(user) = call.user().cloned() else { return Ok(None) };
+    let Some(user) = call.named_user().cloned() else { return Ok(None) };
     let has_secret_key = current_users(call).await?.with_secret.contains_key(&user.name);
     Ok(Some(kv_api::users::OwnUser { user, has_secret_key }))
 }
@@ -296,8 +257,6 @@ pub(super) async fn list_users(shared: &Arc<Shared>) -> Result<Vec<ListedUser>, 
 
 #[cfg(test)]
 mod tests {
-    use kv_api::users::UserRole;
-
     use super::*;
 
     #[test]
@@ -306,6 +265,7 @@ mod tests {
         let ann = Arc::new(Principal::new("ann").grant_all(UserRole::Read));
         let ben = Arc::new(Principal::new("ben").grant(UserRole::Admin, "a/"));
         let users = Users {
+            access: StoreAccess::new(None, false),
             flags: BTreeMap::new(),
             with_secret: Default::default(),
             users: vec![(token(1), ann.clone()), (token(2), ben.clone())],

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::buckets::prefix_of;
+use kv_api::cause::texts;
 use kv_api::feeds::FeedQuery;
 use kv_api::kv::{GetRequest, KvRequest, KvResponse, WriteOp, WriteRequest};
 use kv_api::once::{AtomicWrite, Condition, KeyChange};
@@ -11,6 +12,7 @@ use kv_api::users::{Grant, Principal, UserRole};
 use kv_lsm::ScanRange;
 use tarpc::RequestName;
 
+use super::is_anonymous;
 use super::stopping::Continues;
 use crate::metrics::requests::Reply;
 use crate::service::buckets::BucketTable;
@@ -64,6 +66,11 @@ pub(crate) trait Effect {
     /// Returns true if the request changes nothing, so that a refusal may still replace its reply.
     fn only_reads(&self) -> bool;
 
+    /// Returns true if the request changes data or rights, so that a revocation before it must count.
+    fn needs_newest_rights(&self) -> bool {
+        !self.only_reads()
+    }
+
     /// Returns true if a gateway may send the request for everyone. Watches, scans and all else never are.
     fn is_public(&self, _buckets: &BucketTable) -> bool {
         false
@@ -106,6 +113,19 @@ impl Effect for KvRequest {
 impl Effect for AdminRequest {
     fn only_reads(&self) -> bool {
         self.role() == UserRole::Read || matches!(self, Self::Users { .. } | Self::DamagedKeys { .. })
+    }
+
+    /// The other commands must also work on a leader whose log cannot be committed.
+    fn needs_newest_rights(&self) -> bool {
+        matches!(
+            self,
+            Self::AddUser { .. }
+                | Self::ChangeUser { .. }
+                | Self::RotateUser { .. }
+                | Self::RemoveUser { .. }
+                | Self::SetAnonymous { .. }
+                | Self::ConfirmAccess { .. }
+        )
     }
 }
 
@@ -246,6 +266,9 @@ methods! {
         DiskHolds { } needs Read, Keys::All, "all keys";
         Reclaim { } needs Admin, Keys::All, "all keys";
         VotersAt { } needs Admin, Keys::All, "all keys";
+        Access { } needs Read, Keys::None, "";
+        SetAnonymous { } needs Admin, Keys::All, "all keys";
+        ConfirmAccess { } needs Admin, Keys::All, "all keys";
     }
 }
 
@@ -328,8 +351,11 @@ impl Keys<'_> {
 pub(super) fn check(user: &Principal, needed: UserRole, keys: &Keys<'_>) -> Result<(), KvError> {
     let name = &user.name;
     if !user.has_role(needed) {
-        let role =
-            user.grants.iter().map(|grant| grant.role).max().map_or("none".into(), |role| role.to_string());
+        let role = user.grants.iter().map(|grant| grant.role).max();
+        if let Some(role) = role.filter(|_| is_anonymous(user)) {
+            return Err(texts::beyond_anonymous_role(role, needed));
+        }
+        let role = role.map_or("none".into(), |role| role.to_string());
         return Err(KvError::denied(format!("user {name} has the role {role}, this request needs {needed}")));
     }
     if user.may(needed, b"") || keys.are_granted(user, needed) {

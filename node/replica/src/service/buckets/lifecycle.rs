@@ -25,6 +25,7 @@ use super::progress::StoredProgress;
 use super::schedule::{PassSchedule, ReadPace, TurnResult};
 use super::{BucketTable, ROUND_INTERVAL};
 use crate::metrics::Metrics;
+use crate::service::access::is_on_hold;
 use crate::service::call::ClientCall;
 
 const LOG: &str = "kvnode::service::buckets::lifecycle";
@@ -49,7 +50,8 @@ impl Lifecycle {
         let mut grace_end = Instant::now() + hour;
         loop {
             sleep(ROUND_INTERVAL).await;
-            if !call.ranges.gate().is_attached() {
+            // A repair may have brought back a rule that was removed.
+            if !call.ranges.gate().is_attached() || is_on_hold(call).await {
                 grace_end = Instant::now() + hour;
             }
             if let Some(term) = call.raft.core().leading_term()

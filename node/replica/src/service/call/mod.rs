@@ -37,7 +37,7 @@ type ErasedRead = Arc<dyn Fn(&Shared, &Attempt) -> Result<AnyValue, StoreError> 
 #[derive(Clone, Debug)]
 pub struct ClientCall {
     shared: Arc<Shared>,
-    /// `None`: the client has no token, and needs none.
+    /// `None`: a job, or a client without a token in an open store.
     user: Option<Arc<Principal>>,
     /// Address of the client; `None`: the call comes from within this node.
     address: Option<Arc<str>>,
@@ -113,7 +113,12 @@ impl ClientCall {
         self.user.as_deref()
     }
 
-    /// Returns the name of the user; empty without a token.
+    /// Returns the user, unless the caller has no token.
+    pub(super) fn named_user(&self) -> Option<&Principal> {
+        self.user().filter(|user| !super::access::is_anonymous(user))
+    }
+
+    /// Returns the name of the user; empty in an open store.
     pub(super) fn user_name(&self) -> &str {
         self.user.as_ref().map_or("", |user| &user.name)
     }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::table::{FeedTable, has_records};
 use super::{FeedWrite, check_position, now};
-use crate::service::access::{known_s3_user, refuse_objects_only, requires_tokens};
+use crate::service::access::{known_s3_user, refuse_objects_only, store_access};
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
 
@@ -96,7 +96,7 @@ pub(super) async fn token_of(
     prefix: &[u8],
 ) -> Result<Result<Option<String>, String>, KvError> {
     let why = match user {
-        None if !requires_tokens(call).await? => return Ok(Ok(None)),
+        None if store_access(call).await?.anonymous.is_some() => return Ok(Ok(None)),
         None => "the rules were set without a token, and the store now requires one".into(),
         Some(name) => match known_s3_user(call, name).await? {
             Some(found) if found.user.covers(prefix) => return Ok(Ok(Some(found.token.clone()))),
@@ -127,7 +127,7 @@ pub(in crate::service) async fn set(
     let names = Vec::from_iter(webhooks.iter().map(|rules| rules.webhook.as_str())).join(", ");
     run_to_end(async move {
         let _turn = call.feeds.lead_alone(&call).await?;
-        let user = call.user().map(|user| user.name.clone());
+        let user = call.named_user().map(|user| user.name.clone());
         if !webhooks.is_empty() {
             check_position(&position)?;
             token_of(&call, user.as_deref(), &prefix).await?.map_err(KvError::invalid)?;
