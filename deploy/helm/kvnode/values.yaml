@@ -14,7 +14,7 @@ image:
   pullSecrets: []
 
 s3:
-  # Secret with `access-key` and `secret-key`. Default: NAME-s3.
+  # Secret with `access-key` and `secret-key`, and without TLS also `cluster-secret`. Default: NAME-s3.
   secret: ""
   # Buckets to create.
   buckets: []
@@ -52,11 +52,10 @@ backup:
   target: ""
   # An existing volume claim, which the job mounts at /backup.
   claim: ""
-  # Secret with `token`, the token of an administrator. Default: NAME-backup-files.
+  # Secret with `token`, the token of an administrator, and `key`, which encrypts the backups. Default: NAME-backup-files.
   filesSecret: ""
-  # With true, the file `key` of that Secret encrypts the backups. With false, the job refuses a new target, unless
-  # `envSecret` has KVADMIN_BACKUP_PLAIN=true.
-  encrypt: false
+  # With false, the job needs no key. Each reader of the target then has all data, and the secret keys of S3 users.
+  encrypt: true
   # Secret with further variables of deploy/backup.env.example, such as AWS_ACCESS_KEY_ID.
   envSecret: ""
   schedule: "0 2 * * *"

@@ -10,6 +10,9 @@
 {{- if and .Values.tls.shared (not .Values.tls.secret) }}
 {{- fail "tls.shared needs tls.secret, the name of the Secret with the certificate" }}
 {{- end }}
+{{- if and (not .Values.tls.secret) (.Values.settings).secret_file }}
+{{- fail (printf "settings: without TLS, the chart sets secret_file itself. Remove it, and use the key cluster-secret of the Secret %s" (include "kvnode.keySecret" .)) }}
+{{- end }}
 {{- $disks := list }}
 {{- range .Values.valueDisks }}
 {{- if has .name $disks }}
@@ -21,10 +24,36 @@
 {{- if and (hasPrefix "/" .target) (not .claim) }}
 {{- fail "backup.target is a directory, so it needs backup.claim: the volume claim to mount at /backup" }}
 {{- end }}
-{{- if and (not .target) (or .claim .filesSecret .envSecret .encrypt .keep) }}
+{{- if and (not .target) (or .claim .filesSecret .envSecret .keep) }}
 {{- fail "backup.target is empty, so there would be no backups. Set it, or remove the other values of backup" }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Refuses Secrets that lack a key. A missing Secret passes: it may come with the release, and NOTES.txt shows how to create it. */}}
+{{- define "kvnode.checkSecrets" }}
+{{- $kubectl := printf "kubectl -n %s" .Release.Namespace }}
+{{- if not .Values.tls.secret }}
+{{- $name := include "kvnode.keySecret" . }}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace $name }}
+{{- if and $secret (not (dig "data" "cluster-secret" "" $secret)) }}
+{{- $add := printf `echo "stringData: {cluster-secret: '$(openssl rand -hex 32)'}" | %s patch secret %s --patch-file=/dev/stdin` $kubectl $name }}
+{{- fail (printf "the Secret %s has no cluster-secret, with which nodes without TLS prove who they are. Set tls.secret, or run:\n\n    %s" $name $add) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.backup.target .Values.backup.encrypt }}
+{{- $name := include "kvnode.backupSecret" . }}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace $name }}
+{{- if and $secret (not (dig "data" "key" "" $secret)) }}
+{{- $add := printf `echo "data: {key: $(openssl base64 -A -in backup.key)}" | %s patch secret %s --patch-file=/dev/stdin` $kubectl $name }}
+{{- fail (printf "the Secret %s has no key to encrypt the backups. If the target has plain backups, choose a new one, or set backup.encrypt=false. For a key, run this, and keep a copy of backup.key:\n\n    %s\n    %s" $name (include "kvnode.newBackupKey" .) $add) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A command that never overwrites a key: its backups would be lost. */}}
+{{- define "kvnode.newBackupKey" -}}
+[ -e backup.key ] || (umask 077; openssl rand -hex 32 >backup.key)
 {{- end }}
 
 {{/*
@@ -55,8 +84,9 @@ another `nodes`, because the claim templates, which cannot change, have that num
 {{- if gt (dig "status" "readyReplicas" 0 $live | int) $replicas }}
 {{- fail "nodes 2 and 3 are still members, so node 1 alone would have no majority. First run `kvadmin cluster remove-node` for each: see docs/helm.md" }}
 {{- end }}
-{{- if and (gt (int $live.spec.replicas) 1) (ne (empty .Values.tls.secret) (contains "KVNODE_INSECURE_PLAINTEXT" (toJson $live.spec.template))) }}
-{{- fail (printf "all nodes must turn TLS on or off together. First run `kubectl scale statefulset %s --replicas=0`, and wait until the pods have ended" $name) }}
+{{- $proof := .Values.tls.secret | empty | ternary "/etc/kvnode/s3/cluster-secret" "KVNODE_TLS_CERT" }}
+{{- if and (gt (int $live.spec.replicas) 0) (gt (max $live.spec.replicas $replicas) 1) (not (contains $proof (toJson $live.spec.template))) }}
+{{- fail (printf "the running nodes would refuse the new ones: all must turn TLS or the cluster secret on together. First run `kubectl scale statefulset %s --replicas=0`, and wait until the pods have ended" $name) }}
 {{- end }}
 {{- else if and (gt $replicas 1) (not .Values.resizeTo) }}
 {{- $first := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-1" $name) }}

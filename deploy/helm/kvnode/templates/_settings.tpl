@@ -3,7 +3,7 @@
 {{- $own := dict
   "NODE_ID" "nodes" "INITIAL_CLUSTER" "nodes" "JOIN" "resizeTo" "LEARNER" "nodes" "DATA_DIR" "storage"
   "VALUE_DIRS" "valueDisks" "LISTEN" "service" "ADVERTISE" "service" "HTTP" "monitoring" "WEB_HOSTS" "service.hosts"
-  "TLS_CERT" "tls" "TLS_KEY" "tls" "TLS_CA" "tls" "INSECURE_PLAINTEXT" "tls" "INSECURE_PEERS" "resizeTo"
+  "TLS_CERT" "tls" "TLS_KEY" "tls" "TLS_CA" "tls" "INSECURE_PLAINTEXT" "tls"
   "S3_ACCESS_KEY" "s3.secret" "S3_SECRET_KEY" "s3.secret" "S3_SECRET_KEY_FILE" "s3.secret" "S3_BUCKETS" "s3.buckets" }}
 {{- range $key, $value := last . }}
 {{- $name := printf "%s%s" (first $) $key | replace "." "_" | upper }}

@@ -44,6 +44,8 @@ spec:
                 - {name: KVADMIN_TOKEN_FILE, value: /etc/kvnode/backup/token}
                 {{- if $backup.encrypt }}
                 - {name: KVADMIN_KEY_FILE, value: /etc/kvnode/backup/key}
+                {{- else }}
+                - {name: KVADMIN_BACKUP_PLAIN, value: "true"}
                 {{- end }}
                 {{- if .Values.tls.secret }}
                 - {name: KVADMIN_TLS_CA, value: /etc/kvnode/tls/ca.crt}
@@ -62,7 +64,7 @@ spec:
                 - {name: target, mountPath: /backup}
                 {{- end }}
           volumes:
-            # Optional, so that a missing token fails the job with a message. A waiting pod would block all later jobs.
+            # Optional, so that a missing file fails the job with a message. A waiting pod would block all later jobs.
             - name: files
               secret:
                 secretName: {{ include "kvnode.backupSecret" . | quote }}

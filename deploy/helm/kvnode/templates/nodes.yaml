@@ -1,4 +1,5 @@
 {{- include "kvnode.checkValues" . }}
+{{- include "kvnode.checkSecrets" . }}
 {{- include "kvnode.checkChange" . }}
 {{- $replicas := include "kvnode.replicas" . | int }}
 {{- $tls := .Values.tls }}
@@ -100,7 +101,6 @@ spec:
             {{- end }}
             - name: KVNODE_WEB_HOSTS
               value: {{ include "kvnode.clientHosts" . }}
-            # Not optional: without a key, a new store would be open to everyone.
             - name: KVNODE_S3_ACCESS_KEY
               valueFrom: {secretKeyRef: {name: {{ include "kvnode.keySecret" . | quote }}, key: access-key}}
             - {name: KVNODE_S3_SECRET_KEY_FILE, value: /etc/kvnode/s3/secret-key}
@@ -115,9 +115,8 @@ spec:
             - {name: KVADMIN_TLS_CA, value: /etc/kvnode/tls/ca.crt}
             {{- else }}
             - {name: KVNODE_INSECURE_PLAINTEXT, value: "true"}
-            {{- if and .Values.resizeTo (gt $replicas 1) }}
-            - {name: KVNODE_INSECURE_PEERS, value: "true"}
-            {{- end }}
+            # Also for a single node. Kubernetes would not restart it for a growth before the new nodes have joined it.
+            - {name: KVNODE_SECRET_FILE, value: /etc/kvnode/s3/cluster-secret}
             {{- end }}
             {{- with include "kvnode.settings" (list "" .Values.settings) }}
             {{- trim . | nindent 12 }}
@@ -164,7 +163,11 @@ spec:
           secret:
             secretName: {{ include "kvnode.keySecret" . | quote }}
             defaultMode: 288 # 0440
-            items: [{key: secret-key, path: secret-key}]
+            items:
+              - {key: secret-key, path: secret-key}
+              {{- if not $tls.secret }}
+              - {key: cluster-secret, path: cluster-secret}
+              {{- end }}
         {{- if $tls.secret }}
         - name: tls
           secret:
