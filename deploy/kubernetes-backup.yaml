@@ -1,12 +1,14 @@
-# Nightly backup of the nodes of kubernetes.yaml. Fill in a copy of backup.env.example, and then:
+# Nightly backup of the nodes of kubernetes.yaml. The job needs a key, and the token of an administrator:
+#
+#     [ -e backup.key ] || (umask 077; openssl rand -hex 32 >backup.key)
+#     kubectl exec kvnode-1 -- kvadmin user add backup --role admin |
+#         kubectl create secret generic kvnode-backup-files --from-file=token=/dev/stdin --from-file=key=backup.key
+#
+# Keep a copy of backup.key outside of this cluster: no backup can be restored without it. In a copy of
+# backup.env.example, set the target, KVADMIN_KEY_FILE and KVADMIN_TOKEN_FILE. Then:
 #
 #     kubectl create secret generic kvnode-backup --from-env-file=backup.env
 #     kubectl apply -f kubernetes-backup.yaml
-#
-# The files that backup.env names in /etc/kvnode/backup come from a second Secret. The job needs the token of an
-# administrator, and a key from `kvadmin key new`:
-#
-#     kubectl create secret generic kvnode-backup-files --from-file=token --from-file=key
 apiVersion: batch/v1
 kind: CronJob
 metadata:

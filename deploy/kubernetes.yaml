@@ -1,10 +1,11 @@
 # Three nodes of kvnode. Needs Kubernetes 1.28 or later, and the image of deploy/Dockerfile.
-# Clients use http://kvnode-client:7400. The pods wait for this Secret, whose key closes the store:
+# Clients use http://kvnode-client:7400. The store is closed, and the pods wait for this Secret:
 #
-#     kubectl create secret generic kvnode-s3 \
-#         --from-literal=access-key=app --from-literal=secret-key="$SECRET" --from-literal=buckets=shop
+#     kubectl create secret generic kvnode-s3 --from-literal=access-key=app --from-literal=buckets=shop \
+#         --from-literal=secret-key="$(openssl rand -hex 16)" --from-literal=cluster-secret="$(openssl rand -hex 32)"
 #
-# Without TLS, as here, every pod that can reach port 7400 can act as a node, even if a key is set: see docs/security.md.
+# Nodes prove who they are with cluster-secret. It gives all rights, so give applications only access-key and secret-key.
+# Without TLS, as here, data and tokens can be read on the network: see docs/security.md.
 # With TLS, the probes below need `scheme: HTTPS`.
 apiVersion: v1
 kind: Service
@@ -93,6 +94,28 @@ spec:
             requests: {cpu: 10m, memory: 16Mi}
           volumeMounts:
             - {name: data, mountPath: /var/lib/kvnode}
+        # Prints the remedy for a missing cluster secret. Kubernetes repeats it until the Secret has one.
+        - name: check-secret
+          image: kvnode:0.1.0
+          command:
+            - sh
+            - -ec
+            - |
+              [ ! -s /etc/kvnode/secret/cluster-secret ] || exit 0
+              cat >&2 <<'END'
+              Nodes without TLS need cluster-secret in the Secret kvnode-s3. Create the Secret as kubernetes.yaml shows, or run:
+              kubectl patch secret kvnode-s3 --patch "stringData: {cluster-secret: '`openssl rand -hex 32`'}"
+              END
+              exit 2
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          resources:
+            requests: {cpu: 10m, memory: 16Mi}
+          volumeMounts:
+            - {name: secret, mountPath: /etc/kvnode/secret, readOnly: true}
       containers:
         - name: kvnode
           image: kvnode:0.1.0
@@ -111,6 +134,8 @@ spec:
               value: "kvnode-client,kvnode-client.$(NAMESPACE),kvnode-client.$(NAMESPACE).svc,\
                 kvnode-client.$(NAMESPACE).svc.cluster.local,\
                 kvnode,kvnode.$(NAMESPACE),kvnode.$(NAMESPACE).svc,kvnode.$(NAMESPACE).svc.cluster.local"
+            - name: KVNODE_SECRET_FILE
+              value: /etc/kvnode/secret/cluster-secret
             - name: KVNODE_S3_ACCESS_KEY
               valueFrom: {secretKeyRef: {name: kvnode-s3, key: access-key}}
             - name: KVNODE_S3_SECRET_KEY
@@ -151,9 +176,17 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/kvnode}
             - {name: scratch, mountPath: /tmp}
+            - {name: secret, mountPath: /etc/kvnode/secret, readOnly: true}
       volumes:
         # `kvadmin restore --prefix` keeps the tables of a backup here.
         - {name: scratch, emptyDir: {}}
+        - name: secret
+          secret:
+            secretName: kvnode-s3
+            items: [{key: cluster-secret, path: cluster-secret}]
+            defaultMode: 288 # 0440
+            # Otherwise check-secret would not start.
+            optional: true
   volumeClaimTemplates:
     - metadata:
         name: data
