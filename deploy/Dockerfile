@@ -1,5 +1,6 @@
 # docker build -t kvnode -f deploy/Dockerfile --build-arg KV_COMMIT=$(git rev-parse --short=12 HEAD) .
-# docker run -v kvnode:/var/lib/kvnode -p 127.0.0.1:7400:7400 kvnode --listen 0.0.0.0:7400 --insecure-plaintext
+# docker run -d --name kvnode -v kvnode:/var/lib/kvnode -p 127.0.0.1:7400:7400 kvnode --listen 0.0.0.0:7400 --insecure-plaintext
+# That store is closed. For the token of a client: docker exec kvnode kvadmin user add app --role write
 FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /src
@@ -27,7 +28,7 @@ ENV KVNODE_DATA_DIR=/var/lib/kvnode
 VOLUME /var/lib/kvnode
 EXPOSE 7400 7480
 # Asks only this node: a restart of the container would not bring back a lost majority. The node writes its address to
-# the file LOCK. With TLS, set KVADMIN_TLS_CA. If tokens are required without an S3 key, set KVADMIN_TOKEN_FILE.
+# the file LOCK, and the token of an administrator beside it. With TLS, set KVADMIN_TLS_CA.
 # A flag may name another directory than the variable, so the open files of the first process and its children decide.
 HEALTHCHECK --start-period=5m CMD for pid in 1 $(cat /proc/1/task/1/children 2>/dev/null); do \
     for lock in $(find /proc/$pid/fd -lname '*/LOCK' 2>/dev/null); do \

@@ -1,4 +1,4 @@
-# One node with an S3 key and a bucket. In this folder:
+# One node with a closed store, an S3 key and a bucket. In this folder:
 #
 #     (umask 077; echo "KVNODE_S3_SECRET_KEY=$(openssl rand -hex 16)" >.env)
 #     docker compose up --detach --wait
@@ -39,7 +39,12 @@ services:
     stop_grace_period: 90s
     read_only: true
     cap_drop: [ALL]
-  # A daily backup. To switch it on, fill in backup.env from backup.env.example, and add COMPOSE_PROFILES=backup to .env.
+  # A daily, encrypted backup. To switch it on, create its key, and keep a copy of that on another machine:
+  #
+  #     sudo install -d -m 700 -o 740 -g 740 backup
+  #     docker run --rm -v "$PWD/backup:/backup" --entrypoint kvadmin kvnode:0.1.0 key new /backup/key
+  #
+  # Copy backup.env.example to backup.env, and set the target and KVADMIN_KEY_FILE. Add COMPOSE_PROFILES=backup to .env.
   backup:
     profiles: [backup]
     image: kvnode:0.1.0
