@@ -38,10 +38,19 @@ def fails(ended: subprocess.CompletedProcess[str], text: str) -> None:
     assert ended.returncode != 0 and text in ended.stderr, f"no failure with {text!r}: {ended.stderr}"
 
 
+def parse(text: str) -> dict[str, Json]:
+    """Returns objects by their kind and name, such as `Service/kvnode`."""
+    return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text) if one}
+
+
 def render(values: Json, chart: Path = CHART) -> dict[str, Json]:
-    """Returns the objects of the release `kvnode` by their kind and name, such as `Service/kvnode`."""
-    objects = filter(None, yaml.safe_load_all(succeeds(helm(values, "template", "kvnode", chart))))
-    return {f"{one['kind']}/{one['metadata']['name']}": one for one in objects}
+    """Returns the objects of the release `kvnode`."""
+    return parse(succeeds(helm(values, "template", "kvnode", chart)))
+
+
+def manifests() -> dict[str, Json]:
+    """Returns the objects of the files that need no Helm."""
+    return parse("---\n".join((DEPLOY / name).read_text() for name in ("kubernetes.yaml", "kubernetes-backup.yaml")))
 
 
 def wait_until(what: str, holds: Callable[[], object]) -> None:
@@ -72,7 +81,6 @@ EVERYTHING: Json = {
     "backup": {
         "target": "/backup/kvnode",
         "claim": "backups",
-        "encrypt": True,
         "envSecret": "variables",
         "keep": {"last": 1, "daily": 7},
     },
@@ -90,6 +98,6 @@ VARIANTS: list[Json] = [
     {},
     EVERYTHING,
     {"nodes": 1, "oneNodePerMachine": False, "backup": {"target": "s3://bucket/path"}},
-    {"nodes": 1, "resizeTo": 3, "monitoring": {"podMonitor": True}},
+    {"nodes": 1, "resizeTo": 3, "monitoring": {"podMonitor": True}, "backup": {"target": "s3://b", "encrypt": False}},
     {"resizeTo": 1, "tls": {"secret": "tls", "shared": True}},
 ]

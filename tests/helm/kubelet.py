@@ -12,6 +12,7 @@ from pathlib import Path
 from chart import NAMESPACE, Json, attempt, render, run, wait_until
 
 IMAGE_VARIABLES = {"PATH": "/programs:/usr/sbin:/usr/bin:/sbin:/bin", "KVNODE_DATA_DIR": "/var/lib/kvnode"}
+IMAGE_USER = 740
 CLIENT_HOST = f"kvnode-client.{NAMESPACE}.svc"
 # Number of the network of the backup job. Those of the nodes are 1 to 3.
 JOB = 4
@@ -31,6 +32,10 @@ def address(number: int) -> str:
     return f"10.74.0.{number}"
 
 
+def expand(text: str, variables: dict[str, str]) -> str:
+    return re.sub(r"\$\$|\$\((\w+)\)", lambda name: variables[name[1]] if name[1] else "$", text)
+
+
 def create_network() -> None:
     commands = ["link add name hub type bridge", f"address add {address(254)}/24 dev hub", "link set dev hub up"]
     for number in range(1, JOB + 1):
@@ -44,7 +49,8 @@ def create_network() -> None:
         ]
     for command in commands:
         run("ip", *command.split())
-    lines = ["127.0.0.1 localhost", f"{address(1)} {CLIENT_HOST}", *(f"{address(n)} {host(n)}" for n in (1, 2, 3))]
+    lines = ["127.0.0.1 localhost", f"{address(1)} {CLIENT_HOST}"]
+    lines += [f"{address(n)} {host(n)} kvnode-{n}.kvnode" for n in (1, 2, 3)]
     Path("/run/hosts").write_text("\n".join(lines) + "\n")
     run("mount", "--bind", "/run/hosts", "/etc/hosts")
 
@@ -74,6 +80,8 @@ class Volumes:
         source = volume["secret"]
         secret = self.secrets.get(source["secretName"], {})
         for item in source.get("items") or [{"key": key, "path": key} for key in secret]:
+            if source.get("optional") and item["key"] not in secret:
+                continue
             file = folder / item["path"]
             file.write_text(secret[item["key"]])
             os.chown(file, 0, group)
@@ -111,7 +119,8 @@ class Pod:
                 target.mkdir() if source.is_dir() else target.touch()
                 run("mount", "--rbind", source, target)
         context = self.spec["securityContext"]
-        user = [f"--userspec={context['runAsUser']}:{context['runAsGroup']}", f"--groups={context['fsGroup']}"]
+        ids = (str(context.get(field, IMAGE_USER)) for field in ("runAsUser", "runAsGroup"))
+        user = [f"--userspec={':'.join(ids)}", f"--groups={context['fsGroup']}"]
         variables = [f"{name}={value}" for name, value in self.variables(container).items()]
         return ["nsenter", f"--net=/run/netns/pod{self.number}", "env", "-i", *variables, "chroot", *user, str(root)]
 
@@ -119,12 +128,14 @@ class Pod:
         variables: dict[str, str] = {}
         for source in container.get("envFrom", []):
             variables |= self.secrets[source["secretRef"]["name"]]
-        fields = {"metadata.labels['apps.kubernetes.io/pod-index']": str(self.number)}
+        fields = {
+            "metadata.labels['apps.kubernetes.io/pod-index']": str(self.number),
+            "metadata.name": f"kvnode-{self.number}",
+            "metadata.namespace": NAMESPACE,
+        }
         for variable in container.get("env", []):
             if "value" in variable:
-                value = re.sub(
-                    r"\$\$|\$\((\w+)\)", lambda name: variables[name[1]] if name[1] else "$", variable["value"]
-                )
+                value = expand(variable["value"], variables)
             elif secret := variable["valueFrom"].get("secretKeyRef"):
                 value = self.secrets[secret["name"]][secret["key"]]
             else:
@@ -133,7 +144,9 @@ class Pod:
         return IMAGE_VARIABLES | variables
 
     def start(self) -> None:
-        command = self.container.get("command", ["kvnode"]) + self.container.get("args", [])
+        variables = self.variables(self.container)
+        arguments = [expand(argument, variables) for argument in self.container.get("args", [])]
+        command = self.container.get("command", ["kvnode"]) + arguments
         with self.log.open("a") as log:
             self.process = subprocess.Popen(self.enter + command, stdout=log, stderr=log)
 
@@ -148,7 +161,7 @@ class Pod:
         """Like Kubernetes, this asks the address of the pod, and checks no certificate."""
         request = self.container[probe]["httpGet"]
         (port,) = (port["containerPort"] for port in self.container["ports"] if port["name"] == request["port"])
-        url = f"{request['scheme']}://{address(self.number)}:{port}{request['path']}"
+        url = f"{request.get('scheme', 'HTTP')}://{address(self.number)}:{port}{request['path']}"
         return attempt("curl", "--noproxy", "*", "--fail", "--insecure", "--max-time", "5", url).returncode == 0
 
     def wait_until_ready(self) -> None:
@@ -165,9 +178,9 @@ class Release:
         self.objects: dict[str, Json] = {}
         self.pods: dict[int, Pod] = {}
 
-    def scale(self, values: Json) -> None:
+    def scale(self, objects: dict[str, Json]) -> None:
         """The first half of an upgrade: adds and removes pods."""
-        self.objects = render(values)
+        self.objects = objects
         nodes = self.objects["StatefulSet/kvnode"]["spec"]
         numbers = range(nodes["ordinals"]["start"], nodes["ordinals"]["start"] + nodes["replicas"])
         for number in self.pods.keys() - numbers:
@@ -176,8 +189,11 @@ class Release:
             self.recreate(number)
 
     def upgrade(self, values: Json) -> None:
-        """Also replaces outdated pods, the last one first, and each only while all are ready."""
-        self.scale(values)
+        self.apply(render(values))
+
+    def apply(self, objects: dict[str, Json]) -> None:
+        """Scales, and replaces outdated pods: the last one first, and each only while all are ready."""
+        self.scale(objects)
         self.wait_until_ready()
         for number in sorted(self.pods, reverse=True):
             if self.pods[number].spec != self.spec_of(number):
@@ -202,6 +218,12 @@ class Release:
 
     def start_job(self, spec: Json) -> Pod:
         return Pod(spec, JOB, self.volumes, self.programs)
+
+    def back_up(self) -> Pod:
+        """Returns the pod of the backup job when it has ended."""
+        job = self.start_job(self.objects["CronJob/kvnode-backup"]["spec"]["jobTemplate"]["spec"]["template"]["spec"])
+        job.process.wait(60)
+        return job
 
     def uninstall(self) -> None:
         while self.pods:

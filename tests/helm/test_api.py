@@ -2,10 +2,26 @@
 
 import json
 import os
+import re
 import subprocess
+from base64 import b64decode
 from pathlib import Path
 
-from chart import CHART, NAMESPACE, VARIANTS, Json, attempt, fails, helm, render, run, run_tests, succeeds, wait_until
+from chart import (
+    CHART,
+    NAMESPACE,
+    VARIANTS,
+    Json,
+    attempt,
+    fails,
+    helm,
+    manifests,
+    render,
+    run,
+    run_tests,
+    succeeds,
+    wait_until,
+)
 
 FOLDER = Path("/run/kubernetes")
 
@@ -64,15 +80,59 @@ def set_readiness(number: int, is_ready: bool, ready_count: int) -> None:
 
 def each_variant_is_valid_and_restricted() -> None:
     """Catches: an unknown field; a pod that the security level `restricted` refuses."""
-    for values in VARIANTS:
+    for variant in [manifests(), *map(render, VARIANTS)]:
         # The definitions of the Prometheus Operator are not installed.
-        objects = [one for one in render(values).values() if not one["apiVersion"].startswith("monitoring.")]
+        objects = [one for one in variant.values() if not one["apiVersion"].startswith("monitoring.")]
         for job in [one["spec"]["jobTemplate"]["spec"] for one in objects if one["kind"] == "CronJob"]:
             objects.append(
                 {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "job"}, "spec": job["template"]["spec"]}
             )
         items = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
         kubectl("create --dry-run=server --validate=strict --warnings-as-errors -f -", items)
+
+
+def type_in(text: str, pattern: str) -> str:
+    """Runs the indented commands of a message that match the pattern."""
+    commands = re.findall(r"^    (\S(?:.*[|\\]\n)*.*)", text, re.MULTILINE)
+    chosen = [command for command in commands if re.search(pattern, command)]
+    assert chosen, text
+    return run("sh", "-ec", "\n".join(chosen))
+
+
+def stored(secret: str, key: str) -> str:
+    return b64decode(json.loads(kubectl(f"get secret {secret} -o json"))["data"][key]).decode()
+
+
+def missing_secrets_are_named_with_commands_that_work() -> None:
+    """Catches: pods that wait without a reason; a command that fails, shows the cluster secret, or overwrites a key."""
+    notes = succeeds(upgrade({}))
+    type_in(notes, "create secret")
+    assert re.fullmatch("[0-9a-f]{64}", stored("kvnode-s3", "cluster-secret"))
+    assert type_in(notes, "get secret") == f"access-key: app\nsecret-key: {stored('kvnode-s3', 'secret-key')}\n"
+
+    kubectl("patch secret kvnode-s3 --patch-file=/dev/stdin", "data: {cluster-secret: null}")
+    fails(refused := upgrade({}), "has no cluster-secret")
+    type_in(refused.stderr, "patch secret")
+    assert re.fullmatch("[0-9a-f]{64}", stored("kvnode-s3", "cluster-secret"))
+
+    kubectl("patch secret kvnode-s3 --patch-file=/dev/stdin", "data: {cluster-secret: null}")
+    check = manifests()["StatefulSet/kvnode"]["spec"]["template"]["spec"]["initContainers"][-1]
+    run("sh", "-ec", f"{attempt(*check['command']).stderr.splitlines()[-1]} --namespace {NAMESPACE}")
+    assert re.fullmatch("[0-9a-f]{64}", stored("kvnode-s3", "cluster-secret"))
+
+    backup: Json = {"target": "s3://bucket"}
+    kubectl("create secret generic kvnode-backup-files --from-literal=token=t")
+    assert "Backups are not encrypted" in succeeds(upgrade({"backup": backup | {"encrypt": False}}))
+    fails(refused := upgrade({"backup": backup}), "set backup.encrypt=false")
+    type_in(refused.stderr, "backup.key")
+    type_in(succeeds(upgrade({"backup": backup})), "openssl rand -hex 32 >")
+    assert stored("kvnode-backup-files", "key") == Path("backup.key").read_text()
+
+    # As a chart has left it that had no cluster secret.
+    kubectl("set env statefulset/kvnode KVNODE_SECRET_FILE-")
+    fails(upgrade({}), "--replicas=0")
+    uninstall()
+    kubectl("delete secrets,persistentvolumeclaims --all")
 
 
 def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
@@ -88,6 +148,7 @@ def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
 
     grown: Json = {"nodes": 1, "resizeTo": 3}
     succeeds(upgrade({"nodes": 1}))
+    fails(upgrade(grown | {"tls": {"secret": "tls"}}), "--replicas=0")
     succeeds(upgrade(grown))
     wait_for_pods(3)
     fails(upgrade({"nodes": 1}), "Set resizeTo=3 to keep them")
@@ -123,4 +184,8 @@ try:
 except AssertionError:
     print(run("tail", *FOLDER.glob("*.log")))
     raise
-run_tests(each_variant_is_valid_and_restricted, dangerous_upgrades_are_refused_and_volumes_stay)
+run_tests(
+    each_variant_is_valid_and_restricted,
+    missing_secrets_are_named_with_commands_that_work,
+    dangerous_upgrades_are_refused_and_volumes_stay,
+)

@@ -47,6 +47,8 @@ def wrong_values_are_refused() -> None:
         ({"s3": {"secretKey": "a password"}}, "secretKey"),
         ({"settings": {"s3": {"secret_key": "a password"}}}, "see the value s3.secret"),
         ({"settings": {"s3.webhook_tokens": "a=b"}}, "envSecret"),
+        ({"settings": {"secret_file": "/etc/extra/secret"}}, "use the key cluster-secret"),
+        ({"backup": {"target": "s3://bucket", "encrypt": None}}, "encrypt"),
         ({"image": {"repository": "registry:5000/kvnode:0.1.0"}}, "image.tag"),
         ({"tls": {"shared": True}}, "needs tls.secret"),
         ({"valueDisks": [disk, disk]}, "d1 twice"),
@@ -57,6 +59,8 @@ def wrong_values_are_refused() -> None:
     ]
     for values, text in cases:
         fails(helm(values, "template", "kvnode", CHART), text)
+    render({"settings": None})
+    render({"settings": {"secret_file": "/etc/extra/secret"}, "tls": {"secret": "tls"}})
     succeeds(helm({}, "template", "kvnode".ljust(45, "x"), CHART))
     fails(helm({}, "template", "kvnode".ljust(46, "x"), CHART), "at most 45 characters")
 
