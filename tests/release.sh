@@ -123,6 +123,10 @@ prepare_pod() {
         --argjson secret "$2" | for_pod "$1" >>"pod$1.env"
     command=$(pod_spec '.initContainers[0].command | @sh')
     inside "pod$1" sh -c "$command"
+    # The root is read-only, so the Secret is mounted elsewhere than in a pod.
+    mountpoint -q "pod$1.root/srv" || mount -t tmpfs -o mode=755 secret "pod$1.root/srv"
+    printf '%064d\n' 1 >"pod$1.root/srv/cluster-secret"
+    echo KVNODE_SECRET_FILE=/srv/cluster-secret >>"pod$1.env"
 }
 
 start_pods() {
@@ -225,12 +229,13 @@ test_package() {
     unit=root/lib/systemd/system/kvnode-backup.service
     [ -s "${unit%.service}.timer" ] || fail "the timer of the backup is missing"
     chroot root install -d -o kvnode /var/backups/kvnode
-    KVADMIN_BACKUP_TARGET=/var/backups/kvnode chroot --userspec="$(sed -n 's/^User=//p' "$unit")" root \
+    KVADMIN_BACKUP_PLAIN=true KVADMIN_BACKUP_TARGET=/var/backups/kvnode chroot --userspec="$(sed -n 's/^User=//p' "$unit")" root \
         sh -c "$(sed -n 's/^ExecStart=//p' "$unit")" >backup.log 2>&1
 }
 
 test_image() {
     create node
+    echo KVNODE_REQUIRE_TOKENS=false >>node.env
     start node --listen 0.0.0.0:7400 --insecure-plaintext
     # shellcheck disable=SC2317 # README calls it.
     kvadmin() { inside node kvadmin "$@"; }

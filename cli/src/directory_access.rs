@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use kv_api::buckets::{BucketExtras, BucketSettings};
-use kv_api::cause::texts::{ON_HOLD, WAY_IN};
+use kv_api::cause::texts::ON_HOLD;
 use kv_lsm::key::InternalValue;
 use kv_lsm::{ScanRange, VersionUse};
 use kv_vlog::{ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
@@ -35,7 +35,9 @@ pub fn access_note(path: &Path) -> Option<String> {
         Some(b"read") => Some("callers without a token may read all keys".into()),
         Some(b"write") => Some("callers without a token may write all keys".into()),
         Some(b"admin") | None if users.is_none() => None,
-        _ => Some(format!("this store is closed, and once its node runs, {WAY_IN}")),
+        _ => Some(
+            "this store is closed: its node writes a new administrator's token to node-admin.token".into(),
+        ),
     };
     let users = users
         .map(|names| format!("these users and their tokens work, also if they were removed since: {names}"));

@@ -272,17 +272,17 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{alertname="KvnodeUserExpires"}', value: 1}]
 
-  - name: KvnodeTokensDiffer fires after 15 minutes if another node of the job requires tokens
+  - name: KvnodeOnHold fires after a minute, once for all nodes
     interval: 1m
     input_series:
-      - {series: 'kvnode_tokens_required{job="kvnode",instance="a"}', values: '0x20'}
-      - {series: 'kvnode_tokens_required{job="kvnode",instance="ok"}', values: '1x20'}
-      - {series: 'kvnode_tokens_required{job="kvnode-2",instance="ok"}', values: '0x20'}
+      - {series: 'kvnode_on_hold{job="kvnode",instance="a"}', values: '1x20'}
+      - {series: 'kvnode_on_hold{job="kvnode",instance="b"}', values: '1x20'}
+      - {series: 'kvnode_on_hold{job="kvnode-2",instance="ok"}', values: '0x20'}
     promql_expr_test:
-      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 0m}
       - expr: *firing
-        eval_time: 15m
-        exp_samples: [{labels: '{alertname="KvnodeTokensDiffer",instance="a"}', value: 1}]
+        eval_time: 1m
+        exp_samples: [{labels: '{alertname="KvnodeOnHold"}', value: 1}]
 
   # The job of target 5d1c0e7a has stopped, and that of 00c0ffee has no period. Instance b lags for target 9b3f62d4.
   - name: KvnodeBackupLate fires 5 minutes after one and a half periods

@@ -274,13 +274,13 @@ groups:
           summary: "{{ $labels.job }}: the feed {{ $labels.feed }} is over 15 minutes behind, or has lost changes."
           runbook_url: docs/runbook.md#kvnodefeed
 
-      - alert: KvnodeTokensDiffer
-        expr: kvnode_tokens_required < on (job) group_left () max by (job) (kvnode_tokens_required)
-        for: 15m
+      - alert: KvnodeOnHold
+        expr: max by (job) (kvnode_on_hold) == 1
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} accepts clients without a token, although other nodes refuse them."
-          runbook_url: docs/runbook.md#kvnodetokensdiffer
+          summary: "{{ $labels.job }}: the repaired store refuses all users until an administrator confirms their rights."
+          runbook_url: docs/runbook.md#kvnodeonhold
 
       # A counter that decreases shows a restart. Restarts of a node that writes nothing in between do not count.
       - alert: KvnodeRestarts

@@ -11,7 +11,7 @@ use super::Cli;
 /// Words that end a command in a shell.
 const ENDS: [&str; 8] = ["|", "||", "&&", "&", ";", "#", ">", "--"];
 /// Quoted output that begins like a command.
-const LABELS: [&str; 3] = ["bucket request", "bucket setting", "cold cache"];
+const LABELS: [&str; 4] = ["access denied", "bucket request", "bucket setting", "cold cache"];
 
 /// The definition of the command line, with the patterns that find commands in a text.
 struct AdviceChecker {

@@ -31,7 +31,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "disk",
         ],
     ),
-    ("S3 and access", &["user", "bucket", "certs", "key"]),
+    ("S3 and access", &["user", "access", "bucket", "certs", "key"]),
     ("Data directory", &["check", "report", "find", "manifest", "vlog", "sst", "repair", "recover"]),
     ("Shell", &["completions"]),
 ];

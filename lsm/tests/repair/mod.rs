@@ -12,6 +12,7 @@ mod faults;
 mod first_entries;
 mod fixture;
 mod histories;
+mod hold;
 mod kept;
 mod last_segment;
 mod log;

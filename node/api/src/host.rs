@@ -18,7 +18,7 @@ use crate::members::Member;
 use crate::once::AtomicWrite;
 use crate::ranges::{GroupId, KeySpan};
 use crate::transport::Welcome;
-use crate::users::{Principal, Token};
+use crate::users::{Principal, Token, UserRole};
 use crate::{KvError, Limits};
 
 /// Answers the requests of one user.
@@ -42,8 +42,8 @@ pub trait GatewayHost: Send + Sync {
     /// Returns true if this node has applied all that its group had committed a moment ago.
     fn is_current(&self) -> bool;
 
-    /// Returns true if callers without a token have no role, by all that this node has applied.
-    fn requires_tokens(&self) -> BoxFuture<'_, bool>;
+    /// Returns the role of callers without a token, by all that this node has applied. `None`: they have none.
+    fn anonymous_role(&self) -> BoxFuture<'_, Option<UserRole>>;
 
     /// Returns the time in seconds since 1970.
     fn unix_seconds(&self) -> u64;

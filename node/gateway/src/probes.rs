@@ -108,7 +108,7 @@ impl HealthProbes {
 
     /// Returns false if the read would only add a refusal to the audit log.
     async fn may_serve_object(&self) -> bool {
-        !self.host.requires_tokens().await
+        self.host.anonymous_role().await.is_some()
             || self.host.current_buckets().await.is_ok_and(|buckets| buckets.get(BUCKET).is_some())
     }
 }

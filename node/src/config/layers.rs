@@ -371,6 +371,7 @@ mod tests {
                 "join",
                 "learner",
                 "insecure-plaintext",
+                "secret-file",
                 "tls-cert",
                 "tls-key",
                 "tls-ca",

@@ -207,7 +207,6 @@ fn incomplete_key_and_invalid_names_are_refused() {
     assert!(error_of("", &KEY[1..], &[]).starts_with("s3.access_key (default): is not set"));
     assert!(error_of("s3.secret_key_file = 'f'", &KEY, &[]).contains("remove one of them"));
     assert!(file_error("s3.access_key = 'anonymous'").contains("choose another name"));
-    assert!(file_error("s3.access_key = 'admin@node-1'").contains("choose another one"));
     assert!(file_error("s3.buckets = 'shop,Logs'").contains("\"Logs\": the name of a bucket"));
     assert_eq!(
         [7, 8, 1024, 1025].map(|count| "ä".repeat(count).parse::<Password>().is_ok()),
@@ -540,10 +539,14 @@ fn initial_cluster_must_list_this_node_with_its_address() {
 
 #[test]
 fn a_joining_node_needs_an_address_that_the_others_can_reach() {
-    loaded("", &[], &["--join", "10.0.0.1:7400,10.0.0.2:7400", "--learner"]).validate().unwrap();
+    loaded("secret_file = 'key'", &[], &["--join", "10.0.0.1:7400,10.0.0.2:7400", "--learner"])
+        .validate()
+        .unwrap();
+    assert!(flags_error(&["--join", "127.0.0.1:1,10.0.0.2:7400"]).contains("--secret-file cluster.key"));
     assert!(flags_error(&["--join", "127.0.0.1:7400"]).contains("contains only this node's own address"));
     assert!(flags_error(&["--learner"]).contains("add join"));
-    let wildcard = ["--listen=0.0.0.0:7400", "--insecure-plaintext", "--join=10.0.0.1:7400"];
+    let wildcard =
+        ["--listen=0.0.0.0:7400", "--insecure-plaintext", "--secret-file=key", "--join=10.0.0.1:7400"];
     assert!(flags_error(&wildcard).contains("give HOST:PORT"));
     loaded("", &[], &[&wildcard[..], &["--advertise=10.0.0.2:7400"]].concat()).validate().unwrap();
     assert!(flags_error(&["--advertise=0.0.0.0:7400"]).contains("is a wildcard address"));

@@ -1,5 +1,6 @@
 //! Opens the object storage for cold files, with its keys.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -50,7 +51,12 @@ fn configured_keys(settings: &Settings) -> Result<Option<KeyRing>, ExitError> {
 }
 
 pub(super) fn read_keys(file: &Path) -> Result<KeyRing, String> {
-    let contents = RealVfs.read_all(file, KeyRing::FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    let contents = RealVfs.read_all(file, KeyRing::FILE_BYTES_MAX).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => {
+            format!("{error}; restore your copy, or create the first one with `kvadmin key new`")
+        }
+        _ => error.to_string(),
+    })?;
     let (text, ..) = encoding_rs::UTF_8.decode(&contents);
     KeyRing::parse(text.as_bytes()).map_err(|why| format!("{}: {why}", file.display()))
 }

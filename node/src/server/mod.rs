@@ -90,7 +90,10 @@ async fn serve(mut world: NodeEnvironment, settings: Settings, shutdown: Shutdow
     };
     // On a full disk, the lock file needs the reserve. `RunningNode::start` opens the reserve again.
     let (vfs, _) = with_reserve(&world.environment.vfs, &settings.data_dir, &settings);
-    let dir = datadir::open(&vfs, &settings.data_dir, &settings.listen)?;
+    // `kvadmin` looks for its endpoint in the lock file, so that needs the port which the system has chosen.
+    let chosen = bound.as_ref().ok().filter(|_| settings.listen.port() == 0);
+    let listen = chosen.and_then(|((_, address), _)| address.to_string().parse().ok());
+    let dir = datadir::open(&vfs, &settings.data_dir, listen.as_ref().unwrap_or(&settings.listen))?;
     let ((listener, address), (http_listener, http_address)) = bound?;
     let on_fatal = world.on_fatal.clone();
     let systemd = Systemd::from_env();

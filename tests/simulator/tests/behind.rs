@@ -143,6 +143,7 @@ fn replaced_node_refuses_s3_at_once_until_it_has_caught_up() {
         s3.send("PUT /shop?policy", &[], policy).await.ok();
         s3.send("PUT /shop?cors", &[], cors).await.ok();
         BucketCalls::new(&client).change("shop", &BucketChange::Versioning(true).into()).await.unwrap();
+        crate::users::keep_writable(&cluster).await;
         let secret =
             client.admin().add_s3_user(&user("app", UserRole::Write, "shop/")).await.unwrap().reveal();
         for number in 0..40 {

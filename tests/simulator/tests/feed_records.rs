@@ -251,7 +251,8 @@ fn leader_serves_the_webhooks_of_existing_users() {
         admin.remove_user("ann").await.unwrap();
         wait_for_served(&cluster, leader, &[]).await;
         assert!(listed(&client, both[0]).await.state.to_string().contains("ann was removed"));
-        FeedCalls::new(&client).set_notifications("shop", rules).await.unwrap();
+        let ben = admin.add_s3_user(&user("ben", UserRole::Write, "shop/")).await.unwrap();
+        FeedCalls::new(&client_with(&world, &cluster, &ben)).set_notifications("shop", rules).await.unwrap();
         wait_for_served(&cluster, leader, &both).await;
         native.set_notifications("shop", vec![]).await.unwrap();
         wait_for_served(&cluster, leader, &[]).await;

@@ -5,6 +5,7 @@
 #![recursion_limit = "256"]
 
 mod absences;
+mod access;
 mod attributes;
 mod audit;
 mod backup_records;

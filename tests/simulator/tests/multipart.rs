@@ -150,6 +150,7 @@ fn open_multipart_uploads_have_a_limit_of_their_own() {
         assert!(refused.text().contains("limits.multipart_uploads_max"), "{}", refused.text());
         s3.send("PUT /shop/put", &[], noise(1, 5 * MIB)).await.ok();
         client.put_reader("shop/put", &noise(2, 5 * MIB)[..], kv_client::PutOptions::new()).await.unwrap();
+        crate::users::keep_writable(&node).await;
         let other = add_writer(&client, &s3, "other").await;
         other.ask(&format!("DELETE {}", begin(&other, "/shop/more").await)).await.ok();
 

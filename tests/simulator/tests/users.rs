@@ -11,18 +11,26 @@ use kv_api::users::UserChange;
 use kv_client::manage::UserExtras;
 use kv_client::{Batch, Error, Principal, Scan, Token, User, UserRole};
 use kv_tests::calls::{ask, open};
-use kv_tests::{PassedBytes, next_node};
+use kv_tests::{PassedBytes, cluster_secret, next_node};
 use tokio::time::sleep;
 
 use crate::s3::node_with_bucket;
 use crate::watch::wait_for_waiting;
-use kv_simulator::simulate;
+use kv_simulator::{SimulatedCluster, simulate};
 
 /// An S3 user who can neither remove versions nor change the settings of buckets.
 pub const OBJECTS_ONLY: UserExtras = UserExtras { s3: true, bypass_governance: false, objects_only: true };
 
 pub fn user(name: &str, role: UserRole, prefix: &'static str) -> User {
     User { name: name.into(), role, prefixes: vec![prefix.into()] }
+}
+
+/// Keeps an open store writable without a token, although it gets users.
+pub async fn keep_writable(cluster: &SimulatedCluster) {
+    let admin = cluster.client().admin();
+    if admin.access().await.unwrap().anonymous == Some(UserRole::Admin) {
+        admin.set_anonymous(Some(UserRole::Write)).await.unwrap();
+    }
 }
 
 /// Catches: a call that bypasses the prefixes or the role of its user, such as the source of a copy.
@@ -117,7 +125,13 @@ fn lagging_follower_shows_nothing_that_was_written_after_a_right_was_lost() {
         for name in ["removed", "narrowed"] {
             assert!(client.admin().remove_user(name).await.unwrap());
         }
-        let admin = open(&*world.dialer(), &cluster.address(leader), Service::ADMIN, None).await;
+        let admin = open(
+            &*world.dialer(),
+            &cluster.address(leader),
+            Service::ADMIN,
+            Some(cluster_secret().admin_token()),
+        )
+        .await;
         let again = AdminRequest::AddUser {
             user: (&user("narrowed", "shop/other/")).into(),
             token: narrowed.hash(),
@@ -229,6 +243,7 @@ fn lagging_follower_shows_a_replaced_secret_key_no_later_setting() {
         let leader = cluster.leader().await;
         let follower = next_node(leader);
         let admin = cluster.client_of(leader).admin();
+        keep_writable(&cluster).await;
         let added = user("ann", UserRole::Read, "shop");
         let old = cluster.s3(follower).as_user("ann", &admin.add_s3_user(&added).await.unwrap().reveal());
         let s3 = cluster.s3(leader);

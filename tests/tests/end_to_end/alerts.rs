@@ -364,6 +364,18 @@ fn expiring_user(dir: &Path) -> Vec<Case> {
     vec![Case { alert: "KvnodeUserExpires", nodes: vec![], minutes: 16, seen: vec![before, now] }]
 }
 
+/// A node starts on the repair of a directory that has lost its users.
+fn lost_users(dir: &Path) -> Vec<Case> {
+    let node = Node::start(&dir.join("data"));
+    node.kvadmin(["user", "add", "ann", "--role", "read"]).expect_code(0);
+    let before = read_until(|| Samples::of(&node), Samples::are_healthy);
+    node.terminate().expect_code(0);
+    let (repaired, _) = crate::closed::repair_without_table(&dir.join("data"));
+    let node = Node::start(&repaired);
+    let now = read_until(|| Samples::of(&node), |now| now.sum(ALONE, "kvnode_on_hold") == 1.0);
+    vec![Case { alert: "KvnodeOnHold", nodes: vec![], minutes: 2, seen: vec![before, now] }]
+}
+
 /// A feed has had no consumer for 16 minutes.
 fn dead_consumer(dir: &Path) -> Vec<Case> {
     let launch = || Launch::program(Path::new(env!("CARGO_BIN_EXE_faulty_node")), &dir.join("feed"));
@@ -454,14 +466,6 @@ fn cluster(dir: &Path) -> Vec<Case> {
         |alert, left| Case { alert, nodes: vec![], minutes: 5, seen: vec![before.clone(), left] };
     cases.push(cluster_case("KvnodeMissing", gone));
     cases.push(cluster_case("KvnodeNoTargets", all_gone));
-
-    // The node starts again, as the only one that requires tokens.
-    cluster = cluster.setting("require_tokens", true);
-    cluster.launch(slow);
-    let now = healthy(&cluster);
-    assert_eq!(IDS.map(|id| now.sum(id, "kvnode_tokens_required")).sum::<f64>(), 1.0);
-    let nodes = IDS.filter(|id| *id != slow).collect();
-    cases.push(Case { alert: "KvnodeTokensDiffer", nodes, minutes: 15, seen: vec![before, now] });
     cluster.terminate();
     cases
 }
@@ -652,6 +656,7 @@ fn alerts_about_backups_fire() {
 #[test]
 fn alerts_about_users_fire() {
     assert_alerts_fire(expiring_user);
+    assert_alerts_fire(lost_users);
 }
 
 #[test]

@@ -10,14 +10,18 @@ const PASSWORD: &str = "correct horse";
 fn start(data: &Path) -> Node {
     let secret = data.with_extension("secret");
     files::write(&secret, format!("\u{feff}{PASSWORD}\r\n").as_bytes());
-    let launch = Launch::new(data).setting("s3.access_key", "app").setting("s3.buckets", "shop");
+    let launch =
+        Launch::new(data).with_own_secret().setting("s3.access_key", "app").setting("s3.buckets", "shop");
     launch.setting("s3.secret_key_file", secret.display()).setting("log_level", "trace").start()
 }
 
 /// Runs `kvadmin` with the variable of the image, in the folder above the data directory.
 fn inside(node: &Node, line: &str) -> ProcessResult {
     let mut command = kvadmin_command(&node.listen);
-    command.env("KVNODE_DATA_DIR", &node.dir).current_dir(node.dir.parent().unwrap());
+    command
+        .env_remove("KVADMIN_TOKEN_FILE")
+        .env("KVNODE_DATA_DIR", &node.dir)
+        .current_dir(node.dir.parent().unwrap());
     command.args(line.split(' ')).output().unwrap().into()
 }
 
@@ -29,8 +33,10 @@ fn secrets_stay_on_the_node_and_its_restored_copy_stays_closed() {
     let path = |name: &str| dir.path().join(name);
     let node = start(&path("data"));
     inside(&node, "get shop/").expect_code(0);
-    node.kvadmin(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
-    assert_eq!(RealVfs.permissions(&path("data/node-admin.token")).unwrap(), 0o600);
+    node.kvadmin_without_token(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
+    for file in ["data/node-admin.token", "data/cluster.secret"] {
+        assert_eq!(RealVfs.permissions(&path(file)).unwrap(), 0o600);
+    }
     let token = String::from_utf8(files::read(&path("data/node-admin.token"))).unwrap();
 
     let mut shown = node.http_get("/metrics").1 + &node.http_get("/status.json").1;
@@ -40,22 +46,27 @@ fn secrets_stay_on_the_node_and_its_restored_copy_stays_closed() {
         shown += &inside(&node, line).expect_code(0);
     }
     let restored = inside(&node, "restore backups --data-dir restored").expect_code(0);
-    assert_eq!(restored.matches("KVNODE_REQUIRE_TOKENS=true kvnode ").count(), 2, "{restored}");
+    assert!(
+        restored.contains("this store is closed") && restored.contains("removed since: app"),
+        "{restored}"
+    );
     for copy in ["copy", "restored"] {
         shown.extend(files::names(&path(copy)));
     }
-    assert!(!shown.contains("node-admin.token"), "{shown}");
+    assert!(!shown.contains("node-admin.token") && !shown.contains("cluster.secret"), "{shown}");
     shown += &node.terminate().stderr;
     assert!(!shown.contains(PASSWORD) && !shown.contains(&token[7..70]));
 
     let copy = Node::start(&path("restored"));
-    copy.kvadmin(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
+    copy.kvadmin_without_token(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
     copy.terminate().expect_code(0);
     inside(&start(&path("restored")), "get shop/").expect_code(0);
     let node = start(&path("data"));
     inside(&node, "get shop/").expect_code(0);
     assert!(!node.terminate().stderr.contains("settings applied"));
-    Node::start(&path("data")).kvadmin(["get", "shop/"]).fails_with_code(5, &["requires a token"]);
+    Node::start(&path("data"))
+        .kvadmin_without_token(["get", "shop/"])
+        .fails_with_code(5, &["requires a token"]);
 }
 
 /// Catches: a token that is replaced although the new one cannot be stored; a file with a token of no user.
@@ -66,7 +77,6 @@ fn rotation_replaces_a_token_only_if_the_new_one_is_stored() {
     inside(&node, "user add ann --role read --prefix shop").fails_with_code(2, &["shop-private", "'shop/'"]);
     inside(&node, "user add ann --s3 --role read --prefix shop/ --out old").expect_code(0);
     inside(&node, "user rotate ann --out old").fails_with_code(1, &["choose another name"]);
-    inside(&node, "user rotate admin@node-1").fails_with_code(1, &["delete node-admin.token"]);
     inside(&node, "user rotate ben --out new").fails_with_code(4, &["there is no user ben"]);
     inside(&node, "get shop/ --token-file old").expect_code(0);
     assert_eq!(inside(&node, "user rotate ann --out new -o json").json_with_code(0)["access_key"], "ann");

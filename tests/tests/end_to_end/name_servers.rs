@@ -64,7 +64,7 @@ async fn cluster_elects_a_leader_while_name_servers_are_silent() {
     files::write(&dir.path().join("hosts"), hosts.as_bytes());
     files::write(&dir.path().join("resolv.conf"), format!("nameserver {NAME_SERVER}\n").as_bytes());
     let mut cluster = cluster.start();
-    let client = Client::builder().endpoints(&addresses).build().unwrap();
+    let client = Client::builder().endpoints(&addresses).token(kv_tests::node_token()).build().unwrap();
     client.put("before", "").await.unwrap();
     // From now on, only the name server could answer.
     files::write(&dir.path().join("hosts"), b"");

@@ -91,7 +91,7 @@ impl Certificates {
     fn kvadmin(&self, endpoints: &str, args: &[&str]) -> ProcessResult {
         let (ca, certificate, key) = (self.path("ca.crt"), self.path("client.crt"), self.path("client.key"));
         let tls = ["--tls-ca", &ca, "--tls-cert", &certificate, "--tls-key", &key];
-        kvadmin(endpoints, tls.iter().chain(args))
+        kvadmin(endpoints, tls.iter().chain(&["--token-file="]).chain(args))
     }
 }
 
@@ -158,17 +158,16 @@ async fn certificate_of_a_node_replaces_a_token_and_that_of_a_client_does_not() 
     let first = certificates.configure(launch, "node1").setting("require_tokens", true).start();
     certificates.kvadmin(&first.listen, &["get", "k"]).fails_with_code(5, &["requires a token"]);
 
-    let second = || {
-        let launch = Launch::new(&dir.path().join("node2")).arg("--node-id=2");
-        certificates.configure(launch.arg(format!("--join={}", first.listen)), "node2")
-    };
-    second().run().fails_with_code(1, &["require_tokens = true"]);
-    let second = second().setting("require_tokens", true).start();
+    let launch = Launch::new(&dir.path().join("node2")).with_own_secret().arg("--node-id=2");
+    let second = certificates.configure(launch.arg(format!("--join={}", first.listen)), "node2").start();
+    // TLS hands the cluster secret over.
+    let token = || files::read(&second.dir.join("node-admin.token"));
+    wait().block_until(token, |token| token.starts_with(kv_tests::node_token().as_bytes()));
 
     // With the certificate of a node, an operator creates the first administrator.
     let [ca, certificate, key] = ["ca.crt", "node1.crt", "node1.key"].map(|name| certificates.path(name));
     let tls = ["--tls-ca", &ca, "--tls-cert", &certificate, "--tls-key", &key];
-    let add = ["user", "add", "root", "--role", "admin"];
+    let add = ["user", "add", "root", "--role", "admin", "--token-file="];
     let token = kvadmin(&first.listen, tls.iter().chain(&add)).expect_code(0);
     let client = Client::builder().endpoints([&second.listen]).tls(certificates.tls()).token(token);
     let client = client.deadline(Duration::from_secs(60)).build().unwrap();
@@ -445,7 +444,7 @@ fn each_group_gets_certificates_of_the_same_authority() {
 
 /// Catches: a refusal of a chain that does not name its cause; advice for the first user that does not work.
 #[test]
-fn node_with_an_intermediate_ca_explains_its_chain_and_the_first_user() {
+fn node_with_an_intermediate_ca_explains_its_chain() {
     let dir = tempfile::tempdir().unwrap();
     let certs = Certificates::create(dir.path().join("certs"), &[format!("1={HOST}")]);
     let root =
@@ -470,10 +469,7 @@ fn node_with_an_intermediate_ca_explains_its_chain_and_the_first_user() {
     with_chain(&[&middle, &own]).run().fails_with_code(2, &["reverse order"]);
 
     let node = with_chain(&[&own, &middle]).start();
-    node.process.wait_for_log("root.token`");
-    let log = node.process.stderr();
-    let command =
-        log.split('`').find_map(|part| part.strip_prefix("kvadmin --endpoints HOST:PORT ")).unwrap();
-    let output = kvadmin_command(&node.listen).args(command.split(' ')).current_dir(dir.path()).output();
-    ProcessResult::from(output.unwrap()).expect_code(0);
+    let [ca, certificate, key] = ["ca.crt", "own.crt", "own.key"].map(|name| certs.path(name));
+    let tls = ["--tls-ca", &ca, "--tls-cert", &certificate, "--tls-key", &key, "--token-file="];
+    node.kvadmin(tls.iter().chain(&["user", "add", "root", "--role", "admin"])).expect_code(0);
 }

@@ -10,10 +10,7 @@ use kv_client::{Batch, Bytes, Client, Error, Expect, Scan, Token};
 use kv_tests::{Cluster, IDS, Launch, ProcessResult, files, kvadmin, programs, wait};
 use rustix::fs::Mode;
 
-use crate::membership::joining;
-
-/// Adds a user, and returns the user's token. Works only while the node requires no tokens, because this
-/// command sends none.
+/// Adds a user, and returns the user's token.
 fn add_user(node: &str, name: &str, options: &[&str]) -> String {
     let token = kvadmin(node, [&["user", "add", name][..], options].concat()).expect_code(0);
     token.trim_end().to_owned()
@@ -41,28 +38,6 @@ fn assert_denied<T: std::fmt::Debug>(result: Result<T, Error>, why: &str) {
     assert!(matches!(&result, Err(Error::Denied(text)) if text.contains(why)), "{why}: {result:?}");
 }
 
-/// Catches: a node that nobody can use, and that does not say how to change this.
-#[test]
-fn node_without_users_names_the_way_to_the_first_one() {
-    let dir = tempfile::tempdir().unwrap();
-    let (data, way_out) = (dir.path().join("data"), "restart all nodes without `require_tokens`");
-    let node = Launch::new(&data).setting("require_tokens", true).start();
-    node.kvadmin(["user", "add", "root", "--role", "admin"])
-        .fails_with_code(5, &["there are no users yet", way_out]);
-    node.process.wait_for_log("nobody can use it");
-    assert!(node.terminate().stderr.contains(way_out));
-
-    let node = Launch::new(&data).start();
-    let root = add_user(&node.listen, "root", &["--role", "admin"]);
-    node.terminate().expect_code(0);
-    let node = Launch::new(&data).setting("require_tokens", true).start();
-    let refused = node.kvadmin(["get", "k"]).fails_with_code(5, &["an administrator creates one"]);
-    assert!(!refused.contains(way_out), "{refused}");
-    let file = token_file(dir.path(), "root", &root);
-    kvadmin_as(&node.listen, &file, &["put", "k", "v"]).expect_code(0);
-    assert!(!node.terminate().stderr.contains("nobody can use it"));
-}
-
 /// Catches: a request that is not checked; a key of a request that is not compared with the prefixes; a
 /// token in the log.
 #[tokio::test(flavor = "multi_thread")]
@@ -74,15 +49,12 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
     let reader = add_user(&node.listen, "reader", &["--role", "read"]);
     let app = add_user(&node.listen, "app", &["--role", "write", "--prefix", "app/", "--prefix", "tmp/"]);
     node.client().put("other", "1").await.unwrap();
-    // A token is checked even if the node requires none.
-    assert_denied(client(&node.listen, &reader).put("other", "2").await, "needs write");
-    node.terminate().expect_code(0);
-
-    let node = Launch::new(&data).setting("require_tokens", true).start();
     let address = node.listen.as_str();
-    assert_denied(node.client().get("other").await, "kvadmin user add");
-    assert_denied(node.client().admin().cluster_status().await, "requires a token");
-    node.kvadmin(["get", "other"]).fails_with_code(5, &["access denied: this node requires a token"]);
+    let stranger = Client::builder().endpoints(address).build().unwrap();
+    assert_denied(stranger.get("other").await, "kvadmin user add");
+    assert_denied(stranger.admin().cluster_status().await, "requires a token");
+    node.kvadmin_without_token(["get", "other"])
+        .fails_with_code(5, &["access denied: this node requires a token"]);
     let unknown = Token::new([7; 32]).reveal();
     assert_denied(client(address, &unknown).get("other").await, "no user has this token");
 
@@ -151,9 +123,8 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
 
     let log = node.terminate();
     let lines = |text: &str| log.stderr.lines().filter(|line| line.contains(text)).count();
-    // One request each for `user list`, `user add` and `flush`. `user remove` ran twice, and also
-    // requested the list of users each time.
-    assert_eq!(lines(r#"admin request user="root""#), 7, "{}", log.stderr);
+    // One request each for `user list`, `user add` and `flush`. `user remove` ran twice.
+    assert_eq!(lines(r#"admin request user="root""#), 5, "{}", log.stderr);
     assert_eq!(lines(r#"request="Flush" result="done""#), 1, "{}", log.stderr);
     assert!(lines(r#"access denied user="-" address="127.0.0.1:"#) > 0, "{}", log.stderr);
     for token in [&root, &reader, &app_token, &unknown] {
@@ -162,39 +133,6 @@ async fn users_can_do_what_their_rights_allow_and_nothing_else() {
         assert!(!log.stderr.contains(part_of_token), "{}", log.stderr);
     }
     log.expect_code(0);
-
-    // An operator who has lost the token of the administrator can start the node without the setting.
-    let node = Launch::new(&data).start();
-    add_user(&node.listen, "root2", &["--role", "admin"]);
-    node.terminate().expect_code(0);
-}
-
-/// Catches: a cluster that requires tokens, and so gets no further node.
-#[tokio::test(flavor = "multi_thread")]
-async fn administrator_adds_a_node_that_has_no_token() {
-    let dir = tempfile::tempdir().unwrap();
-    let data = dir.path().join("1");
-    let first = Launch::new(&data).start();
-    let root = add_user(&first.listen, "root", &["--role", "admin"]);
-    first.terminate().expect_code(0);
-    let file = token_file(dir.path(), "root", &root);
-    let first = Launch::new(&data).setting("require_tokens", true).start();
-
-    let second = joining(dir.path(), 2, &first).setting("require_tokens", true).spawn();
-    let command_in = |log: &str| Some(log.split_once("`kvadmin ")?.1.split_once('`')?.0.to_owned());
-    let log = wait()
-        .until(async || second.stderr(), |log| command_in(log).is_some() || log.contains("refuses this node"))
-        .await;
-    let command = command_in(&log).expect(&log);
-    let args: Vec<&str> = command.split(' ').collect();
-    assert_eq!(args[..3], ["cluster", "add-node", "2"]);
-    let second_address = args[3];
-    kvadmin_as(&first.listen, &file, &args).expect_code(0);
-    let ready = second.line().unwrap();
-    assert!(ready.starts_with("ready node=2 "), "{ready}");
-    client(second_address, &root).put("key", "value").await.unwrap();
-    second.kill();
-    first.kill();
 }
 
 /// Catches: a node that refuses valid tokens after its restart, or a new token that other nodes do not know

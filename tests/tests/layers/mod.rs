@@ -54,7 +54,8 @@ const OPENRAFT: [&str; 3] = ["node/replica/src/raft/", "node/src/main.rs", "test
 
 /// Files that may use the standard file system functions instead of kv-vfs: kv-vfs itself, tests, and code
 /// that does not work in a data directory.
-const STD_FS: [&str; 21] = [
+const STD_FS: [&str; 22] = [
+    "tests/src/credentials.rs",
     "vlog/vfs/src/exec",
     "vlog/vfs/src/owner.rs",
     "vlog/vfs/src/real.rs",

@@ -29,6 +29,8 @@ enum Finder {
     Proof(&'static str),
     /// Like `Proof`, but left out of an ordinary run.
     LongProof(&'static str),
+    /// Name of a test in `tests/simulator/tests`.
+    Simulated(&'static str),
     /// Seeds and flags of the simulation, and a part of the message with which one of these seeds must fail.
     Simulation(RangeInclusive<u64>, &'static [&'static str], &'static str),
 }
@@ -42,6 +44,7 @@ static SCENARIOS: LazyLock<PathBuf> = LazyLock::new(|| test_program("scenarios")
 static LSM: LazyLock<PathBuf> = LazyLock::new(|| test_program("lsm"));
 static NODE: LazyLock<PathBuf> = LazyLock::new(|| unit_tests("kv_replica"));
 static SIMULATE: LazyLock<PathBuf> = LazyLock::new(|| program("simulate"));
+static SIMULATED: LazyLock<PathBuf> = LazyLock::new(|| test_program("simulated"));
 static PROOF: LazyLock<PathBuf> = LazyLock::new(|| test_program("proof"));
 
 impl Finder {
@@ -54,6 +57,7 @@ impl Finder {
             Self::Scenario(number) => (&SCENARIOS, format!("scenario_{number:02}")),
             Self::Lsm(test) => (&LSM, (*test).to_owned()),
             Self::Node(test) => (&NODE, (*test).to_owned()),
+            Self::Simulated(test) => (&SIMULATED, (*test).to_owned()),
             Self::Proof(test) | Self::LongProof(test) => (&PROOF, (*test).to_owned()),
             Self::Simulation(seeds, flags, message) => {
                 let mut outputs = String::new();

@@ -1,6 +1,6 @@
 //! Table of all planted bugs.
 
-use super::Finder::{self, LongProof, Lsm, Node, Proof, Scenario, Simulation};
+use super::Finder::{self, LongProof, Lsm, Node, Proof, Scenario, Simulated, Simulation};
 
 const NODE_CRASHES: &str = "sweeps::crash::no_crash_of_a_node_loses_an_acknowledged_write";
 const EMBEDDED_CRASHES: &str = "sweeps::crash::no_crash_of_an_embedded_database_loses_an_acknowledged_write";
@@ -149,6 +149,11 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     // Ranges.
     ("ownership not flushed", &[Proof(NODE_CRASHES)]),
     ("accept before the release", &[Simulation(1..=1, &["--ranges"], "two owners")]),
+
+    // Access.
+    ("a repair sets no hold", &[Lsm("repair::hold::repair_keeps_all_rights_or_puts_the_store_on_hold")]),
+    ("an anonymous write passes an unapplied closing",
+        &[Simulated("access::no_write_without_a_token_follows_an_acknowledged_closing")]),
 
     // Watches.
     ("refused write reported as a change", &[Simulation(4..=4, &["--watch"], "changes that nobody made")]),

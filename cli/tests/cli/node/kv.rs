@@ -32,7 +32,15 @@ impl State {
             KvRequest::AddFeed { .. } => return Some(KvResponse::AddFeed(Ok(()))),
             KvRequest::RemoveFeed { .. } => return Some(KvResponse::RemoveFeed(Ok(true))),
             KvRequest::AdvanceFeed { .. } => return Some(KvResponse::AdvanceFeed(Ok(AdvanceReply::Done(9)))),
-            KvRequest::OwnUser {} => return Some(KvResponse::OwnUser(Ok(None))),
+            // Each caller is the user `root`, once that exists.
+            KvRequest::OwnUser {} => {
+                let admin = self.users.iter().find(|listed| listed.user.name == "root");
+                let own = admin.map(|listed| kv_api::users::OwnUser {
+                    user: listed.user.clone(),
+                    has_secret_key: false,
+                });
+                return Some(KvResponse::OwnUser(Ok(own)));
+            }
             KvRequest::Buckets { name } => {
                 return Some(KvResponse::Buckets(Ok(self.list_buckets(name.as_ref()))));
             }

@@ -235,7 +235,7 @@ pub(super) async fn greet_with_proof(
     prover: Prover<'_>,
 ) -> Result<Welcome, PreambleError> {
     let of_listener = decode_part(&exchange(io, &encode_hello(hello, Some(WITH_PROOF))).await?)?;
-    let transcript = Transcript { service: hello.service, of_dialer: prover.challenge()?, of_listener };
+    let transcript = Transcript { service: hello.service, of_dialer: prover.challenge(), of_listener };
     let own = prover.prove(Side::Dialer, &transcript).await;
     let welcome = exchange(io, &encode_part(&(&transcript.of_dialer, own))?).await?;
     if !prover.accepts(&read_part(io).await?, Side::Listener, &transcript) {
@@ -385,7 +385,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + ?Sized,
 {
     if let Some(prover) = prover {
-        let of_listener = prover.challenge()?;
+        let of_listener = prover.challenge();
         send(io, &encode_answer(Ok(&of_listener))?).await?;
         let (of_dialer, proof): (Challenge, Proof) = read_part(io).await?;
         let transcript = Transcript { service, of_dialer, of_listener };

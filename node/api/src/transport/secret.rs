@@ -17,7 +17,6 @@ use std::{fmt, io};
 
 use futures::future::BoxFuture;
 use ring::hmac;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::{Deserialize, Serialize};
 
 use super::io::{BoxIo, Dialer};
@@ -161,10 +160,8 @@ impl Transcript {
 }
 
 impl Prover<'_> {
-    pub(super) fn challenge(self) -> io::Result<Challenge> {
-        let mut nonce = [0; 32];
-        SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("no random numbers"))?;
-        Ok(Challenge { nonce, file: self.secrets.file_for(self.peer) })
+    pub(super) fn challenge(self) -> Challenge {
+        Challenge { nonce: rand::random(), file: self.secrets.file_for(self.peer) }
     }
 
     /// Returns the proof of this side.

@@ -230,10 +230,14 @@ async fn a_flood_of_silent_connections_is_counted_and_keeps_no_node_out() {
     let options = ListenOptions { slots: Some(slots.clone()), ..ListenOptions::new(welcome(), services) };
     let node = Node::start(Echo::default(), options, serve_options());
     let _before: Vec<_> = (0..3000).map(|_| node.pipe()).collect();
-    let mut wanted = services.map(|service| (node.pipe(), service));
+    let mut wanted = [Service::KV, Service::ADMIN].map(|service| (node.pipe(), service));
+    let mut peer = Box::pin(node.peer());
+    assert!(futures::poll!(&mut peer).is_pending());
     let _after: Vec<_> = (0..2000).map(|_| node.pipe()).collect();
     let greetings = join_all(wanted.iter_mut().map(|(io, service)| greet(io, *service)));
-    assert!(timeout(Duration::from_millis(1500), greetings).await.unwrap().iter().all(Result::is_ok));
+    let (greeted, _peer) =
+        timeout(Duration::from_millis(1500), futures::future::join(greetings, peer)).await.unwrap();
+    assert!(greeted.iter().all(Result::is_ok));
     sleep(Duration::from_secs(1)).await;
     let pending = slots.strangers.stats();
     assert_eq!(

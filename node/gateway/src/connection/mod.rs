@@ -145,7 +145,7 @@ impl Caller {
         let admitted = native.admit(&head);
         // The native API ignores a bucket in the name of the host, and would look for another key.
         let is_for_s3 = admitted.is_err()
-            || self.gateway.resources.host.requires_tokens().await
+            || self.gateway.resources.host.anonymous_role().await.is_none()
             || s3.host_bucket(&head).is_some();
         if is_for_s3 && let Some(credential) = Box::pin(Credential::of_public(s3, &head)).await {
             return Box::pin(self.s3.respond(head, credential, body)).await;

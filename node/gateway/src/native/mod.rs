@@ -99,7 +99,7 @@ impl<'c> NativeApi<'c> {
             | Action::Manage(_) => true,
             _ => false,
         };
-        if takes_memory && (token.is_some() || host.requires_tokens().await) {
+        if takes_memory && (token.is_some() || host.anonymous_role().await.is_none()) {
             client.check_token().await?;
         }
         match action {

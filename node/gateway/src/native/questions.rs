@@ -12,7 +12,7 @@ use kv_api::buckets::{SIZES_MAX, check_name, prefix_of, split_key};
 use kv_api::host::GatewayHost;
 use kv_api::overview::{KeyGroup, ROWS_MAX};
 use kv_api::presign::{PresignError, Presigner};
-use kv_api::users::OwnUser;
+use kv_api::users::{OwnUser, UserRole};
 use kv_client::{Browse, BucketCalls, Client, KeyDetails, RuleExpiry, own_user};
 use serde_json::{Map, Value, json};
 
@@ -53,8 +53,9 @@ impl Asker<'_> {
 
     async fn user(&self) -> Result<Value, HttpError> {
         let Some(OwnUser { user, has_secret_key }) = own_user(self.client).await? else {
+            let role = self.host.anonymous_role().await.unwrap_or(UserRole::Read);
             return Ok(
-                json!({ "name": null, "role": "admin", "prefixes": [], "grants": [{ "role": "admin", "prefix": null }], "can_share": false }),
+                json!({ "name": null, "role": role, "prefixes": [], "grants": [{ "role": role, "prefix": null }], "can_share": false }),
             );
         };
         let can_share = self.sender.is_signed() || has_secret_key && self.s3.is_enabled();

@@ -106,7 +106,7 @@ impl S3Api {
     pub(super) async fn find_user(&self, access_key: &str) -> Result<Option<Arc<S3User>>, S3Error> {
         const ADVICE: &str = "an administrator creates one with `kvadmin user add NAME --s3`";
         if access_key == SecretKey::ANONYMOUS {
-            return match self.host().requires_tokens().await {
+            return match self.host().anonymous_role().await.is_none() {
                 true => Err(S3Code::AccessDenied
                     .because(format!("this node requires the access key of a user: {ADVICE}"))),
                 false => Ok(None),
@@ -118,6 +118,7 @@ impl S3Api {
                 "no S3 user has this access key: {ADVICE}, or renews an expired one with `kvadmin user set NAME --expires TIME`; \
                  without tokens, access key and secret key are `anonymous`"
             ))),
+            Err(KvError::Denied(why)) => Err(S3Code::AccessDenied.because(why.to_string())),
             Err(error) => Err(S3Code::SlowDown.because(format!("cannot look up the access key: {error}"))),
         }
     }

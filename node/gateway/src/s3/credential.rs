@@ -48,7 +48,7 @@ impl Credential {
     pub(crate) async fn of_sdk(api: &S3Api, head: &Parts) -> Option<Self> {
         // A page of another site gets only what is public.
         (is_unsigned_of_sdk(head)
-            && !api.host().requires_tokens().await
+            && api.host().anonymous_role().await.is_some()
             && api.identity(head, None, false).is_ok())
         .then_some(Self::Anonymous)
     }
@@ -56,7 +56,7 @@ impl Credential {
     /// Returns `None` unless the request reads a bucket that has a policy or ACLs, even if a block suspends them. Or an
     /// SDK of S3 has sent it to a closed node: it could not read the refusal of the native API.
     pub(crate) async fn of_public(api: &S3Api, head: &Parts) -> Option<Self> {
-        if is_unsigned_of_sdk(head) && api.host().requires_tokens().await {
+        if is_unsigned_of_sdk(head) && api.host().anonymous_role().await.is_none() {
             return api.host().current_buckets().await.ok().map(Self::Public);
         }
         let bucket = unsigned_path(api, head)?.bucket;

@@ -12,7 +12,7 @@ use kv_api::members::Member;
 use kv_api::once::AtomicWrite;
 use kv_api::ranges::{GroupId, KeySpan};
 use kv_api::transport::{Service, Welcome};
-use kv_api::users::{Principal, Token};
+use kv_api::users::{Principal, Token, UserRole};
 use kv_api::{KvError, Limits};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -68,8 +68,8 @@ impl GatewayHost for Host {
         self.shared.raft.core().catch_up().is_current()
     }
 
-    fn requires_tokens(&self) -> BoxFuture<'_, bool> {
-        access::requires_tokens(&self.shared)
+    fn anonymous_role(&self) -> BoxFuture<'_, Option<UserRole>> {
+        Box::pin(access::anonymous_role(&self.shared))
     }
 
     fn unix_seconds(&self) -> u64 {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use kv_api::transport::ClusterSecret;
 use kv_client::{Bytes, Client, NodeStatus};
 use kv_lsm::gc::{Eligibility, file_usage};
 use kv_lsm::{ScanRange, Store};
@@ -76,6 +77,11 @@ impl SimulatedCluster {
         self.machines.settings.set(nodes, key, value);
     }
 
+    /// Gives a node these cluster secrets, from its next start on.
+    pub fn set_secrets(&mut self, id: Host, secrets: Vec<ClusterSecret>) {
+        self.machines.secrets.insert(id, secrets);
+    }
+
     /// Sets the limits that no setting changes, so that little data has the effects of much.
     #[must_use]
     pub fn limits(mut self, limits: FixedLimits) -> Self {
@@ -146,7 +152,7 @@ impl SimulatedCluster {
         self.world.client().token(node_token()).endpoints(self.addresses()).build().expect("a client")
     }
 
-    /// Returns a new client that has only the address of one node.
+    /// Returns a new client that has only the address of one node, and its token.
     #[must_use]
     pub fn client_of(&self, id: Host) -> Client {
         self.world.client().token(node_token()).endpoints([self.address(id)]).build().expect("a client")

@@ -15,7 +15,7 @@ use kv_tests::{IDS, noise, wait};
 use super::groups::divided_shop;
 use super::{change, read_policy, tagging, writer};
 use crate::s3::node_with_bucket;
-use crate::users::{OBJECTS_ONLY, user};
+use crate::users::{OBJECTS_ONLY, keep_writable, user};
 
 const PUBLIC: [(&str, &str); 1] = [("x-amz-acl", "public-read")];
 const PRIVATE: [(&str, &str); 1] = [("x-amz-acl", "private")];
@@ -60,6 +60,7 @@ fn marked(mark: AclMark) -> Bytes {
 fn each_kind_of_write_publishes_only_its_object() {
     simulate(async |world| {
         let (cluster, s3) = node_with_bucket(world.nodes(3)).await;
+        keep_writable(&cluster).await;
         let secret = cluster
             .client()
             .admin()

@@ -23,7 +23,7 @@ use kv_tests::IDS;
 use kv_tests::s3::S3Client;
 
 use crate::s3::node_with_bucket;
-use crate::users::user;
+use crate::users::{keep_writable, user};
 
 /// Returns a policy that lets everyone read the objects of `shop` with this prefix.
 fn read_policy(prefix: &str) -> String {
@@ -48,8 +48,10 @@ async fn change(client: &Client, change: BucketChange) {
     BucketCalls::new(client).change("shop", &change.into()).await.unwrap();
 }
 
-/// Adds a user who may write the keys with a prefix, and returns its client of a node.
+/// Adds a user who may write the keys with a prefix, and returns its client of a node. Callers without a token
+/// remain writers.
 async fn writer(cluster: &SimulatedCluster, id: u64, name: &str, prefix: &'static str) -> S3Client {
+    keep_writable(cluster).await;
     let secret = cluster.client().admin().add_s3_user(&user(name, UserRole::Write, prefix)).await.unwrap();
     cluster.s3(id).as_user(name, &secret.reveal())
 }

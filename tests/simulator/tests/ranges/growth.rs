@@ -183,16 +183,12 @@ fn different_settings_are_a_problem() {
     simulate(async |world| {
         let mut store = Groups::start([1, 1].map(|nodes| world.nodes(nodes))).await;
         let second = store.group(2).ids()[0];
-        for (setting, value, word) in
-            [("limits.batch_ops_max", "99", "limits"), ("require_tokens", "true", "token")]
-        {
-            store.cluster(2).terminate(second).await;
-            store.cluster(2).set(&[second], setting, value);
-            store.cluster(2).launch(second).await;
-            store
-                .wait_until(|status| status.problems.iter().any(|problem| problem.message.contains(word)))
-                .await;
-        }
+        store.cluster(2).terminate(second).await;
+        store.cluster(2).set(&[second], "limits.batch_ops_max", "99");
+        store.cluster(2).launch(second).await;
+        store
+            .wait_until(|status| status.problems.iter().any(|problem| problem.message.contains("limits")))
+            .await;
     });
 }
 

@@ -106,7 +106,11 @@ impl ModelledStore {
             .until(async || cause(own.get("a/1").await), |cause| *cause == Some(Cause::GroupDetached))
             .await;
         assert_eq!(cause(own.put("stray", "1").await), Some(Cause::GroupDetached));
-        assert_eq!(self.store.http(group).send("GET /a/1", &[], "").await.status, 503);
+        let bearer = format!("Bearer {}", kv_tests::node_token());
+        assert_eq!(
+            self.store.http(group).send("GET /a/1", &[("authorization", &bearer)], "").await.status,
+            503
+        );
         owned.without(&kept)
     }
 

@@ -289,6 +289,7 @@ async fn http_answers_stay() {
         .setting("web.origins", "https://app.example")
         .setting("limits.key_bytes_max", "1KiB")
         .start();
+    node.kvadmin(["access", "set", "--anonymous=write"]).expect_code(0);
     let token = node.kvadmin(["user", "add", "ann", "--role=read", "--prefix=a/"]).expect_code(0);
     let mut transcript = transcript(&node, REQUESTS, &token).await;
     for line in MONITORING {
@@ -310,6 +311,7 @@ async fn http_answers_about_buckets_and_versions_stay() {
     for line in BUCKET_COMMANDS {
         node.kvadmin(line.split(' ')).expect_code(0);
     }
+    node.kvadmin(["access", "set", "--anonymous=write"]).expect_code(0);
     let token = node.kvadmin(["user", "add", "ann", "--s3", "--role=write", "--prefix=shop/"]).expect_code(0);
     let mut found =
         transcript(&node, BUCKET_REQUESTS, &token).await.with_common_facts_once(BUCKET_REQUESTS.len());

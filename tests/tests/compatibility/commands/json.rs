@@ -303,6 +303,7 @@ fn json_fields_metrics_and_routes_stay() {
         add_document(&run_with_code(&node, line, *code), &format!("exit code {code}: {line}"), &mut found);
     }
     nothing_is_missing("json.txt", include_str!("json.txt"), &found);
+    run(&node, "access set --anonymous read");
     assert_routes_and_metrics_stay(&node);
     node.terminate().expect_code(0);
 }

@@ -200,6 +200,7 @@ fn filled(text: &str, known: &BTreeMap<String, String>, encode: fn(&str) -> Stri
 async fn s3_answers_stay() {
     let dir = tempfile::tempdir().unwrap();
     let node = Launch::new(&dir.path().join("data")).setting("s3.domains", "s3.test").start();
+    node.kvadmin(["access", "set", "--anonymous=write"]).expect_code(0);
     let secret =
         node.kvadmin(["user", "add", "ann", "--s3", "--role=read", "--prefix=shop/a/"]).expect_code(0);
     let long = "0123456789".repeat(512 << 10);

@@ -309,13 +309,13 @@ async fn restore(name: &str, list: &str) {
 fn users_and_long_values_of_an_earlier_version_still_work() {
     let (dir, _) = unpack("of_9768bfed/users", "");
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let node = Launch::new(&dir.path().join("data")).setting("require_tokens", true).start();
+    let node = Launch::new(&dir.path().join("data")).start();
     let run = |args: &[&str]| node.kvadmin(["--token-file", &path("token")].iter().chain(args));
     run(&["get", "files/long", "--out", &path("copy")]).expect_code(0);
     assert!(files::read(&dir.path().join("copy")) == files::read(&dir.path().join("long")));
     run(&["put", "files/new", "1"]).expect_code(0);
     assert_eq!(run(&["put", "other", "1"]).code, Some(5));
-    assert_eq!(node.kvadmin(["get", "files/new"]).code, Some(5));
+    assert_eq!(node.kvadmin_without_token(["get", "files/new"]).code, Some(5));
     node.terminate().expect_code(0);
 }
 

@@ -103,18 +103,3 @@ async fn key_from_compose_leads_to_a_public_photo_and_a_shared_link() {
     assert!(has(&["Network.", "Credential=app/"]) && !has(&[PASSWORD]));
     visit.end();
 }
-
-/// Catches: buttons whose change the node refuses for its own administrator.
-#[tokio::test(flavor = "multi_thread")]
-async fn administrator_of_a_node_can_only_be_removed() {
-    let Some(mut visit) = begin_with_compose() else { return };
-    visit.arrive_at(NAMED_HOST);
-    visit.sign_in(&visit.admin.clone());
-    visit.choose("Users");
-    visit.see("belongs to a node");
-    assert_eq!(
-        visit.browser.value_of("[...document.querySelectorAll('.users button')].map(it => it.ariaLabel)"),
-        json!(["Remove: admin@node-1", "Change: app", "New token: app", "Remove: app"])
-    );
-    visit.end();
-}

@@ -254,3 +254,25 @@ async fn administrator_adds_changes_and_rotates_a_user() {
     assert_eq!(Vec::from_iter(users.iter().map(|user| &user.name)), ["ann", "root"]);
     visit.end();
 }
+
+/// Catches: a first user who locks the person out of the page.
+#[tokio::test(flavor = "multi_thread")]
+async fn open_store_gets_an_administrator_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(browser) = super::Browser::start(&dir.path().join("profile")) else { return };
+    let node = kv_tests::Node::start(&dir.path().join("data"));
+    let mut visit = Visit { browser, node, admin: String::new(), ann: String::new(), dir };
+    visit.browser.open(&format!("http://{}/", visit.node.listen));
+    visit.choose("Users");
+    visit.choose("Add administrator");
+    visit.type_into("Name", "root");
+    visit.browser.check_screens("first-user");
+    visit.choose("Add");
+    visit.admin = visit.shown_token();
+    visit.choose("Close");
+    visit.see("root (you)");
+    visit.choose("Add user");
+    visit.node.kvadmin_without_token(["ls"]).fails_with_code(5, &["requires a token"]);
+    visit.client().admin().flush().await.unwrap();
+    visit.end();
+}

@@ -87,8 +87,6 @@ impl Machine {
         let mut launch = Launch::new(&self.dir)
             .listen(&self.address)
             .arg(format!("--node-id={}", self.id))
-            // A repair that loses a whole table closes the store.
-            .setting("require_tokens", false)
             .setting("engine.segment_bytes_min", SEGMENT_BYTES)
             .setting("engine.segment_bytes_max", SEGMENT_BYTES);
         for (name, value) in SETTINGS {

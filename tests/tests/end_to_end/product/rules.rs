@@ -18,6 +18,7 @@ pub enum Rule {
     Jobs,
     Feeds,
     Public,
+    Rights,
 }
 
 impl fmt::Display for Rule {
@@ -32,6 +33,7 @@ impl fmt::Display for Rule {
             Self::Jobs => "each job ends, and sends and stores each part once",
             Self::Feeds => "a feed has each change in order, or shows a gap that has a cause",
             Self::Public => "a version is public only while it is current, and a client has asked for that",
+            Self::Rights => "no caller has more rights than an administrator has left it",
         })
     }
 }

@@ -215,8 +215,8 @@ pub struct Model {
     pub doubted: BTreeSet<String>,
     /// Number of the restores that have changed each key.
     pub restores: BTreeMap<String, u64>,
-    /// Name and token of the objects-only user that was added last, unless a repair may have lost it.
-    pub application: Option<(String, String)>,
+    /// True if [`VAULT`] has a limit of retentions, and no repair may have lost it.
+    pub limits_retentions: bool,
     /// The feed that was added last, unless a repair may have lost it.
     pub feed: Option<ModelledFeed>,
     /// For the key and id of a version that shares its parts, a number that all versions with these parts have.
@@ -230,7 +230,7 @@ impl Default for Model {
             versioning: [(PLAIN, Versioning::Off), (SHOP, Versioning::On), (VAULT, Versioning::On)].into(),
             doubted: BTreeSet::new(),
             restores: BTreeMap::new(),
-            application: None,
+            limits_retentions: false,
             feed: None,
             uploads: BTreeMap::new(),
         }

@@ -97,7 +97,12 @@ impl Deref for Groups {
 }
 
 fn client_of(cluster: &Cluster) -> Client {
-    Client::builder().endpoints(cluster.addresses.values()).deadline(PATIENCE).build().unwrap()
+    Client::builder()
+        .token(kv_tests::node_token())
+        .endpoints(cluster.addresses.values())
+        .deadline(PATIENCE)
+        .build()
+        .unwrap()
 }
 
 fn new_cluster(dir: &Path, program: &Path, group: GroupId, nodes: u64) -> Cluster {

@@ -214,6 +214,7 @@ async fn events_of_a_removed_user_wait_for_new_rules() {
     let receiver = EventReceiver::start(accept);
     let launch = Launch::new(dir.path()).setting("s3.webhooks", format!("thumbs={}", receiver.url));
     let (node, s3) = node_with_bucket(launch).await;
+    node.kvadmin(["access", "set", "--anonymous=write"]).expect_code(0);
     let secret =
         node.kvadmin(["user", "add", "ann", "--s3", "--role=write", "--prefix=shop/"]).expect_code(0);
     notify(&s3.as_user("ann", secret.trim()), &["thumbs"]).await;

@@ -40,7 +40,11 @@ async fn commands_name_each_gap_until_it_is_closed() {
         )
     });
     let lifecycle = format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat());
+    for line in ["access set --anonymous write", "bucket set shop --unpin"] {
+        shop.json(line);
+    }
     kv_tests::s3::S3Client::new(&shop.node.listen).send("PUT /shop?lifecycle", &[], lifecycle).await.ok();
+    shop.json("bucket set shop --object-lock --yes");
     let found = warnings(&shop, check);
     assert!(found.contains("newest 2") && found.contains("by tags") && found.lines().count() == 2, "{found}");
 
@@ -136,7 +140,8 @@ fn user_set_changes_only_what_it_names() {
     assert_eq!(changed, expected);
     shop.json("user add root --role admin --out {dir}/root.token");
     for demotion in ["--role write", "--prefix a/"] {
-        shop.run(&format!("user set root {demotion}")).fails_with_code(5, &["last administrator", "--yes"]);
+        shop.run(&format!("user set root {demotion} --token-file {{dir}}/root.token"))
+            .fails_with_code(5, &["last administrator", "--yes"]);
     }
     assert_eq!(shop.json("user set root --role write --yes --token-file {dir}/root.token")["role"], "write");
 }

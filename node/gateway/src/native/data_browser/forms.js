@@ -42,7 +42,7 @@ export const prose = (text, className = "") =>
 export const tokenAdvice = subject => [
   prose(`${subject} need the token of an administrator. Sign out, and sign in with one.`),
   prose(
-    "A node that was started with an access key has it in the file `node-admin.token` of its data directory. With Compose, " +
+    "Each node has one in the file `node-admin.token` of its data directory. With Compose, " +
       "this prints it: `docker compose exec kvnode sh -c 'cat $KVNODE_DATA_DIR/node-admin.token'`",
     "soft",
   ),

@@ -14,8 +14,6 @@ import { hex, keyOf, keyOfText, shown } from "./keys.js";
 
 /** @type {Record<string, string>} */
 const ROLES = { read: "Reads", write: "Reads and writes", admin: "Administers" };
-/** Start of the name of a node's own administrator. Its rights are fixed, and its token is in the data directory. */
-const NODE_ADMIN_PREFIX = "admin@node-";
 const DAY_SECONDS = 86_400;
 
 const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Array(32)), byte => byte.toString(16).padStart(2, "0")).join("")}`;
@@ -113,24 +111,48 @@ const showingToken = (name, token, { s3, warnings }) => () => {
   openDialog({ title: `Token of ${name}`, content }).addEventListener("abort", refresh);
 };
 
+function nameField() {
+  const rule = "Up to 64 letters, digits, and characters of . _ - @";
+  const input = element("input", { required: true, autocapitalize: "none", pattern: "[\\w.@\\-]{1,64}", title: rule });
+  return { input, label: field("Name", input, rule) };
+}
+
+/** @param {Rights & { name: string, token: string, s3: boolean }} user @returns {Promise<Step>} */
+async function add(user) {
+  const answer = await post("/?add-user", user).catch(error => {
+    if (!mayHaveHappened(error)) throw error;
+    return { s3: user.s3, warnings: ["the node has not confirmed the change. This token is valid only if the list shows the user."] };
+  });
+  return showingToken(user.name, user.token, answer);
+}
+
 /** @param {import("./api.js").User} own */
 function askToAdd(own) {
-  const rule = "Up to 64 letters, digits, and characters of . _ - @";
-  const name = element("input", { required: true, autocapitalize: "none", pattern: "[\\w.@\\-]{1,64}", title: rule });
+  const name = nameField();
   const grants = own.prefixes.map(prefix => ({ role: "write", prefix }));
   const { role, content, rights } = rightsFields({ grants, expires_at: null, objects_only: false, bypass_governance: false });
   const s3 = checkbox("Allow S3 clients", true, "The name is then the access key, and the token is the secret key.");
   openStep({
     title: "Add a user",
-    content: [field("Name", name, rule), ...content, shownIf(role, () => role.value !== "admin", s3.label)],
+    content: [name.label, ...content, shownIf(role, () => role.value !== "admin", s3.label)],
+    submit: "Add",
+    action: async () => add({ name: name.input.value, token: newToken(), s3: s3.input.checked && role.value !== "admin", ...rights() }),
+  });
+}
+
+/** The first user closes the store, so it is an administrator, and the page signs in as it. */
+function askToClose() {
+  const name = nameField();
+  openStep({
+    title: "Add an administrator",
+    content: [name.label, prose("This closes the store: from then on, each client needs a token or an access key. You stay signed in as this user.", "warning")],
     submit: "Add",
     async action() {
-      const user = { name: name.value, token: newToken(), s3: s3.input.checked && role.value !== "admin", ...rights() };
-      const answer = await post("/?add-user", user).catch(error => {
-        if (!mayHaveHappened(error)) throw error;
-        return { s3: user.s3, warnings: ["the node has not confirmed the change. This token is valid only if the list shows the user."] };
-      });
-      return showingToken(user.name, user.token, answer);
+      const rights = { grants: typedGrants("admin", "*"), expires_at: null, objects_only: false, bypass_governance: false };
+      const token = newToken();
+      const next = await add({ name: name.input.value, token, s3: false, ...rights });
+      setCredential({ token });
+      return next;
     },
   });
 }
@@ -199,13 +221,12 @@ function rowOf(user, own) {
   const isOwn = name === own.name;
   const tool = (/** @type {string} */ text, /** @type {() => void} */ open, className = "") =>
     Object.assign(button(text, open, className), { ariaLabel: `${text}: ${name}` });
-  const isOfNode = name.startsWith(NODE_ADMIN_PREFIX);
   const tools = bar(
-    !isOfNode && tool("Change", () => askToChange(user)),
-    !isOfNode && tool("New token", () => askToRotate(name, isOwn)),
+    tool("Change", () => askToChange(user)),
+    tool("New token", () => askToRotate(name, isOwn)),
     tool("Remove", () => askToRemove(name, isOwn), "danger"),
   );
-  const facts = element("span", {}, element("b", {}, name), isOwn && " (you)", element("small", {}, inWords(user), isOfNode && " · belongs to a node"));
+  const facts = element("span", {}, element("b", {}, name), isOwn && " (you)", element("small", {}, inWords(user)));
   // An administrator of some keys can only add users.
   return element("li", {}, facts, own.prefixes.length === 0 && tools);
 }
@@ -219,8 +240,8 @@ export async function showUsers({ area, user, signal }) {
     area,
     element("nav"),
     heading("Users"),
-    user.name === null && prose("This node gives all rights to clients without a token. Add an administrator, and then set `require_tokens = true`.", "warning"),
-    bar(button("Add user", () => askToAdd(user), "primary")),
+    user.name === null && prose("This store is open: everyone who reaches it has all rights. An administrator closes it.", "warning"),
+    bar(user.name === null ? button("Add administrator", askToClose, "primary") : button("Add user", () => askToAdd(user), "primary")),
     users.length ? element("ul", { className: "users" }, ...users.map(listed => rowOf(listed, user))) : prose("There are no users yet.", "empty"),
   );
 }

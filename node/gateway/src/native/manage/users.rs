@@ -119,8 +119,10 @@ pub(super) async fn add(client: &Client, new: JsonNewUser) -> Result<Managed, Ht
     };
     user.validate().map_err(HttpError::invalid)?;
     let extras = UserExtras { s3, bypass_governance, objects_only };
+    // The first user takes all rights from a client without a token.
+    let answer = changed(client, &user, extras).await;
     client.admin().add_user_with(&user, extras, &parsed(&token)?).await?;
-    Ok(changed(client, &user, extras).await)
+    Ok(answer)
 }
 
 pub(super) async fn set(client: &Client, wanted: JsonUserChange) -> Result<Managed, HttpError> {

@@ -12,11 +12,13 @@ use kv_vlog::{HOLD_KEY, Op};
 use tokio::time::timeout;
 
 use super::changes::{newest_users, write_to_all_groups};
-use super::{LOG, LOOKUP_PATIENCE, current_users, is_settled};
+use super::{LOOKUP_PATIENCE, current_users, is_settled};
 use crate::metrics::Metrics;
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
 use crate::users::{TokenRule, lacks_access_record, set_anonymous};
+
+const LOG: &str = "kvnode::service::access";
 
 /// No user can have this name, because of its blanks.
 const NAME: &str = "without a token";
@@ -80,12 +82,15 @@ async fn cannot_have_users(shared: &Arc<Shared>) -> bool {
         && call.read_store(|store| lacks_access_record(store)).await == Ok(true)
 }
 
-/// Returns true if callers without a token have no role, or if that cannot be read.
+/// Returns the role that callers without a token have now. `None` also on hold, and if the record cannot be read.
+pub(in crate::service) async fn anonymous_role(shared: &Arc<Shared>) -> Option<UserRole> {
+    store_access(shared).await.ok().filter(|access| !access.is_on_hold)?.anonymous
+}
+
+/// Returns true if this node refuses callers without a token.
 #[inline(never)]
 pub fn requires_tokens(shared: &Arc<Shared>) -> BoxFuture<'_, bool> {
-    Box::pin(async {
-        !store_access(shared).await.is_ok_and(|access| access.anonymous.is_some() && !access.is_on_hold)
-    })
+    Box::pin(async { anonymous_role(shared).await.is_none() })
 }
 
 /// Returns the principal of a caller without a token. `None`: the store is open.
@@ -149,7 +154,7 @@ pub(in crate::service) async fn hold_notice(shared: &Arc<Shared>) -> Option<Prob
     is_on_hold(shared).await.then(|| Problem::new(None, "on-hold", texts::ON_HOLD.into()))
 }
 
-/// Tells the operator at the start why clients may be refused.
+/// Tells the operator at the start who may use the store.
 #[inline(never)]
 pub fn log_access(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
     Box::pin(async {
@@ -157,6 +162,8 @@ pub fn log_access(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
             tracing::warn!(target: LOG, "{}", texts::ON_HOLD);
         } else if requires_tokens(shared).await {
             tracing::info!(target: LOG, "this store is closed, so clients need a token; {}", texts::WAY_IN);
+        } else {
+            tracing::info!(target: LOG, "this store serves clients without a token: see `kvadmin access show`");
         }
     })
 }

@@ -238,6 +238,7 @@ impl Guard {
     /// nothing newer than the users that this node knows now.
     async fn confirm(&self, user: Option<Arc<Principal>>) -> Result<(), KvError> {
         let now = match &self.token {
+            Some(token) if self.is_node_token(token) => return Ok(()),
             Some(token) => Some(self.valid_user(token).await?),
             None if self.node.is_some() => return Ok(()),
             None => anonymous::principal(&self.shared).await?,
@@ -259,12 +260,22 @@ impl Guard {
             self.shared.access.anonymous.count_request();
             return anonymous::principal(&self.shared).await;
         };
+        if self.is_node_token(token) {
+            // `kvadmin` may have found this token unasked, so it must change nothing in an open store, such as the owner of an upload.
+            let is_open = anonymous::anonymous_role(&self.shared).await == Some(UserRole::Admin);
+            return Ok((!is_open).then(|| NODE_ADMIN.clone()));
+        }
         if let Some(user) = self.find(token).await?.filter(|user| !has_expired(&self.shared, user)) {
             return Ok(Some(user));
         }
         // This node may not know yet that the user was added, or renewed.
         Box::pin(self.shared.raft.read_barrier()).await?;
         self.valid_user(token).await.map(Some)
+    }
+
+    /// This token needs no stored record, so it also gets into a store whose users are damaged or on hold.
+    fn is_node_token(&self, token: &TokenHash) -> bool {
+        self.shared.access.rules.secrets.is_admin_token(token)
     }
 
     async fn valid_user(&self, token: &TokenHash) -> Result<Arc<Principal>, KvError> {
@@ -274,10 +285,6 @@ impl Guard {
 
     /// Returns the user with this token. Searches the users only if they have changed since the last request.
     async fn find(&self, token: &TokenHash) -> Result<Option<Arc<Principal>>, KvError> {
-        // It needs no stored record, so it also gets into a store whose users are damaged or on hold.
-        if self.shared.access.rules.secrets.is_admin_token(token) {
-            return Ok(Some(NODE_ADMIN.clone()));
-        }
         let users = current_users(&self.shared).await?;
         users.check_hold()?;
         let found = {

@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 use anonymous::AnonymousCallers;
 pub(super) use anonymous::{
-    access_metrics, end_hold, hold_notice, is_anonymous, is_on_hold, set_role, store_access,
+    access_metrics, anonymous_role, end_hold, hold_notice, is_anonymous, is_on_hold, set_role, store_access,
 };
 pub use anonymous::{log_access, requires_tokens};
 pub(super) use changes::{add_user, change_user, remove_user, rotate_user};

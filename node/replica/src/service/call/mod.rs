@@ -118,7 +118,12 @@ impl ClientCall {
         self.user().filter(|user| !super::access::is_anonymous(user))
     }
 
-    /// Returns the name of the user; empty in an open store.
+    /// Returns the name under which uploads are recorded; empty without a token.
+    pub(super) fn owner_name(&self) -> &str {
+        self.named_user().map_or("", |user| &user.name)
+    }
+
+    /// Returns the name of the user, for a message; empty in an open store.
     pub(super) fn user_name(&self) -> &str {
         self.user.as_ref().map_or("", |user| &user.name)
     }

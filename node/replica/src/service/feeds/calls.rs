@@ -10,6 +10,7 @@ use kv_api::feeds::{
 use kv_api::kv::Revision;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::run_to_end;
+use kv_api::users::UserRole;
 use kv_lsm::key::RESERVED_PREFIX;
 
 use super::table::StoredFeed;
@@ -127,7 +128,14 @@ pub(in crate::service) async fn advance(
         let Some(feed) = call.feeds.get(&name).filter(|feed| call.covers(&feed.record.prefix)) else {
             return Ok(AdvanceReply::Refused(None));
         };
-        if !call.is_admin() && feed.record.user.as_deref() != Some(call.user_name()) {
+        let is_own = match call.named_user() {
+            Some(user) => feed.record.user.as_ref() == Some(&user.name),
+            // The consumers of an open store go on while it gets its users.
+            None => {
+                feed.record.user.is_none() && call.user().is_some_and(|user| user.has_role(UserRole::Write))
+            }
+        };
+        if !call.is_admin() && !is_own {
             return Err(KvError::denied(format!(
                 "only administrators and its own user may advance the feed {name}: see `kvadmin feed list`"
             )));

@@ -12,6 +12,7 @@ use kv_api::feeds::{
     WebhookRules, check_name, webhook_feed_name,
 };
 use kv_api::transport::run_to_end;
+use kv_api::users::UserRole;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -95,8 +96,10 @@ pub(super) async fn token_of(
     user: Option<&str>,
     prefix: &[u8],
 ) -> Result<Result<Option<String>, String>, KvError> {
+    let access = store_access(call).await?;
     let why = match user {
-        None if store_access(call).await?.anonymous.is_some() => return Ok(Ok(None)),
+        _ if access.is_on_hold => "the store is on hold after a repair".into(),
+        None if access.anonymous >= Some(UserRole::Write) => return Ok(Ok(None)),
         None => "the rules were set without a token, and the store now requires one".into(),
         Some(name) => match known_s3_user(call, name).await? {
             Some(found) if found.user.covers(prefix) => return Ok(Ok(Some(found.token.clone()))),

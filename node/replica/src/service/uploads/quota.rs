@@ -191,7 +191,7 @@ impl Uploads {
         if steps.iter().any(|(_, step)| *step != UploadStep::End) {
             self.read_all_after(call, Duration::MAX).await?;
         }
-        let user = call.user_name();
+        let user = call.owner_name();
         // Only exact sums refuse a write: uploads may have ended, and parts are shorter after compression.
         loop {
             let finished = self.shared.finished.notified();

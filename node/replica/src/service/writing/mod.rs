@@ -376,7 +376,7 @@ async fn prepare_parts(
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
     let counted = call.uploads.admit(call, write).await?;
-    let (user, upload_ttl) = (call.user_name().to_owned(), call.uploads.ttl());
+    let (user, upload_ttl) = (call.owner_name().to_owned(), call.uploads.ttl());
     let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
         match change {

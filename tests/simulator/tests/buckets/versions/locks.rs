@@ -26,6 +26,11 @@ fn governance_yields_only_to_a_user_who_may_bypass_it_and_asks() {
     simulate(async |world| {
         let (node, admin) = locked_shop(world.nodes(1)).await;
         change(&node.client(), BucketChange::Unpin).await;
+        let strict = id_in(admin.send("PUT /shop/a", &retained("COMPLIANCE"), "strict").await);
+        admin
+            .send(&format!("DELETE /shop/a?versionId={strict}"), &BYPASS, "")
+            .await
+            .fails(403, "AccessDenied");
         let plain = writer(&node, 1, "plain", "shop/").await;
         let extras = UserExtras { s3: true, bypass_governance: true, objects_only: false };
         let secret =
@@ -40,10 +45,9 @@ fn governance_yields_only_to_a_user_who_may_bypass_it_and_asks() {
                 .eq(["boss"])
         );
         let governed = id_in(plain.send("PUT /shop/a", &retained("GOVERNANCE"), "governed").await);
-        let strict = id_in(admin.send("PUT /shop/a", &retained("COMPLIANCE"), "strict").await);
         let held = id_in(plain.send("PUT /shop/a", &[("x-amz-object-lock-legal-hold", "ON")], "held").await);
         for (s3, headers, id) in
-            [(&plain, &BYPASS[..], &governed), (&boss, &[], &governed), (&admin, &BYPASS, &strict)]
+            [(&plain, &BYPASS[..], &governed), (&boss, &[], &governed), (&boss, &BYPASS, &strict)]
         {
             s3.send(&format!("DELETE /shop/a?versionId={id}"), headers, "").await.fails(403, "AccessDenied");
             s3.send(&format!("PUT /shop/a?retention&versionId={id}"), headers, "<Retention/>")

@@ -96,6 +96,7 @@ fn administrator_restores_versions_with_their_ids_and_times() {
                 .put(stored.key, content, stored.value_bytes, stored.attributes, terms)
                 .await
         };
+        crate::users::keep_writable(&node).await;
         let token = client.admin().add_user(&user("ann", UserRole::Write, "shop/")).await.unwrap().reveal();
         let ann = world.client().endpoints(node.addresses()).token(token).build().unwrap();
         assert!(matches!(restore(&ann, 0).await, Err(Error::Denied(_))));

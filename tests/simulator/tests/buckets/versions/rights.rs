@@ -239,7 +239,7 @@ fn only_an_administrator_locks_beyond_the_limit() {
             "more than 30 days",
         );
         let for_ever = retention_xml(FOR_EVER[1].1);
-        owner.send("PUT /shop/a?retention", &[], for_ever.clone()).await.fails(403, "AccessDenied");
+        owner.send("PUT /shop/a?retention", &[], for_ever).await.fails(403, "AccessDenied");
         owner.send("PUT /shop/b", &FOR_EVER, "").await.fails(403, "AccessDenied");
         let copy = [FOR_EVER[0], FOR_EVER[1], ("x-amz-copy-source", "shop/a")];
         owner.send("PUT /shop/b", &copy, "").await.fails(403, "AccessDenied");
@@ -253,7 +253,7 @@ fn only_an_administrator_locks_beyond_the_limit() {
             "more than 30 days",
         );
         assert!(history(&client, "shop/b").await.is_empty());
-        admin.send("PUT /shop/a?retention", &[], for_ever).await.ok();
+        VersionCalls::new(&client).edit("shop/a".into(), id, retain(3_000)).await.unwrap();
 
         owner.send("PUT /shop?object-lock", &[], default_retention_xml(31)).await.fails(403, "AccessDenied");
         owner.send("PUT /shop?object-lock", &[], default_retention_xml(30)).await.ok();
@@ -270,7 +270,8 @@ fn only_an_administrator_locks_beyond_the_limit() {
         owner.send("PUT /shop/b", &[("x-amz-object-lock-mode", "GOVERNANCE"), FOR_EVER[1]], "").await.ok();
         owner.send("PUT /shop?object-lock", &[], default_retention_xml(367)).await.fails(403, "AccessDenied");
         owner.send("PUT /shop?object-lock", &[], default_retention_xml(366)).await.ok();
-        admin.send("PUT /shop?object-lock", &[], default_retention_xml(3_000)).await.ok();
+        let longest = DefaultRetention { mode: LockMode::Compliance, period: RetentionPeriod::Years(9) };
+        change(&client, BucketChange::ObjectLock(Some(longest))).await;
         owner.send("PUT /shop?tagging", &[], tagging("k", "v")).await.ok();
     });
 }
@@ -346,7 +347,7 @@ fn no_route_lets_a_writer_weaken_a_pinned_bucket() {
 #[test]
 fn writer_destroys_only_the_bucket_that_it_has_set_up() {
     simulate(async |world| {
-        let (node, admin) = node_with_bucket(world.nodes(1)).await;
+        let (node, _) = node_with_bucket(world.nodes(1)).await;
         let client = node.client();
         let app = crate::buckets::writer(&node, 1, "app", "shop/").await;
         let block = "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>";
@@ -358,7 +359,7 @@ fn writer_destroys_only_the_bucket_that_it_has_set_up() {
 
         app.ask("PUT /shop").await.ok();
         set_versioning(&app, "Enabled").await.ok();
-        set_versioning(&admin, "Enabled").await.ok();
+        change(&client, BucketChange::Versioning(true)).await;
         app.ask("DELETE /shop").await.fails(403, "AccessDenied");
         assert!(client.exists("shop/").await.unwrap());
         set_versioning(&app, "Suspended").await.fails(403, "AccessDenied");

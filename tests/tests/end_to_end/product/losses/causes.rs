@@ -7,6 +7,7 @@ use kv_tests::{files, wait};
 
 use super::scene::{OPEN_BUCKETS, Scene, Tier, empty};
 use crate::product::content::Size;
+use crate::product::steps::{collect_garbage, flip_first};
 
 /// The key of [`last_write`].
 pub const LAST_KEY: &str = "vault/last";
@@ -27,6 +28,15 @@ pub fn table_blocks(scene: &mut Scene) {
     for bucket in OPEN_BUCKETS {
         flip_copies(&[scene.members()[0].dir.clone()], ".sst", &value_of(scene, &format!("{bucket}/small")));
     }
+}
+
+/// Flips a bit in the newest table block with users and settings of buckets. An older table has what it has replaced.
+pub fn revocations(scene: &mut Scene) {
+    collect_garbage(&mut scene.world.site, 0);
+    scene.members_mut()[0].kill();
+    let dir = &scene.members()[0].dir;
+    let mut tables = files::names(dir).into_iter().filter(|name| name.ends_with(".sst")).rev();
+    assert!(tables.any(|name| flip_first(&dir.join(name), 0, b"demoted")));
 }
 
 /// Deletes the manifest.

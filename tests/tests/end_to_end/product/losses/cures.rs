@@ -103,6 +103,11 @@ pub fn repair_directory(scene: &mut Scene) {
     repair_first_member(scene);
 }
 
+/// Repairs a single node that has lost only users and settings of buckets.
+pub fn repair_rights(scene: &mut Scene) {
+    Advice::of(&repair_first_member(scene)).requires("on hold");
+}
+
 /// Repairs a single node, and restores the keys of its lost table blocks.
 pub fn repair_and_restore_keys(scene: &mut Scene) {
     Advice::in_runbook("Damaged data").line("lost a table block").requires("(#repair)");

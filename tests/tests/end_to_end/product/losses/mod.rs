@@ -9,6 +9,7 @@
 mod advice;
 mod causes;
 mod cures;
+mod rights;
 mod scene;
 
 use std::time::Instant;
@@ -51,7 +52,7 @@ struct Row {
     cells: [Schedule; COLUMNS.len()],
 }
 
-static TABLE: [Row; 10] = [
+static TABLE: [Row; 11] = [
     Row {
         name: "value",
         cause: causes::values,
@@ -63,6 +64,12 @@ static TABLE: [Row; 10] = [
         cause: causes::table_blocks,
         cures: [cures::repair_and_restore_keys, cures::scrub],
         cells: [Long, Long, Long, Long, Long, Long],
+    },
+    Row {
+        name: "rights",
+        cause: causes::revocations,
+        cures: [cures::repair_rights, cures::scrub],
+        cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "manifest",

@@ -6,6 +6,7 @@ use kv_api::versions::ObjectLock;
 use kv_tests::{Process, ProcessResult, files, kvadmin_command, noise, wait};
 
 use super::advice::Advice;
+use super::rights::RevokedTokens;
 use crate::product::content::Size;
 use crate::product::doors::{Door, text};
 use crate::product::machines::{Machine, SEGMENT_BYTES, Shape, addresses};
@@ -36,6 +37,7 @@ pub struct Scene {
     pub backups: String,
     /// The contents of the backup.
     pub saved: Model,
+    pub revoked: RevokedTokens,
     /// The folder of each node in its tier. Empty without a tier.
     homes: Vec<String>,
 }
@@ -48,7 +50,14 @@ impl Scene {
         machines.have_disks = tier == Tier::Disks;
         machines.cold_url = (tier == Tier::Cold).then(|| machines.new_disk());
         let backups = machines.new_path("backups").display().to_string();
-        Self { world, tier, backups, saved: Model::default(), homes: Vec::new() }
+        Self {
+            world,
+            tier,
+            backups,
+            saved: Model::default(),
+            revoked: RevokedTokens::default(),
+            homes: Vec::new(),
+        }
     }
 
     /// Starts and fills the store. In each of [`OPEN_BUCKETS`], the quota is full, and these keys exist:
@@ -80,6 +89,7 @@ impl Scene {
         let locked = self.world.new_content(Size::Separated);
         let lock = ObjectLock { retention: Some(RETENTIONS[1]), has_legal_hold: true };
         self.write("vault/locked", Version { lock, ..Version::new(Some(locked)) });
+        self.grant_rights();
         self.separate_blocks();
         self.purge_log();
         self.world.site.check_prediction();
@@ -92,6 +102,10 @@ impl Scene {
             self.write(&format!("{bucket}/deleted"), Version::new(None));
             self.write(&format!("{bucket}/late"), Version::new(Some(late)));
         }
+        // In a table of their own.
+        self.wait_until_applied();
+        self.must("flush --all-nodes");
+        self.revoke_rights();
         self.purge_log();
         self.world.site.check_prediction();
         if self.tier != Tier::Plain {
@@ -242,9 +256,10 @@ impl Scene {
         self.world.site.machines.kill_all();
         *self.members_mut() = vec![node];
         self.world.site.start_machines();
+        self.review_rights(printed);
     }
 
-    /// Checks bytes, metadata, versions, locks, ACLs and quotas against the model, and that no node has any damage left.
+    /// Checks bytes, metadata, versions, locks, ACLs, quotas and rights against the model, and that no node has any damage left.
     pub fn check_end(&mut self) {
         wait().block_until(|| self.run("cluster health"), ProcessResult::is_success);
         for member in 0..self.members().len() {
@@ -259,11 +274,14 @@ impl Scene {
         }
         self.world.site.check_everything();
 
+        self.check_rights();
+
+        let visitor = self.stranger();
         let too_long = self.world.new_content(Size::Segment);
         let site = &mut self.world.site;
         for (key, history) in &site.model.contents.0 {
             // The native API refuses a page of another site, unless the object is public.
-            let answer = site.doors().http(&format!("GET /{key}"), &[("origin", "https://app.example")], "");
+            let answer = visitor.http(&format!("GET /{key}"), &[("origin", "https://app.example")], "");
             let is_public = history.current().is_some_and(|version| version.has_acl);
             ensure!(
                 Rule::Public,

@@ -4,12 +4,12 @@ mod agreement;
 
 use kv_api::ranges::{GroupId, SpanSet};
 use kv_client::{Admin, Client, NodeStatus, Problem};
-use kv_tests::{Process, ProcessResult, kvadmin_command, wait};
+use kv_tests::{Process, ProcessResult, kvadmin_command, node_token, wait};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
 use self::agreement::SeenRevisions;
-use super::doors::{Doors, PATIENCE};
+use super::doors::{Doors, PATIENCE, text};
 use super::machines::{Machine, Machines, Shape, addresses};
 use super::rules::{Rule, ensure, ensure_success};
 use super::state::{BUCKETS, Model, SHOP, VAULT, Versioning};
@@ -26,6 +26,8 @@ pub struct Site {
     revisions: SeenRevisions,
     runtime: Handle,
     doors: Option<Doors>,
+    /// Token of the user of the doors, if the store is closed.
+    operator: Option<String>,
 }
 
 impl Site {
@@ -39,6 +41,7 @@ impl Site {
             revisions: SeenRevisions::default(),
             runtime: runtime.clone(),
             doors: None,
+            operator: None,
         }
     }
 
@@ -64,7 +67,27 @@ impl Site {
     pub fn start_machines(&mut self) {
         self.machines.start_all();
         let first_group = addresses(&self.machines.groups[0]);
-        self.doors = Some(Doors::new(&self.runtime, &first_group, addresses(self.machines.all())));
+        let doors = Doors::new(&self.runtime, &first_group, addresses(self.machines.all()));
+        let of_operator = self.operator.as_ref().map(|token| doors.of_user(&first_group, "operator", token));
+        self.doors = Some(of_operator.unwrap_or(doors));
+    }
+
+    /// Adds a user who may write all keys, which closes the store. The doors get its key.
+    pub fn add_operator(&mut self) {
+        self.operator = Some(text(&self.must("user add operator --s3 --role write")["token"]));
+        self.start_machines();
+    }
+
+    /// Removes all users, and gives callers without a token all rights. Over S3, only they can be administrators.
+    pub fn open_again(&self) {
+        for user in self.must("user list").as_array().unwrap() {
+            self.must(&format!("user remove {}", text(&user["name"])));
+        }
+        self.must("access set --anonymous admin");
+        // A follower refuses them until it has applied that.
+        for machine in self.machines.all() {
+            self.doors().call(self.admin_of(machine).access()).unwrap();
+        }
     }
 
     pub fn doors(&self) -> &Doors {
@@ -136,7 +159,12 @@ impl Site {
     /// Returns a client of one node.
     fn client_of(&self, machine: &Machine) -> Client {
         let _context = self.runtime.enter();
-        Client::builder().endpoints([&machine.address]).deadline(PATIENCE).build().unwrap()
+        Client::builder()
+            .endpoints([&machine.address])
+            .token(node_token())
+            .deadline(PATIENCE)
+            .build()
+            .unwrap()
     }
 
     pub fn admin_of(&self, machine: &Machine) -> Admin {

@@ -133,7 +133,7 @@ fn repair_tables(world: &mut World, step: &Step, damage: impl Fn(&[PathBuf])) ->
         named.push(change.key.to_owned());
     });
     site.model.doubted.extend(named);
-    site.model.application = None;
+    site.model.limits_retentions = false;
     site.model.feed = None;
     check_keep_rules(world, step);
     world.site.check_everything();
@@ -224,6 +224,16 @@ fn replace_group(site: &mut Site, group: usize, id: u64, line: &str) -> ProcessR
     site.lost_directories += 1;
     site.start_machines();
     attach(site);
+    if ended.prints("is on hold") {
+        let read = site.doors().call(site.doors().client.exists("any"));
+        ensure!(
+            Rule::Rights,
+            read.is_err_and(|why| why.contains("on hold")),
+            "a store on hold serves a stranger"
+        );
+        site.must("access confirm --yes");
+        site.open_again();
+    }
     let stats = site.doors().call(site.admin_of(&site.machines.groups[group][0]).stats()).unwrap();
     // The keys of a lost block can come back from the segments, and then share nothing.
     if ended.is_success() {

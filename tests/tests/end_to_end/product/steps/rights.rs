@@ -1,38 +1,41 @@
-//! An objects-only user, and the limit of retentions. Neither binds the other steps, which have no token.
+//! Users with limited rights. Each exists for one step, because the other steps need an open store.
 
 use kv_api::versions::{ObjectLock, VersionEdit};
 
 use super::locks::{self, edit_version};
 use crate::product::content::Size;
-use crate::product::doors::{Answer, DOORS, text};
+use crate::product::doors::{Answer, DOORS, Door, text};
 use crate::product::machines::addresses;
 use crate::product::rules::{Rule, ensure};
 use crate::product::script::Step;
-use crate::product::state::{RETENTIONS, VAULT, Version};
+use crate::product::state::{BUCKETS, RETENTIONS, VAULT, Version, Versioning};
 use crate::product::world::World;
 
-/// Adds a user who is objects-only at once, or after a change. Limits the retentions.
-pub fn restrict(world: &mut World, step: &mut Step) -> Option<()> {
+/// Limits the retentions of all callers but administrators.
+pub fn restrict(world: &mut World, _: &mut Step) -> Option<()> {
     let site = &mut world.site;
-    let name = format!("app{}", step.dice.roll());
-    let is_changed = step.dice.once_in(2);
-    let option = if is_changed { "" } else { "--objects-only" };
-    let token = text(&site.must(&format!("user add {name} --s3 --role write {option}"))["token"]);
-    if is_changed {
-        site.must(&format!("user set {name} --objects-only"));
-    }
     site.must(&format!("bucket set {VAULT} --retention-max 30d"));
-    site.model.application = Some((name, token));
+    site.model.limits_retentions = true;
     site.check_prediction();
     Some(())
 }
 
-/// The user tries to destroy the history of a bucket, and to lock a version for ever. Only its put and its delete take effect.
+/// A user tries to destroy the history of a bucket, and to lock a version for ever. Only its put and its delete take effect.
+/// Either it is objects-only, at once or after a change, or the administrator has pinned the versions.
 pub fn misuse(world: &mut World, step: &mut Step) -> Option<()> {
-    let (name, token) = world.site.model.application.clone()?;
     let content = world.new_content(Size::Separated);
     let site = &mut world.site;
-    let doors = site.doors().of_user(&addresses(&site.machines.groups[0]), &name, &token);
+    let name = "app";
+    let is_pinned = site.model.versioning[step.bucket] == Versioning::On && step.dice.once_in(2);
+    let is_changed = !is_pinned && step.dice.once_in(2);
+    let option = if is_pinned || is_changed { "" } else { "--objects-only" };
+    let grants = format!("--read * --write {}", step.whole_bucket());
+    let token = text(&site.must(&format!("user add {name} --s3 {grants} {option}"))["token"]);
+    if is_changed {
+        site.must(&format!("user set {name} --objects-only"));
+    }
+    let limit = if is_pinned { "pinned" } else { "objects-only" };
+    let doors = site.doors().of_user(&addresses(&site.machines.groups[0]), name, &token);
     let ensure_refused = |rule: Rule, answer: Answer, reason: &str| {
         ensure!(rule, answer.as_ref().is_err_and(|error| error.contains(reason)), "{name} gets {answer:?}");
     };
@@ -40,16 +43,25 @@ pub fn misuse(world: &mut World, step: &mut Step) -> Option<()> {
     // The lifecycle may remove an idle marker, and S3 accepts the removal of what is missing.
     for (key, version) in site.model.contents.versions(&bucket).filter(|(_, it)| it.content.is_some()) {
         let mut edits = vec![VersionEdit::Remove { bypasses_governance: step.dice.once_in(2) }];
-        edits.extend(version.lock.has_legal_hold.then_some(VersionEdit::Hold(false)));
+        edits.extend((version.lock.has_legal_hold && !is_pinned).then_some(VersionEdit::Hold(false)));
         for edit in edits {
             let answer = edit_version(&doors, step.pick(&locks::DOORS), key, version, edit);
-            ensure_refused(Rule::Kept, answer, "objects-only");
+            ensure_refused(Rule::Kept, answer, limit);
         }
     }
-    for target in [format!("{}?lifecycle", step.bucket), step.bucket.to_owned()] {
-        ensure_refused(Rule::Kept, doors.s3(&format!("DELETE /{target}"), &[], ""), "objects-only");
+    if !is_pinned {
+        for target in [format!("{}?lifecycle", step.bucket), step.bucket.to_owned()] {
+            ensure_refused(Rule::Kept, doors.s3(&format!("DELETE /{target}"), &[], ""), limit);
+        }
     }
-    if step.bucket == VAULT {
+    let neighbour = BUCKETS.into_iter().find(|other| *other != step.bucket)?;
+    ensure_refused(
+        Rule::Rights,
+        doors.delete(step.pick(&DOORS), &format!("{neighbour}/a")),
+        "may write only",
+    );
+    ensure_refused(Rule::Rights, site.doors().delete(Door::Client, &step.key), "requires a token");
+    if step.bucket == VAULT && site.model.limits_retentions {
         let lock = ObjectLock { retention: Some(step.pick(&RETENTIONS)), has_legal_hold: false };
         let answer = doors.put(step.pick(&locks::DOORS), &step.key, &content, lock);
         ensure_refused(Rule::Locks, answer, "more than 30 days");
@@ -57,6 +69,7 @@ pub fn misuse(world: &mut World, step: &mut Step) -> Option<()> {
     let put = doors.put(step.pick(&DOORS), &step.key, &content, ObjectLock::default());
     let delete = doors.delete(step.pick(&DOORS), &step.key);
     ensure!(Rule::Agreement, put.is_ok() && delete.is_ok(), "{name} gets {put:?} and {delete:?}");
+    site.open_again();
     site.model.write(&step.key, Version::new(Some(content)));
     site.model.write(&step.key, Version::new(None));
     site.check_prediction();
