@@ -7,7 +7,7 @@ use kv_tests::{files, wait};
 
 use super::scene::{OPEN_BUCKETS, Scene, Tier, empty};
 use crate::product::content::Size;
-use crate::product::steps::{collect_garbage, flip_first};
+use crate::product::steps::flip_first;
 
 /// The key of [`last_write`].
 pub const LAST_KEY: &str = "vault/last";
@@ -32,7 +32,8 @@ pub fn table_blocks(scene: &mut Scene) {
 
 /// Flips a bit in the newest table block with users and settings of buckets. An older table has what it has replaced.
 pub fn revocations(scene: &mut Scene) {
-    collect_garbage(&mut scene.world.site, 0);
+    // Otherwise the repair would find them in the log.
+    scene.must(&scene.on(0, "vlog gc run"));
     scene.members_mut()[0].kill();
     let dir = &scene.members()[0].dir;
     let mut tables = files::names(dir).into_iter().filter(|name| name.ends_with(".sst")).rev();

@@ -106,6 +106,7 @@ pub fn repair_directory(scene: &mut Scene) {
 /// Repairs a single node that has lost only users and settings of buckets.
 pub fn repair_rights(scene: &mut Scene) {
     Advice::of(&repair_first_member(scene)).requires("on hold");
+    assert!(scene.revoked.repeated >= 2, "the older table must bring back rights");
 }
 
 /// Repairs a single node, and restores the keys of its lost table blocks.

@@ -14,11 +14,13 @@ const PAGE: &str = "site/index.html";
 const REVOCATIONS: [&str; 3] =
     ["user remove removed", "user set demoted --role read", "bucket set site --block-public"];
 
-/// Tokens of the users whose rights are revoked.
+/// The users whose rights are revoked, with their tokens.
 #[derive(Default)]
 pub struct RevokedTokens {
     removed: String,
     demoted: String,
+    /// Number of the revocations that the operator had to repeat.
+    pub repeated: usize,
 }
 
 impl Scene {
@@ -27,7 +29,7 @@ impl Scene {
         self.world.site.add_operator();
         let site = &self.world.site;
         let add = |name: &str| text(&site.must(&format!("user add {name} --s3 --write site/"))["token"]);
-        self.revoked = RevokedTokens { removed: add("removed"), demoted: add("demoted") };
+        self.revoked = RevokedTokens { removed: add("removed"), demoted: add("demoted"), repeated: 0 };
         for line in ["bucket create site", "bucket set site --public *", &format!("put {PAGE} hello")] {
             site.must(line);
         }
@@ -81,16 +83,17 @@ impl Scene {
         } else if printed.0.starts_with("restored backup") {
             self.revoke_again(
                 &printed.line("note: "),
-                ["removed since: demoted, operator, removed", "demoted", "public: site"],
+                ["removed since: demoted, operator, removed", "demoted", "public: plain, shop, site"],
             );
         }
         self.check_rights();
     }
 
     /// Repeats each revocation whose right the listing shows with this text.
-    fn revoke_again(&self, listing: &Advice, shown_as: [&str; 3]) {
+    fn revoke_again(&mut self, listing: &Advice, shown_as: [&str; 3]) {
         let lines = REVOCATIONS.iter().zip(shown_as).filter(|(_, text)| listing.0.contains(text));
         let results: Vec<ProcessResult> = lines.map(|(line, _)| self.run(line)).collect();
         results.iter().for_each(ensure_success);
+        self.revoked.repeated += results.len();
     }
 }

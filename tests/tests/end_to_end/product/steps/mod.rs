@@ -22,7 +22,7 @@ mod rights;
 mod undo;
 
 pub use self::backups::Backup;
-pub use self::damage::{collect_garbage, flip_first};
+pub use self::damage::flip_first;
 pub use self::disks::wait_for_moves;
 pub use self::feeds::{ModelledFeed, check_feed};
 pub use self::undo::Moment;
