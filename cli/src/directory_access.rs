@@ -62,9 +62,9 @@ impl Records {
                 if version.usage == VersionUse::Live {
                     let value = match &version.value {
                         InternalValue::Inline(value, _) => Some(value.clone()),
-                        _ => replayed.pieces(&version.key).ok().and_then(|mut pieces| pieces.next()?.ok()),
+                        _ => replayed.pieces(version.key).ok().and_then(|mut pieces| pieces.next()?.ok()),
                     };
-                    records.insert(Bytes::copy_from_slice(&version.key), value);
+                    records.insert(Bytes::copy_from_slice(version.key), value);
                 }
             });
             visited.ok()?;

@@ -16,6 +16,7 @@ use crate::cold::options::ColdOptions;
 use crate::compaction::{LEVELS, PickOptions, StallLimits};
 use crate::error::StoreError;
 use crate::gc::{GcOptions, SpaceLimits};
+use crate::repair::HoldRule;
 
 /// Maximum of [`Options::keep_age`]. For each second of it, the history of log times needs 8 bytes in the
 /// manifest and 16 bytes in memory.
@@ -52,9 +53,9 @@ pub struct Options {
     /// The new values are then recorded, and compaction may rewrite most tables. Default false: an open with
     /// other values is refused.
     pub accept_level_options: bool,
-    /// True if a repair puts the store of a node on hold when it may have lost users or settings of buckets.
+    /// Losses after which a repair puts the store of a node on hold.
     #[doc(hidden)]
-    pub holds_after_loss: bool,
+    pub hold: HoldRule,
     /// Minimum length in bytes of values that stay in the segments; tables only contain a pointer to them.
     /// Shorter values are stored in tables. Default 1 KiB.
     pub separate_bytes_min: u64,
@@ -207,7 +208,7 @@ impl Default for Options {
         Self {
             on_fatal: Arc::new(|_| {}),
             accept_level_options: false,
-            holds_after_loss: false,
+            hold: HoldRule::Never,
             separate_bytes_min: 1 << 10,
             part_bytes: 8 * MIB,
             compression: Compression::default(),

@@ -51,7 +51,9 @@ def learner_takes_over(setup: Setup) -> Iterator[Result]:
             port = far.port()
             addresses = f"--listen {HOST}:{port} --http {HOST}:0"
             far.path("kvnode.toml").write_text(far.adapted(settings))
-            nodes.admin("user", "add", "app", "--role", "write")
+            nodes.admin("access", "set", "--anonymous", "write")
+            token = nodes.path(1, "node-admin.token")
+            nodes.admin("user", "add", "app", "--role", "write", "--token-file", token)
             with Writers(nodes) as writers:
                 learner = far.background(f"kvnode --config kvnode.toml --data-dir data {addresses}")
                 until("the learner", far.run, f"kvadmin --endpoints {HOST}:{port} get ready")
@@ -64,7 +66,8 @@ def learner_takes_over(setup: Setup) -> Iterator[Result]:
             far.background(f"kvnode --node-id 4 --data-dir recovered {addresses}")
             far.environment["KVADMIN_ENDPOINTS"] = f"{HOST}:{port}"
             until("the new cluster", far.run, "kvadmin put after yes && kvadmin cluster health")
-            yield none_of("lost users", [] if "app" in far.run("kvadmin user list") else ["app"])
+            users = far.run("kvadmin user list --token-file recovered/node-admin.token")
+            yield none_of("lost users", [] if "app" in users else ["app"])
             yield none_of("lost writes that were 1 s old", lost_writes(port, writers, disaster - 1))
             lost = lost_writes(port, writers, time.monotonic())
             yield Result("lost writes; acknowledged ones", f"{len(lost)}; {len(writers.acknowledged)}")

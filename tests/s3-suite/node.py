@@ -21,7 +21,7 @@ def running_node(programs: Path, folder: Path, has_defaults: bool) -> Iterator[P
     environment = {
         "KVNODE_DATA_DIR": str(folder / "data"),
         "KVNODE_LISTEN": f"{HOST}:{PORT}",
-        # With an access key, the node requires tokens, and writes one for kvadmin.
+        # With an access key, the store is closed.
         "KVNODE_S3_ACCESS_KEY": "unused",
         "KVNODE_S3_SECRET_KEY": secrets.token_hex(),
         "KVADMIN_ENDPOINTS": f"{HOST}:{PORT}",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use kv_api::members::{Directory, Membership};
 use kv_lsm::offline::{self, segment_input};
+use kv_lsm::repair::HoldRule;
 use kv_vfs::RealVfs;
 use kv_vlog::{Payload, Position, Record, walk_segment};
 use serde::{Deserialize, Serialize};
@@ -95,7 +96,7 @@ pub fn run(command: &Recover, context: &mut Context) -> Result<Exit, Failure> {
                 values: values.clone(),
                 loss: *loss,
             };
-            repair::create_repaired(&options, message_if_complete, context)
+            repair::create_repaired(&options, HoldRule::LossBeforeTheEnd, message_if_complete, context)
         }
     }
 }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::{ColdOptions, home_name};
 use kv_lsm::offline::StoppedDisks;
-use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair_from};
+use kv_lsm::repair::{
+    HoldRule, LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair_from,
+};
 use kv_manifest::names;
 use kv_vfs::{RealVfs, Vfs as _};
 use kv_vlog::{BUCKET_PREFIX, FEED_PREFIX, KEPT_PREFIX};
@@ -31,7 +33,7 @@ use crate::{cold_storage, views};
 /// The directory has no data, is in use, or was written by a newer program. One of its value disks is absent. The new directory exists or
 /// cannot be written.
 pub fn run(args: &Repair, context: &mut Context) -> Result<Exit, Failure> {
-    create_repaired(args, "nothing is lost", context)
+    create_repaired(args, HoldRule::AnyLoss, "nothing is lost", context)
 }
 
 /// Creates the new directory. `message_if_complete` is the last line of the output if no data is lost.
@@ -40,6 +42,7 @@ pub fn run(args: &Repair, context: &mut Context) -> Result<Exit, Failure> {
 /// See [`run`].
 pub fn create_repaired(
     args: &Repair,
+    hold: HoldRule,
     message_if_complete: &str,
     context: &mut Context,
 ) -> Result<Exit, Failure> {
@@ -49,16 +52,18 @@ pub fn create_repaired(
     let source = ColdSource::for_repair(dir, &args.values, args.loss.is_accepted)?;
     let old_homes = StoppedDisks::homes(&RealVfs, dir).map_err(failure)?;
     let mut report = match ValueDirs::check(&args.values.value_dirs, &into, &old_homes)? {
-        Some(disks) => repair_to_disks(args, &source, &into, &disks, context)?,
+        Some(disks) => repair_to_disks(args, hold, &source, &into, &disks, context)?,
         None => {
             let cold = cold_storage::for_new_directory(&args.values.cold)?;
             let home = cold.home;
             let report =
-                copy_intact(args, &source, &args.into, cold, context).map_err(|failure| match source {
-                    ColdSource::Disks(_) => failure
-                        .on_full_disk("with --value-dir PATH, values that do not fit go to value disks"),
-                    _ => failure,
-                })?;
+                copy_intact(args, hold, &source, &args.into, cold, context).map_err(
+                    |failure| match source {
+                        ColdSource::Disks(_) => failure
+                            .on_full_disk("with --value-dir PATH, values that do not fit go to value disks"),
+                        _ => failure,
+                    },
+                )?;
             cold_storage::record_home(&args.into, home)?;
             report
         }
@@ -92,6 +97,7 @@ pub fn create_repaired(
 /// Creates the directory `into`, whose files move as `cold` says.
 fn copy_intact(
     args: &Repair,
+    hold: HoldRule,
     source: &ColdSource,
     into: &Path,
     cold: ColdOptions,
@@ -101,7 +107,7 @@ fn copy_intact(
         node_id: args.node_id,
         // `None`: the whole log counts only if no other node votes.
         whole_log: args.whole_log.then_some(true),
-        store: kv_lsm::Options { cold, holds_after_loss: true, ..RepairOptions::default().store },
+        store: kv_lsm::Options { cold, hold, ..RepairOptions::default().store },
     };
     let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
     let advance = |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
@@ -112,6 +118,7 @@ fn copy_intact(
 /// Creates the directory `into` with a new home on the disks. It gets its name only when it also records them.
 fn repair_to_disks(
     args: &Repair,
+    hold: HoldRule,
     source: &ColdSource,
     into: &Path,
     disks: &ValueDirs,
@@ -145,7 +152,7 @@ fn repair_to_disks(
         home_name(cold.home)
     ));
     let repaired = work.join("repaired");
-    let mut report = copy_intact(args, source, &repaired, cold, context)?;
+    let mut report = copy_intact(args, hold, source, &repaired, cold, context)?;
     home.record_in(&repaired)?;
     home.keep();
     RealVfs.rename(&repaired, into)?;

@@ -7,6 +7,7 @@ use futures::future::LocalBoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::{FIRST_GROUP, GroupId};
 use kv_lsm::cold::ColdOptions;
+use kv_lsm::repair::HoldRule;
 use kv_lsm::restore::{ColdRestore, RestoreOptions, RestoreOutcome, restore_copy};
 use kv_lsm::{ClockOffsets, Environment, Options, StoreError};
 use kv_manifest::Manifest;
@@ -99,7 +100,7 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
             ))
         })?;
     }
-    let store = Options { cold: cold_of_repaired, holds_after_loss: true, ..Options::default() };
+    let store = Options { cold: cold_of_repaired, hold: HoldRule::AnyLoss, ..Options::default() };
     let home_of_copy = cold.home;
     let home_of_repaired = store.cold.home;
     let options = RestoreOptions { node_id: node, store, ..RestoreOptions::default() };

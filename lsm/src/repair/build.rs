@@ -62,10 +62,10 @@ impl<'a> Build<'a> {
         let seq_max = visible_after(last.index);
         let state = FoundState { tables, scratch, salvaged: *salvaged, lost, seq_max, time: log.time };
         let total_bytes = inventory.tables.iter().map(|table| table.properties().value_bytes).sum();
-        let has_rights = inventory.has_rights;
+        let rule = inventory.hold;
         let values = ValueCopier::open(inventory, report);
-        let losses = KnownLosses { state, log, undecided: &undecided, values: &values, report };
-        let hold = if has_rights { losses.hold_records()? } else { VecDeque::new() };
+        let losses = KnownLosses { rule, state, log, undecided: &undecided, values: &values, report };
+        let hold = losses.hold_records()?;
         Self { state, sources, values, key_spaces, undecided, into, report, progress, each_key, total_bytes }
             .pass(hold)
     }

@@ -14,6 +14,7 @@ use kv_manifest::{
 use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Position, SalvageFile, Salvaged};
 
+use super::hold::HoldRule;
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::fork::Fork;
@@ -75,8 +76,7 @@ pub(super) struct Inventory {
     pub applied_at_least: Option<u64>,
     /// True if `segments` lacks cold files, because they are not read.
     pub skips_cold: bool,
-    /// True if the store may have users and settings of buckets, whose loss puts it on hold.
-    pub has_rights: bool,
+    pub hold: HoldRule,
 }
 
 /// A file with the name of a table.

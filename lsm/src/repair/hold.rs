@@ -21,8 +21,21 @@ use crate::read::values::ScanRange;
 /// Starts of the keys that decide who may do what.
 pub(super) const RIGHTS_PREFIXES: [&[u8]; 2] = [BUCKET_PREFIX, USER_PREFIX];
 
+/// Losses that put a store on hold, if they may concern its users or the settings of its buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HoldRule {
+    /// None: the store has no such records.
+    #[default]
+    Never,
+    /// Each one.
+    AnyLoss,
+    /// All but that of the log's end. A recovery returns to an earlier moment on purpose, like a restore.
+    LossBeforeTheEnd,
+}
+
 /// All that a repair knows about its losses before it copies the first key.
 pub(super) struct KnownLosses<'a> {
+    pub rule: HoldRule,
     pub state: FoundState<'a>,
     pub log: &'a RestoredLog,
     pub undecided: &'a BTreeMap<Bytes, DoubtfulChange>,
@@ -40,6 +53,9 @@ impl KnownLosses<'_> {
             ..NewestVersion::default()
         };
         let mut records = VecDeque::new();
+        if self.rule == HoldRule::Never {
+            return Ok(records);
+        }
         // The lost record may be the one that has closed the store.
         if self.concern(USER_PREFIX)? {
             records.push_back(record(ACCESS_KEY, ACCESS_CLOSED));
@@ -53,7 +69,8 @@ impl KnownLosses<'_> {
     /// Returns true if a key with this prefix may be missing or outdated.
     fn concern(&self, prefix: &[u8]) -> Result<bool, StoreError> {
         let range = ScanRange::prefix(prefix);
-        if !self.report.lost_entries.is_empty()
+        let counts = |last: u64| last < u64::MAX || self.rule == HoldRule::AnyLoss;
+        if self.report.lost_entries.iter().any(|(_, last)| counts(*last))
             || self.state.lost.certainty_of_range(&range, self.log.complete_from) != Certainty::Certain
             || self.undecided.keys().chain(&self.log.rights_left_out).any(|key| key.starts_with(prefix))
         {

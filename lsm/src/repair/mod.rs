@@ -63,6 +63,8 @@ use found::Inventory;
 #[doc(hidden)]
 pub use found::ReportedKey;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
+#[doc(hidden)]
+pub use hold::HoldRule;
 use key_spaces::FoundKeySpaces;
 use log::LogSettings;
 #[doc(hidden)]
@@ -179,8 +181,8 @@ fn copy_intact(
         owner,
         last_entry,
     };
-    let has_rights = store_options.holds_after_loss && node_id > 0 && !inventory.is_embedded();
-    let inventory = Inventory { has_rights, ..inventory };
+    let hold = if node_id > 0 && !inventory.is_embedded() { store_options.hold } else { HoldRule::Never };
+    let inventory = Inventory { hold, ..inventory };
     let new = StoreIdentity { node_id, ..new_identity(environment) };
     kv_vfs::create_dir(&**vfs, &work)?;
     let created = Store::open(environment, &work, store_options, Some(new)).and_then(|store| {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
-use kv_lsm::repair::{RepairOptions, repair};
+use kv_lsm::repair::{HoldRule, RepairOptions, repair};
 use kv_lsm::{Options, ScanRange, Store};
 use kv_vfs::{MemVfs, Vfs as _};
 use kv_vlog::{
@@ -62,7 +62,7 @@ fn history(seed: u64) -> (MemVfs, Contents) {
 
 fn rights_after_repair(disk: &MemVfs) -> Contents {
     let ((environment, _executor), into) = (environment(disk), Path::new("/new"));
-    let store = Options { holds_after_loss: true, ..options() };
+    let store = Options { hold: HoldRule::AnyLoss, ..options() };
     let settings = RepairOptions { node_id: Some(1), whole_log: Some(true), store };
     repair(&environment, Path::new(DIR), into, settings, &|_| {}).unwrap();
     let store = Store::open(&environment, into, options(), None).unwrap();

@@ -153,3 +153,22 @@ fn nodes_beyond_loopback_need_a_secret_file() {
     }
     launch(&dir.path().join("new")).arg("--join=192.0.2.1:7400").run().fails_with_code(2, &["--secret-file"]);
 }
+
+/// Catches: a fail-over that waits for a confirmation, although it has the rights of a moment; a repair that does not.
+#[test]
+fn lost_end_of_the_log_holds_a_repair_but_no_recovery() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = launch(&dir.path().join("data")).start();
+    beside(&node, "user add ann --role read").expect_code(0);
+    node.terminate().expect_code(0);
+    let node = launch(&dir.path().join("data")).start();
+    administer(&node, "put a 1").expect_code(0);
+    let segments = files::names(&node.dir).into_iter().filter(|name| name.ends_with(".seg"));
+    let paths = Vec::from_iter(segments.map(|name| node.dir.join(name)));
+    node.kill();
+    let has_put = |path: &&PathBuf| files::read(path).iter().any(|byte| *byte != 0);
+    files::remove(paths.iter().rfind(has_put).unwrap());
+    assert!(offline(dir.path(), "repair DIR/data --into DIR/repaired", 6).contains("on hold"));
+    let recovered = offline(dir.path(), "recover apply --data-dir DIR/data --into DIR/recovered", 6);
+    assert!(recovered.contains("removed since: ann") && !recovered.contains("on hold"), "{recovered}");
+}
