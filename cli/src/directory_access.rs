@@ -8,7 +8,7 @@ use kv_api::buckets::{BucketExtras, BucketSettings};
 use kv_api::cause::texts::ON_HOLD;
 use kv_lsm::key::InternalValue;
 use kv_lsm::{ScanRange, VersionUse};
-use kv_vlog::{ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
+use kv_vlog::{ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, OWNERSHIP_KEY, USER_PREFIX};
 
 use crate::keys;
 use crate::offline::OfflineDirectory;
@@ -16,7 +16,7 @@ use crate::offline::OfflineDirectory;
 /// Maximum number of users, and of buckets, that a note names.
 const NAMES_MAX: usize = 20;
 
-/// The keys with users and with settings of buckets. `None`: the value is outside of the tables, and cannot be read.
+/// The keys with users, settings of buckets, and ranges. `None`: the value is outside of the tables, and cannot be read.
 struct Records(BTreeMap<Bytes, Option<Bytes>>);
 
 /// Returns the note for the operator, unless the store is open and has no public bucket.
@@ -28,19 +28,23 @@ pub fn access_note(path: &Path) -> Option<String> {
         );
     };
     if records.0.contains_key(HOLD_KEY) {
-        return Some(ON_HOLD.into());
+        let attach =
+            "; run `kvadmin group attach` before that, which gives a later group the rights of the first";
+        let attach = if records.0.contains_key(OWNERSHIP_KEY) { attach } else { "" };
+        return Some(format!("{ON_HOLD}{attach}"));
     }
     let users = named(records.names(USER_PREFIX).filter(|name| !name.starts_with(' ')));
     let role = match records.value(ACCESS_KEY) {
         Some(b"read") => Some("callers without a token may read all keys".into()),
         Some(b"write") => Some("callers without a token may write all keys".into()),
         Some(b"admin") | None if users.is_none() => None,
-        _ => Some(
-            "this store is closed: its node writes a new administrator's token to node-admin.token".into(),
-        ),
+        _ => {
+            Some("this store is closed: its node writes an administrator's token to node-admin.token".into())
+        }
     };
-    let users = users
-        .map(|names| format!("these users and their tokens work, also if they were removed since: {names}"));
+    let users = users.map(|names| {
+        format!("it has these users with their tokens, also if they were removed since: {names}")
+    });
     let public = named(records.names(BUCKET_PREFIX).filter(|name| records.may_be_public(name)));
     let public = public.map(|names| format!("these buckets are public: {names}"));
     [role, users, public].into_iter().flatten().reduce(|note, part| format!("{note}; {part}"))
@@ -57,7 +61,7 @@ impl Records {
         let directory = OfflineDirectory::open(path).ok()?;
         let replayed = directory.replay().ok()?;
         let mut records = BTreeMap::new();
-        for prefix in [BUCKET_PREFIX, USER_PREFIX] {
+        for prefix in [BUCKET_PREFIX, OWNERSHIP_KEY, USER_PREFIX] {
             let visited = replayed.visit(&ScanRange::prefix(prefix), |version| {
                 if version.usage == VersionUse::Live {
                     let value = match &version.value {

@@ -105,7 +105,9 @@ impl From<Error> for Failure {
             Error::Deadline { may_have_happened: true, .. } | Error::Unknown(_) => {
                 "; read the key before you repeat the write"
             }
-            _ if error.cause() == Some(Cause::UnknownToken) => &format!("; {WAY_IN}"),
+            _ if matches!(error.cause(), Some(Cause::NoToken | Cause::UnknownToken)) => {
+                &format!("; {WAY_IN}")
+            }
             Error::Deadline { .. } => "; ask `kvadmin cluster status`, or give more --timeout",
             Error::TooLarge { limit: Limit::Value, .. } => {
                 "; `kvadmin put` and `kvadmin import` store values of any length"

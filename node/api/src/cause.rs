@@ -132,10 +132,8 @@ pub mod texts {
     pub fn no_token() -> KvError {
         KvError::Denied(Reason::new(
             Cause::NoToken,
-            format!(
-                "this node requires a token; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
-             --token-file`, or to `Builder::token` of the client; {WAY_IN}"
-            ),
+            "this node requires a token; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
+             --token-file`, or to `Builder::token` of the client",
         ))
     }
 
@@ -150,7 +148,7 @@ pub mod texts {
     /// Returns the error for each caller of a store that is on hold.
     #[must_use]
     pub fn on_hold() -> KvError {
-        KvError::Denied(Reason::new(Cause::NoToken, ON_HOLD))
+        KvError::denied(ON_HOLD)
     }
 
     /// Returns the error for a client without a token that may do less than it has asked for.
@@ -159,7 +157,7 @@ pub mod texts {
         KvError::Denied(Reason::new(
             Cause::NoToken,
             format!(
-                "callers without a token have the role {role}, so this request requires a token with the role {needed}; {WAY_IN}"
+                "callers without a token have the role {role}, so this request requires a token with the role {needed}"
             ),
         ))
     }

@@ -146,8 +146,8 @@ section! {
     /// File from `kvadmin key new` with the secret that proves a node to the others. Without TLS, nodes that meet beyond loopback
     /// need the same one. Not set: the cluster makes its own.
     secret_file: Option<PathBuf> = None, SettingKind::File, flag "secret-file";
-    /// True: refuse clients without a token, and close a store that `kvadmin access set` has not opened. False: a new store begins
-    /// open; none is opened. Not set: a new store begins closed beyond loopback, or with `s3.access_key`.
+    /// True: close the store at each start. False: a new store begins open; a closed one stays closed.
+    /// Not set: a new store begins closed beyond loopback, or with `s3.access_key`.
     require_tokens: bool = false, SettingKind::Switch;
     /// Serve the status page although the store is closed and other machines can reach `http`. The page needs no
     /// token. It shows addresses, sizes and problems, but no keys and no values.

@@ -553,7 +553,8 @@ fn a_joining_node_needs_an_address_that_the_others_can_reach() {
     let listed = ["--initial-cluster=1=127.0.0.1:7400", "--advertise=10.0.0.2:7400"];
     assert!(flags_error(&listed).contains("differs from the address of this node"));
     assert!(
-        flags_error(&["--initial-cluster=1=127.0.0.1:7400", "--join=a:1"]).contains("together with join")
+        flags_error(&["--initial-cluster=1=127.0.0.1:7400", "--join=127.0.0.1:1"])
+            .contains("together with join")
     );
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::options::token_rule;
 use crate::config::Settings;
 use crate::process::ExitError;
 
@@ -37,7 +38,7 @@ impl FirstStart {
             ConfiguredKey { access_key: access_key.to_string(), password, is_objects_only: s3.objects_only }
         });
         let buckets = s3.buckets.clone().map(|names| names.0).unwrap_or_default();
-        let provision = Provision { key, buckets, closes: settings.require_tokens };
+        let provision = Provision { key, buckets, tokens: token_rule(settings) };
         Self { provision, waiting: CancellationToken::new(), conflict: Arc::default() }
     }
 
@@ -47,7 +48,7 @@ impl FirstStart {
 
     /// Returns true while a client of this node might miss its key or its bucket. Or while a stop would leave an open store.
     pub(super) fn is_pending(&self) -> bool {
-        (self.creates_anything() || self.provision.closes) && !self.waiting.is_cancelled()
+        (self.creates_anything() || self.provision.tokens.closes_new_store()) && !self.waiting.is_cancelled()
     }
 
     /// Waits while the job is pending, for a limited time.

@@ -172,3 +172,28 @@ fn lost_end_of_the_log_holds_a_repair_but_no_recovery() {
     let recovered = offline(dir.path(), "recover apply --data-dir DIR/data --into DIR/recovered", 6);
     assert!(recovered.contains("removed since: ann") && !recovered.contains("on hold"), "{recovered}");
 }
+
+/// Catches: a revoked right that returns silently, because damage in the last entry looks like a torn write.
+#[test]
+fn damage_in_the_last_change_of_rights_is_reported() {
+    for (change, text) in [("user remove ann", "ann"), ("bucket set shop --block-public", "shop")] {
+        let dir = tempfile::tempdir().unwrap();
+        let node = launch(&dir.path().join("data")).start();
+        beside(&node, "user add ann --role read").expect_code(0);
+        for line in ["bucket create shop", "bucket set shop --public *", change] {
+            administer(&node, line).expect_code(0);
+        }
+        let segments = files::segments(&node.dir);
+        node.kill();
+        let last_mention = |path: &PathBuf| {
+            let at = files::read(path).windows(text.len()).rposition(|bytes| bytes == text.as_bytes())?;
+            Some((path.clone(), at as u64))
+        };
+        let (segment, offset) = segments.iter().rev().find_map(last_mention).unwrap();
+        files::flip_bit(&segment, offset);
+        assert!(
+            offline(dir.path(), "repair DIR/data --into DIR/repaired", 6).contains("on hold"),
+            "{change}"
+        );
+    }
+}

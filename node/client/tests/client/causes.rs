@@ -27,7 +27,6 @@ fn failed(text: &str) -> KvError {
 async fn each_cause_survives_the_wire() {
     let errors = [
         (texts::no_token(), Cause::NoToken),
-        (texts::on_hold(), Cause::NoToken),
         (texts::unknown_token(), Cause::UnknownToken),
         (KvError::Failed(texts::replaced()), Cause::Replaced),
         (texts::disk_nearly_full(1, 2, Some("no file is old enough")), Cause::DiskFull),

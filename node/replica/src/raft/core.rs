@@ -239,6 +239,14 @@ impl Core {
         self.write(Vec::new(), std::future::ready(Ok(())))
     }
 
+    /// Appends an entry after a change of rights, if no other voter has a copy. A start takes a damaged last entry for a torn
+    /// write, and drops it; before another entry, the same damage is reported. The change holds also if this fails.
+    pub(crate) async fn seal_last_entry(&self) {
+        if self.voters().len() == 1 {
+            let _ = self.write_timestamp().await;
+        }
+    }
+
     /// Waits for the writes in progress. New writes wait until the guard is dropped.
     pub(crate) async fn pause_writes(&self) -> RwLockWriteGuard<'_, ()> {
         self.writing.write().await

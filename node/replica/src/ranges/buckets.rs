@@ -484,10 +484,11 @@ impl BucketSharing {
 
     /// A disk that is too full for puts takes the write, because a rule of expiry may be what makes space.
     async fn write(&self, ops: Vec<Op>) -> Result<(), KvError> {
-        match self.group.write(ops).await?.outcome() {
-            WriteOutcome::Refused { .. } => Err(again()),
-            _ => Ok(()),
+        if matches!(self.group.write(ops).await?.outcome(), WriteOutcome::Refused { .. }) {
+            return Err(again());
         }
+        self.group.raft().core().seal_last_entry().await;
+        Ok(())
     }
 }
 

@@ -9,18 +9,19 @@ use bytes::Bytes;
 use kv_api::users::{StoreAccess, UserRole};
 use kv_lsm::{Store, StoreError};
 use kv_vlog::{ACCESS_CLOSED, ACCESS_KEY, HOLD_KEY, Op, USER_PREFIX};
+use serde::{Deserialize, Serialize};
 
 use super::{StoredUsers, provision};
 use crate::ranges::put;
 
 /// Effect of the setting `require_tokens` on one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenRule {
     /// A store without an access record is open.
     BeginsOpen,
     /// A store without an access record is closed, and gets one.
     BeginsClosed,
-    /// The same, and this node refuses callers without a token whatever the record says.
+    /// This node refuses callers without a token whatever the record says, and closes the store at its start.
     Always,
 }
 

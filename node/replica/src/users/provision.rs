@@ -32,8 +32,8 @@ pub struct Provision {
     pub key: Option<ConfiguredKey>,
     /// The setting `s3.buckets`.
     pub buckets: Vec<String>,
-    /// True if the node closes a store without an access record.
-    pub closes: bool,
+    /// The setting `require_tokens`.
+    pub tokens: TokenRule,
 }
 
 /// An S3 key.
@@ -113,9 +113,11 @@ impl Provision {
         if added > 0 && users.names().count() + added > USERS_MAX {
             return Err(too_many_users());
         }
-        let rule = if self.closes { TokenRule::BeginsClosed } else { TokenRule::BeginsOpen };
-        let is_closed = added > 0 || users.access(rule).anonymous.is_none();
-        plan.closes = is_closed && users.is_open_without_users();
+        let is_closed = added > 0 || users.access(self.tokens).anonymous.is_none();
+        // A copy of the data lacks the setting, so the record must say the same.
+        let overrules_record =
+            self.tokens == TokenRule::Always && users.access(TokenRule::BeginsOpen).anonymous.is_some();
+        plan.closes = overrules_record || is_closed && users.is_open_without_users();
         if history != before {
             plan.records.insert(HISTORY_NAME.into(), Some(history.encode()?));
         }
@@ -245,7 +247,7 @@ mod tests {
             password: password.parse().unwrap(),
             is_objects_only: false,
         };
-        Provision { key: Some(key), buckets: Vec::new(), closes: true }
+        Provision { key: Some(key), buckets: Vec::new(), tokens: TokenRule::BeginsClosed }
     }
 
     /// Starts a node with a key. Returns the conflict.
@@ -312,7 +314,7 @@ mod tests {
             let provision = Provision {
                 key: None,
                 buckets: (0..count).map(|n| format!("bucket{n}")).collect(),
-                closes: false,
+                tokens: TokenRule::BeginsOpen,
             };
             provision.plan("1", &StoredUsers::default(), secret()).is_ok()
         };
@@ -326,10 +328,26 @@ mod tests {
         let of_older_repair = Bytes::from_static(b"\x40\x01\0\0\0\0\0\0");
         for (history, is_closed) in [(of_buckets, false), (of_older_repair, true)] {
             let users = &mut StoredUsers([(HISTORY_NAME.into(), (history, 1))].into());
-            let without_settings = Provision { key: None, buckets: Vec::new(), closes: false };
+            let without_settings =
+                Provision { key: None, buckets: Vec::new(), tokens: TokenRule::BeginsOpen };
             assert_eq!(without_settings.plan("1", users, secret()).unwrap().closes, is_closed);
             assert_eq!(start(users, "1", "shop", "password"), None);
             assert!(had_key(users));
+        }
+    }
+
+    /// Catches: a backup that is open, although its node has refused all callers without a token.
+    #[test]
+    fn only_the_explicit_setting_takes_back_a_recorded_role() {
+        for (word, tokens, closes) in [
+            ("write", TokenRule::Always, true),
+            ("read", TokenRule::Always, true),
+            ("none", TokenRule::Always, false),
+            ("write", TokenRule::BeginsClosed, false),
+        ] {
+            let users = StoredUsers([(" access".into(), (word.into(), 1))].into());
+            let provision = Provision { key: None, buckets: Vec::new(), tokens };
+            assert_eq!(provision.plan("1", &users, secret()).unwrap().closes, closes, "{word} {tokens:?}");
         }
     }
 

@@ -75,3 +75,14 @@ fn failed_event_is_repeated_with_pauses_and_only_63_changes_pass_it() {
         assert_eq!(receiver.accepted().len(), 65);
     });
 }
+
+/// Catches: a webhook of an open store that stops when the first user closes it.
+#[test]
+fn rules_without_a_user_go_on_in_a_closed_store() {
+    simulate(async |world| {
+        let (node, _) = node_with_webhook(&world, ReceiverMood::Works).await;
+        node.client().admin().set_anonymous(None).await.unwrap();
+        node.client().put("shop/a", "1").await.unwrap();
+        wait().until(async || node.receiver().accepted().len(), |events| *events == 1).await;
+    });
+}

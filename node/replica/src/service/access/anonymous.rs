@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv_api::KvError;
@@ -9,7 +10,7 @@ use kv_api::admin::Problem;
 use kv_api::cause::texts;
 use kv_api::users::{Principal, StoreAccess, UserRole};
 use kv_vlog::{HOLD_KEY, Op};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::changes::{newest_users, write_to_all_groups};
 use super::{LOOKUP_PATIENCE, current_users, is_settled};
@@ -19,6 +20,9 @@ use crate::service::shared::Shared;
 use crate::users::{TokenRule, lacks_access_record, set_anonymous};
 
 const LOG: &str = "kvnode::service::access";
+
+/// Time between two checks whether the node is ready.
+const READY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// No user can have this name, because of its blanks.
 const NAME: &str = "without a token";
@@ -158,6 +162,10 @@ pub(in crate::service) async fn hold_notice(shared: &Arc<Shared>) -> Option<Prob
 #[inline(never)]
 pub fn log_access(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
     Box::pin(async {
+        // After a crash, or in a new directory, the entry that has closed the store may not be applied yet.
+        while shared.raft.ready().is_err() {
+            sleep(READY_INTERVAL).await;
+        }
         if is_on_hold(shared).await {
             tracing::warn!(target: LOG, "{}", texts::ON_HOLD);
         } else if requires_tokens(shared).await {

@@ -180,7 +180,11 @@ async fn put_record(
 async fn write(call: &ClientCall, ops: Vec<Op>) -> Result<bool, KvError> {
     // A disk that is too full for puts takes it: a stolen token must be replaced at once.
     call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
-    Ok(matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. }))
+    let is_done = matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. });
+    if is_done {
+        call.raft.core().seal_last_entry().await;
+    }
+    Ok(is_done)
 }
 
 /// Changes keys among the users, without a condition. `done`: the change, for a message.
