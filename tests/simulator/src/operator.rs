@@ -74,6 +74,10 @@ pub async fn begin_again(cluster: &mut Cluster, rng: &Rng) {
     }
     cluster.watch().begin_again();
     cluster.start_all().await;
+    // Their messages were about the cluster that is gone.
+    for id in cluster.dismissed().into_keys() {
+        cluster.start_again(id).await;
+    }
 }
 
 fn is_well(cluster: &Cluster) -> bool {
