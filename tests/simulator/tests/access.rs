@@ -11,6 +11,8 @@ use kv_client::{Cause, Client, Error, Principal, Token, UserRole};
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::calls::{ask, open};
 use kv_tests::{PassedBytes, cluster_secret, next_node, noise, wait};
+use kv_vlog::{ACCESS_CLOSED, ACCESS_KEY, Compression, Op, OpValue, StoredValue};
+use tokio::time::timeout;
 
 use crate::ranges::Groups;
 use crate::s3::node_with_bucket;
@@ -106,28 +108,34 @@ fn callers_without_a_token_have_their_role_in_each_api() {
 
 /// Catches: a new leader that accepts a write before it has applied the entry that closes the store.
 #[test]
-fn no_write_without_a_token_follows_an_acknowledged_closing() {
+fn no_write_without_a_token_follows_the_closing_in_the_log() {
     simulate(async |world| {
         let mut cluster = world.nodes(3).start().await;
         cluster.client().put("before", "").await.unwrap();
         let old = cluster.leader().await;
-        let others = [next_node(old), next_node(next_node(old))];
-        cluster.client_of(old).admin().set_anonymous(None).await.unwrap();
-        // The others have the entry, but do not know that it is committed.
-        cluster.kill(old);
-        let write_on = async |id| {
-            let channel = open(&*world.dialer(), &cluster.address(id), Service::KV, None).await;
-            loop {
-                let ops = vec![WriteOp::Delete { key: "before".into() }];
-                let request = KvRequest::Write { request: WriteRequest { checks: Vec::new(), ops } };
-                match ask(&channel, request).await {
-                    KvResponse::Write(Err(error)) if error.cause() == Some(Cause::NoToken) => break,
-                    KvResponse::Write(Err(_)) => {}
-                    other => panic!("a stranger gets {other:?}"),
-                }
-            }
+        // Only the next leader gets the entry. It accepts writes long before its follower has that entry, too.
+        let (next, slow) = (next_node(old), next_node(next_node(old)));
+        world.net().limit(old, next, PassedBytes::Requests);
+        world.net().limit(old, slow, PassedBytes::Nothing);
+        world.net().slow_down(next, slow, 200_000);
+        let put = |key: &'static [u8], value| Op::Put {
+            key: key.into(),
+            value: OpValue::Full(StoredValue::new(key, value, &Compression::default())),
         };
-        futures::future::join_all([others; 4].concat().into_iter().map(write_on)).await;
+        let closing = vec![put(b"ballast", noise(1, 100_000).into()), put(ACCESS_KEY, ACCESS_CLOSED.into())];
+        timeout(Duration::from_millis(50), cluster.node(old).raft.write(closing)).await.unwrap_err();
+        cluster.kill(old);
+        let channel = open(&*world.dialer(), &cluster.address(next), Service::KV, None).await;
+        loop {
+            let ops = vec![WriteOp::Delete { key: "before".into() }];
+            let request = KvRequest::Write { request: WriteRequest { checks: Vec::new(), ops } };
+            match ask(&channel, request).await {
+                KvResponse::Write(Err(error)) if error.cause() == Some(Cause::NoToken) => break,
+                KvResponse::Write(Err(_)) => {}
+                other => panic!("a stranger gets {other:?}"),
+            }
+        }
+        assert!(cluster.client().exists("before").await.unwrap(), "a refused write has taken effect");
     });
 }
 

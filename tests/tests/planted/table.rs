@@ -153,7 +153,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
     // Access.
     ("a repair sets no hold", &[Lsm("repair::hold::repair_keeps_all_rights_or_puts_the_store_on_hold")]),
     ("an anonymous write passes an unapplied closing",
-        &[Simulated("access::no_write_without_a_token_follows_an_acknowledged_closing")]),
+        &[Simulated("access::no_write_without_a_token_follows_the_closing_in_the_log")]),
 
     // Watches.
     ("refused write reported as a change", &[Simulation(4..=4, &["--watch"], "changes that nobody made")]),
