@@ -422,7 +422,7 @@ impl AnyCall for AdminRequest {
         };
         let name =
             |p: &mut ArgumentPools| p.pick(&["app", "app", "other", "", "a/b", &"n".repeat(65)]).into();
-        match p.below(67) {
+        match p.below(70) {
             0 => Self::ClusterStatus {},
             1 => Self::Segments {},
             2 | 34 => Self::Verify { with_cold: p.one_in(2) },
@@ -561,6 +561,11 @@ impl AnyCall for AdminRequest {
             64 => Self::Disks {},
             65 => Self::DiskHolds {},
             66 => Self::ChangeDisks { change: DiskChange::Add { path: name(p) } },
+            67 => Self::Access {},
+            68 => Self::SetAnonymous {
+                role: p.pick(&[None, Some(UserRole::Read), Some(UserRole::Write), Some(UserRole::Admin)]),
+            },
+            69 => Self::ConfirmAccess {},
             39 => Self::StoreStatus {},
             // Only one in forty random commands would succeed.
             40 if p.has_ranges && p.one_in(2) => {

@@ -129,15 +129,22 @@ async fn call<R: AnyCall>(
     Ok(())
 }
 
+/// The first generated user closes the store.
+fn node_token() -> kv_client::Token {
+    kv_tests::cluster_secret().admin_token()
+}
+
 /// Makes so many calls, with about [`ADMIN_CALLS`] of operators at equal distances.
 async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
-    let admin = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
+    let admin = open(&TcpDialer, &node.listen, Service::ADMIN, Some(node_token())).await;
+    let with_all_rights = open(&TcpDialer, &node.listen, Service::KV, Some(node_token())).await;
     let without_token = open(&TcpDialer, &node.listen, Service::KV, None).await;
     let with_token = open(&TcpDialer, &node.listen, Service::KV, Some(token())).await;
     let (next, mut callers) = (Arc::new(AtomicU64::new(0)), JoinSet::new());
     for _ in 0..CALLERS {
         let (search, next) = (search.clone(), next.clone());
         let (admin, without_token, with_token) = (admin.clone(), without_token.clone(), with_token.clone());
+        let with_all_rights = with_all_rights.clone();
         callers.spawn(async move {
             loop {
                 match next.fetch_add(1, Ordering::Relaxed) {
@@ -148,7 +155,10 @@ async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
                     number if number.is_multiple_of(23) => {
                         call(&search, &with_token, KvRequest::generate).await?
                     }
-                    _ => call(&search, &without_token, KvRequest::generate).await?,
+                    number if number.is_multiple_of(19) => {
+                        call(&search, &without_token, KvRequest::generate).await?
+                    }
+                    _ => call(&search, &with_all_rights, KvRequest::generate).await?,
                 }
             }
         });
@@ -162,7 +172,7 @@ async fn make_calls(search: &SharedSearch, node: &Node, calls: u64) {
 /// Makes one change after the other, until each step of an upload has succeeded. Concurrent callers mostly spoil each other's
 /// uploads, and small limits refuse a join.
 async fn complete_uploads(search: &SharedSearch, node: &Node) {
-    let channel = open(&TcpDialer, &node.listen, Service::KV, None).await;
+    let channel = open(&TcpDialer, &node.listen, Service::KV, Some(node_token())).await;
     let steps = ["PutPart", "ClaimPiece", "Join", "JoinPieces", "Touch", "PutPartsOf"]
         .map(|step| format!("KeyChange::{step}"));
     let is_any_missing = || search.lock().tally.missing().iter().any(|kind| steps.contains(kind));
@@ -206,7 +216,8 @@ fn stop(mut node: Node, is_clean: bool) {
 }
 
 async fn remove_absent_members(node: &Node) {
-    let admin: Channel<_, AdminResponse> = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
+    let admin: Channel<_, AdminResponse> =
+        open(&TcpDialer, &node.listen, Service::ADMIN, Some(node_token())).await;
     for id in [3, u64::MAX] {
         ask(&admin, AdminRequest::ChangeMembers { change: MemberChange::Remove { id }, dry_run: false })
             .await;
@@ -229,7 +240,8 @@ async fn calm_run(search: &SharedSearch, launch: Launch) {
 
 /// Makes GC collect files. A generated `GcRun` rarely does: automatic GC is faster, and backups and absent members keep files.
 async fn collect_garbage(search: &SharedSearch, node: &Node) {
-    let admin: Channel<_, AdminResponse> = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
+    let admin: Channel<_, AdminResponse> =
+        open(&TcpDialer, &node.listen, Service::ADMIN, Some(node_token())).await;
     let mut number = 0;
     let collect = async || {
         // A purge drops a file without live values before GC sees it. So each file gets one.
@@ -253,7 +265,8 @@ async fn collect_garbage(search: &SharedSearch, node: &Node) {
 
 /// Makes the calls that succeed only on a node with value disks, and the one that waits for absent members.
 async fn call_value_disks(search: &SharedSearch, learner: &Node, dir: &Path) {
-    let admin: Channel<_, AdminResponse> = open(&TcpDialer, &learner.listen, Service::ADMIN, None).await;
+    let admin: Channel<_, AdminResponse> =
+        open(&TcpDialer, &learner.listen, Service::ADMIN, Some(node_token())).await;
     let change = DiskChange::Add { path: dir.join(VALUE_DISK).display().to_string() };
     for request in
         [AdminRequest::ChangeDisks { change }, AdminRequest::DiskHolds {}, AdminRequest::Reclaim {}]
@@ -266,7 +279,7 @@ async fn call_value_disks(search: &SharedSearch, learner: &Node, dir: &Path) {
 
 /// Removes the members that do not run, and compares the others.
 async fn compare(search: &SharedSearch, node: &Node) {
-    let admin = open(&TcpDialer, &node.listen, Service::ADMIN, None).await;
+    let admin = open(&TcpDialer, &node.listen, Service::ADMIN, Some(node_token())).await;
     let compare = async || {
         remove_absent_members(node).await;
         ask(&admin, AdminRequest::CompareContents {}).await

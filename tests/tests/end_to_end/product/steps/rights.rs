@@ -55,11 +55,7 @@ pub fn misuse(world: &mut World, step: &mut Step) -> Option<()> {
         }
     }
     let neighbour = BUCKETS.into_iter().find(|other| *other != step.bucket)?;
-    ensure_refused(
-        Rule::Rights,
-        doors.delete(step.pick(&DOORS), &format!("{neighbour}/a")),
-        "may write only",
-    );
+    ensure_refused(Rule::Rights, doors.delete(step.pick(&DOORS), &format!("{neighbour}/a")), "user app may");
     ensure_refused(Rule::Rights, site.doors().delete(Door::Client, &step.key), "requires a token");
     if step.bucket == VAULT && site.model.limits_retentions {
         let lock = ObjectLock { retention: Some(step.pick(&RETENTIONS)), has_legal_hold: false };
