@@ -336,6 +336,15 @@ struct Replaced<'a> {
 async fn change_members(command: &Cluster, context: &mut Context) -> Result<Exit, Failure> {
     let Some((change, Change { dry_run, wait })) = requested_change(command) else { return Ok(Exit::Usage) };
     let admin = context.client()?.admin();
+    if let MemberChange::Remove { id: leaving } | MemberChange::Replace { old: leaving, .. } = change
+        && !dry_run
+    {
+        // The preview makes each refusal come before the wait.
+        let planned = admin.change_members(&change, true).await.map_err(failure_of_change)?;
+        if let Some(member) = planned.before.iter().find(|member| member.id == leaving) {
+            super::feeds::removal::Leaving::Node(member).wait_for_feeds(context).await?;
+        }
+    }
     let done = admin.change_members(&change, dry_run).await.map_err(failure_of_change)?;
     if !context.out.is_json() {
         // Shown before the wait, because the user may have to start the new node now.

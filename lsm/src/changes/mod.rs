@@ -29,6 +29,23 @@ use of_entry::DoneEntry;
 /// entry has fewer than 65,536 operations. It names no put, so it changes no data, and needs no feature.
 pub const AMENDMENT: Op = Op::Kept { op: u16::MAX, revision: 0, written_at: None };
 
+/// Maximum of [`ChangeFacts::label`].
+pub const LABEL_MAX: u8 = 3;
+
+/// Returns the operation that gives the puts of its entry a [label](ChangeFacts::label), from 1 to [`LABEL_MAX`]. Otherwise
+/// it is like [`AMENDMENT`].
+#[must_use]
+pub const fn label_op(label: u8) -> Op {
+    Op::Kept { op: u16::MAX, revision: label as u64, written_at: None }
+}
+
+/// Returns the argument of [`label_op`], if that has made this operation.
+#[must_use]
+pub fn label_of(op: &Op) -> Option<u8> {
+    let Op::Kept { op: u16::MAX, revision, written_at: None } = op else { return None };
+    u8::try_from(*revision).ok().filter(|label| (1..=LABEL_MAX).contains(label))
+}
+
 /// A put or a delete that has taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredChange {
@@ -65,6 +82,8 @@ pub struct ChangeFacts {
     pub version_id: Option<u64>,
     /// True if the object's own key has not changed. Length and expiry are then those of the old version.
     pub is_old_version: bool,
+    /// Number that the writer has given a put, and that the engine does not interpret; 0: none.
+    pub label: u8,
     /// Log time of the change.
     pub time: LogTime,
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_vlog::{Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, seq_of, with_seqs};
 
 use super::packed::PackedChange;
-use super::{AMENDMENT, StoredKind};
+use super::{AMENDMENT, StoredKind, label_of};
 use crate::extras::StoredVersion;
 use crate::keeping::plan::PlannedRows;
 use crate::keeping::{KEPT_KEY_BYTES_MAX, KeepOrder, KeepRules, NULL_VERSION, VersionStamp, kept_key};
@@ -59,6 +59,7 @@ impl DoneEntry<'_> {
             return;
         }
         let is_amendment = ops.iter().any(|op| matches!(op, Op::Kept { .. }) && *op == AMENDMENT);
+        let label = ops.iter().find_map(label_of).unwrap_or(0);
         let versions = self.plan.as_ref().map(|plan| VersionChanges::new(self.entry, plan));
         let mut sums = self.sums.iter();
         for (seq, op) in with_seqs(self.entry.at.index, ops).filter(|(_, op)| op.is_change()) {
@@ -80,6 +81,7 @@ impl DoneEntry<'_> {
             if put.is_some() && is_amendment {
                 change.facts.kind = StoredKind::Amendment;
             }
+            change.facts.label = put.map_or(0, |_| label);
             match &versions {
                 None => each(change),
                 Some(versions) => versions.visit(op, change, &mut each),

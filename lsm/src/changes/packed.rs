@@ -3,7 +3,7 @@
 use bytes::{Buf as _, BufMut, Bytes};
 use kv_vlog::{Expiry, KEPT_PREFIX, LogTime};
 
-use super::{ChangeFacts, StoredChange, StoredKind};
+use super::{ChangeFacts, LABEL_MAX, StoredChange, StoredKind};
 use crate::key::Seq;
 
 /// Length of an encoded change without its key and its version id.
@@ -14,6 +14,8 @@ const DELETED: u64 = u64::MAX;
 const KIND_BITS: u8 = 7;
 const OLD_VERSION: u8 = 8;
 const HAS_VERSION_ID: u8 = 16;
+/// The label is in the flags 32 and 64.
+const LABEL_SHIFT: u8 = 5;
 /// Set with any other flag. Programs that take the flags for a part of the key's length then refuse the file `CHANGES`.
 const HAS_FLAGS: u8 = 128;
 
@@ -34,7 +36,7 @@ impl<'a> PackedChange<'a> {
             key,
             revision,
             put,
-            facts: ChangeFacts { kind, version_id: None, is_old_version: false, time },
+            facts: ChangeFacts { kind, version_id: None, is_old_version: false, label: 0, time },
         }
     }
 
@@ -56,6 +58,7 @@ impl<'a> PackedChange<'a> {
             _ => return None,
         };
         change.facts.is_old_version = flags & OLD_VERSION != 0;
+        change.facts.label = flags >> LABEL_SHIFT & LABEL_MAX;
         if flags & HAS_VERSION_ID != 0 {
             change.facts.version_id = Some(bytes.try_get_u64_le().ok()?);
         }
@@ -67,7 +70,7 @@ impl<'a> PackedChange<'a> {
     }
 
     pub(super) fn append_to(self, block: &mut impl BufMut) {
-        let ChangeFacts { kind, version_id, is_old_version, time } = self.facts;
+        let ChangeFacts { kind, version_id, is_old_version, label, time } = self.facts;
         let kind = match kind {
             StoredKind::Put | StoredKind::Delete => 0,
             StoredKind::DeleteMarker => 1,
@@ -75,6 +78,7 @@ impl<'a> PackedChange<'a> {
             StoredKind::Amendment => 3,
         };
         let flags = kind + u8::from(is_old_version) * OLD_VERSION + version_id.map_or(0, |_| HAS_VERSION_ID);
+        let flags = flags | label << LABEL_SHIFT;
         let flags = if flags == 0 { 0 } else { flags | HAS_FLAGS };
         let (value_bytes, expires) = self.put.unwrap_or((DELETED, Expiry::NEVER));
         block.put_u64_le(self.revision);

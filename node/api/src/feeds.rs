@@ -31,10 +31,19 @@ pub const RULES_MAX: usize = 100;
 pub const EVENTS_MAX: usize = 32;
 /// Lag above which a feed counts as behind. The alert `KvnodeFeed` has the same one.
 pub const BEHIND_AFTER: Duration = Duration::from_secs(15 * 60);
-/// Time after which the leader writes a record although only its lag has changed.
+/// Time after which the leader writes a record although only its lag, or the position of an idle consumer, has changed.
 pub const IDLE_WRITE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// First byte of a stored record.
-const FORMAT: u8 = 0;
+const FORMAT: u8 = 1;
+/// The same in a record whose rules mean all of [`CREATION_EVENTS`] by the first one.
+const FIRST_FORMAT: u8 = 0;
+/// Events of a new object: that of a plain put, and those of each [`PutOrigin`](crate::watch::PutOrigin), by its number.
+pub const CREATION_EVENTS: [&str; 4] = [
+    "s3:ObjectCreated:Put",
+    "s3:ObjectCreated:Copy",
+    "s3:ObjectCreated:Post",
+    "s3:ObjectCreated:CompleteMultipartUpload",
+];
 
 /// Random id of one run of a consumer.
 pub type ConsumerId = [u8; 16];
@@ -227,7 +236,20 @@ impl FeedRecord {
     /// Decodes the stored bytes; `None`: they have another format.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+        let (format @ (FORMAT | FIRST_FORMAT), mut record) =
+            postcard::from_bytes::<(u8, Self)>(bytes).ok()?
+        else {
+            return None;
+        };
+        let rules = record.rules.iter_mut().flat_map(|webhook| &mut webhook.rules);
+        for NotificationRule { events, .. } in rules.filter(|_| format == FIRST_FORMAT) {
+            let [put, others @ ..] = CREATION_EVENTS.map(String::from);
+            let missing = Vec::from_iter(
+                others.into_iter().filter(|other| events.contains(&put) && !events.contains(other)),
+            );
+            events.extend(missing);
+        }
+        Some(record)
     }
 }
 
@@ -257,6 +279,8 @@ pub struct ListedFeed {
 pub enum FeedQuery {
     /// All whose prefix the caller may read.
     All,
+    /// The same. For an administrator, the store then takes the next positions of idle consumers, which it otherwise delays.
+    Renewing,
     /// The one of them with this name.
     Named(String),
     /// Those of the webhooks of this bucket.
@@ -272,6 +296,8 @@ pub struct FeedProgress {
     pub age: Duration,
     /// State of the consumer.
     pub state: FeedState,
+    /// True if no change lies between the stored position and this one, so that the store need not write it yet.
+    pub is_idle: bool,
 }
 
 /// Answer to a [`FeedProgress`].
@@ -292,7 +318,8 @@ pub struct WebhookFeed {
     pub bucket: String,
     /// The webhook and its rules.
     pub rules: WebhookRules,
-    /// Token of the user who has set the rules; `None`: a client without a token has, and the store still needs none.
+    /// Token of the user who has set the rules; that of the node if a client without a token has. `None`: the
+    /// store needs none.
     pub token: Option<String>,
     /// Changes with each write of the record that is not the sender's, such as that of `kvadmin feed skip`.
     pub edition: Revision,

@@ -188,6 +188,14 @@ pub enum KeyChange {
         /// Id of the version.
         id: u64,
     },
+    /// Tells feeds which request has made the puts of this write. It follows all else about one of them, and has no revision.
+    #[doc(hidden)]
+    Origin {
+        /// Key of that put.
+        key: Bytes,
+        /// The request.
+        origin: crate::watch::PutOrigin,
+    },
 }
 
 /// An atomic write: if all conditions hold, all changes happen, in order; else none.
@@ -277,6 +285,7 @@ impl KeyChange {
             | Self::EditVersion { key, .. }
             | Self::Stamp { key, .. }
             | Self::PutPartsOf { key, .. }
+            | Self::Origin { key, .. }
             | Self::Describe { key, .. } => key,
             Self::BeginUpload { name } => &name.key,
             Self::PutPart { ticket, .. }
@@ -299,7 +308,8 @@ impl KeyChange {
     /// Returns true if the change concerns an upload or a joined value.
     #[must_use]
     pub fn has_parts(&self) -> bool {
-        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Add { .. } | Self::Describe { .. })
+        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Add { .. })
+            && !self.is_annotation()
             && !self.concerns_versions()
     }
 
@@ -314,7 +324,7 @@ impl KeyChange {
     #[doc(hidden)]
     #[must_use]
     pub fn is_annotation(&self) -> bool {
-        matches!(self, Self::Describe { .. } | Self::Stamp { .. })
+        matches!(self, Self::Describe { .. } | Self::Stamp { .. } | Self::Origin { .. })
     }
 
     fn ops_count(&self) -> usize {
@@ -462,6 +472,7 @@ impl Limits {
                     check_description(before().last(), key, attributes)?
                 }
                 KeyChange::Stamp { key, .. } => check_stamp(before(), key)?,
+                KeyChange::Origin { key, .. } => check_origin(before().last(), key)?,
             }
         }
         self.check_batch_bytes(write.payload_bytes(), write.changes.iter().any(KeyChange::stores_value))
@@ -485,13 +496,21 @@ fn check_runs(runs: &[PieceRun]) -> Result<(), KvError> {
 
 fn check_description(before: Option<&KeyChange>, key: &Bytes, attributes: &[u8]) -> Result<(), KvError> {
     let takes_none = |change: &KeyChange| {
-        matches!(change, KeyChange::Delete { .. } | KeyChange::Add { .. } | KeyChange::Describe { .. })
+        matches!(change, KeyChange::Delete { .. } | KeyChange::Add { .. })
+            || change.is_annotation()
             || change.concerns_versions()
     };
     if before.is_none_or(|before| takes_none(before) || before.key() != key) {
         return Err(KvError::Invalid("attributes must directly follow the put that they describe".into()));
     }
     Attributes::decode(attributes).map(drop).map_err(KvError::invalid)
+}
+
+fn check_origin(before: Option<&KeyChange>, key: &Bytes) -> Result<(), KvError> {
+    if before.is_some_and(|before| before.stores_value() && before.key() == key) {
+        return Ok(());
+    }
+    Err(KvError::Invalid("an origin must follow the put that it describes".into()))
 }
 
 fn check_stamp(before: &[KeyChange], key: &Bytes) -> Result<(), KvError> {

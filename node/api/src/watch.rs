@@ -32,6 +32,8 @@ pub struct WatchRequest {
     pub consistency: Consistency,
     /// If true, the page also has the changes of old versions.
     pub has_old_versions: bool,
+    /// Maximum number of changes in the page, which may then end within a write; 0: as many as the node puts into a page.
+    pub changes_max: u32,
 }
 
 /// Existing keys of a range, each as the put that has stored its value.
@@ -89,6 +91,26 @@ pub enum ChangeKind {
     Other,
 }
 
+/// Request of S3 that has made a value.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PutOrigin {
+    /// `CopyObject`.
+    Copy = 1,
+    /// `PostObject`.
+    Form = 2,
+    /// `CompleteMultipartUpload`.
+    Multipart = 3,
+}
+
+impl PutOrigin {
+    /// Returns the origin with this number, which is its stored form.
+    #[must_use]
+    pub fn from_number(number: u8) -> Option<Self> {
+        [Self::Copy, Self::Form, Self::Multipart].into_iter().find(|origin| *origin as u8 == number)
+    }
+}
+
 /// A change with its kind, its version and its time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -105,13 +127,24 @@ pub struct FeedChange {
     pub changed_at: u64,
     /// The same as log time, which is equal on all nodes of a group.
     pub log_time: u32,
+    /// `None`: a plain put, or no put.
+    #[doc(hidden)]
+    pub origin: Option<PutOrigin>,
 }
 
 impl From<Change> for FeedChange {
     /// Returns a put or a delete without a version, at the time 0.
     fn from(change: Change) -> Self {
         let kind = if change.put.is_some() { ChangeKind::Put } else { ChangeKind::Delete };
-        Self { change, kind, version_id: None, is_old_version: false, changed_at: 0, log_time: 0 }
+        Self {
+            change,
+            kind,
+            version_id: None,
+            is_old_version: false,
+            changed_at: 0,
+            log_time: 0,
+            origin: None,
+        }
     }
 }
 

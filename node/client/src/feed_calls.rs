@@ -36,6 +36,14 @@ impl FeedCalls {
         self.query(FeedQuery::All).await
     }
 
+    /// Returns the same. For a short time, the positions of idle consumers then stay current. That needs the role admin.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn list_and_renew(&self) -> Result<Vec<ListedFeed>, Error> {
+        self.query(FeedQuery::Renewing).await
+    }
+
     /// Returns one of them.
     ///
     /// # Errors

@@ -40,7 +40,9 @@ use self::s3::S3Api;
 #[cfg(fuzzing)]
 pub use self::s3::fuzzing;
 pub use self::web_rules::BrowserRules;
-pub use self::webhooks::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookCounts, WebhookSender, WebhookTransport};
+pub use self::webhooks::{
+    WEBHOOK_REQUESTS_MAX, Webhook, WebhookAnswer, WebhookCounts, WebhookSender, WebhookTransport,
+};
 
 /// State that all HTTP connections of a node share.
 pub struct Gateway {

@@ -274,6 +274,8 @@ section! {
     webhook_tokens: WebhookSecrets = WebhookSecrets::default(), SettingKind::Names;
     /// File with these entries, in place of `s3.webhook_tokens`. It is read at the start.
     webhook_tokens_file: Option<PathBuf> = None, SettingKind::File;
+    /// Time for which a receiver may work on an event. Without an answer by then, it gets the event again.
+    webhook_timeout_ms: u64 = 10_000, SettingKind::millis(100, 3_600_000);
     /// Length of a day in lifecycle rules, in whole seconds. Only for tests: a shorter day deletes objects sooner.
     lifecycle_day_ms: u64 = 86_400_000, SettingKind::millis(1_000, 86_400_000);
 }

@@ -21,7 +21,7 @@ use kv_api::transport::tls::context::CHECK_INTERVAL;
 use kv_api::transport::{ConnectionSlots, ListenerSlots, TlsAcceptor, TlsContext, TlsDialer};
 use kv_api::users::Token;
 use kv_gateway::{BrowserRules, WebhookSender};
-pub use kv_gateway::{Webhook, WebhookTransport};
+pub use kv_gateway::{Webhook, WebhookAnswer, WebhookTransport};
 use kv_manifest::names::LOCK;
 use kv_replica::check_certificates;
 use kv_replica::metrics::Metrics;

@@ -104,6 +104,7 @@ pub(super) fn gateway_options(settings: &Settings) -> GatewayOptions {
         name: name.clone(),
         url: url.clone(),
         token: s3.webhook_tokens.0.get(name).cloned(),
+        time_limit: std::time::Duration::from_millis(s3.webhook_timeout_ms),
     });
     GatewayOptions {
         has_tls: settings.tls.is_on(),

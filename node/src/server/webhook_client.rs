@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::blocking::run_blocking;
 use kv_api::transport::resolve;
-use kv_gateway::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
+use kv_gateway::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookAnswer, WebhookTransport};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::header::CONTENT_TYPE;
+use reqwest::header::{CONTENT_TYPE, DATE, HeaderMap, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
 use tokio::sync::OnceCell;
@@ -39,7 +39,7 @@ impl WebhookClient {
 }
 
 impl WebhookTransport for WebhookClient {
-    fn post<'a>(&'a self, webhook: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<u16, String>> {
+    fn post<'a>(&'a self, webhook: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<WebhookAnswer, String>> {
         Box::pin(async move {
             let url = Url::parse(&webhook.url).map_err(|error| error.to_string())?;
             let client = self.client(url.scheme() == "https").await?;
@@ -48,9 +48,12 @@ impl WebhookTransport for WebhookClient {
                 request = request.bearer_auth(token);
             }
             let answer = request.send().await.map_err(reason)?;
-            let status = answer.status().as_u16();
+            let head = WebhookAnswer {
+                status: answer.status().as_u16(),
+                retry_after: retry_after(answer.headers()),
+            };
             let _ = tokio::time::timeout(BODY_TIME_MAX, drop_body(answer)).await;
-            Ok(status)
+            Ok(head)
         })
     }
 }
@@ -84,6 +87,14 @@ fn build(is_secure: bool) -> Result<Client, String> {
     if is_secure { builder } else { builder.tls_certs_only([]) }.build().map_err(reason)
 }
 
+/// A date counts from the receiver's own `Date`, because its clock may differ.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    let time = |name| httpdate::parse_http_date(text(name)?).ok();
+    let seconds = text(RETRY_AFTER)?.parse().ok().map(Duration::from_secs);
+    seconds.or_else(|| time(RETRY_AFTER)?.duration_since(time(DATE)?).ok())
+}
+
 async fn drop_body(mut answer: Response) {
     let mut bytes = 0;
     while bytes <= BODY_BYTES_MAX
@@ -109,5 +120,22 @@ fn reason(error: reqwest::Error) -> String {
                                                        from a CA that neither the system nor SSL_CERT_FILE has"
             .into(),
         _ => cause.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        let now = "Fri, 08 Jan 2027 10:00:00 GMT";
+        for (text, seconds) in
+            [("7", Some(7)), ("Fri, 08 Jan 2027 10:01:30 GMT", Some(90)), ("-1", None), ("soon", None)]
+        {
+            let headers =
+                HeaderMap::from_iter([(RETRY_AFTER, text.parse().unwrap()), (DATE, now.parse().unwrap())]);
+            assert_eq!(retry_after(&headers), seconds.map(Duration::from_secs), "{text}");
+        }
     }
 }

@@ -246,6 +246,7 @@ impl FakeKeys {
             match self.uploads.joined(change) {
                 KeyChange::Put { key, value, .. } => self.put(key, value),
                 KeyChange::Describe { key, attributes } => _ = self.attributes.insert(key, attributes),
+                KeyChange::Origin { .. } => {}
                 KeyChange::Delete { key } => {
                     self.revision += 1;
                     self.map.remove(&key);

@@ -1,13 +1,14 @@
 //! The receiver of webhooks. Requests reach it without a connection, after a random time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, pending};
-use kvnode::server::{Webhook, WebhookTransport};
+use kvnode::server::{Webhook, WebhookAnswer, WebhookTransport};
 use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::net::NetDialer;
 use crate::rng::Rng;
@@ -19,6 +20,10 @@ pub enum ReceiverMood {
     /// Accepts the event.
     #[default]
     Works,
+    /// Accepts the event, and answers when its only worker has spent so many seconds on it. A lost request stays in its queue.
+    Busy(u64),
+    /// Answers with status 429, and asks for a pause of so many seconds.
+    Throttles(u64),
     /// Answers with status 503.
     Fails,
     /// Accepts the event, but its answer is lost.
@@ -41,6 +46,8 @@ struct State {
     mood: ReceiverMood,
     accepted: Vec<Value>,
     failures: u64,
+    /// End of the work that a busy receiver has got.
+    busy_until: Option<Instant>,
 }
 
 impl SimulatedReceiver {
@@ -78,11 +85,18 @@ impl SimulatedReceiver {
         let event: Value = serde_json::from_slice(json).expect("JSON");
         let mut state = self.state.lock();
         note!("the receiver is {:?} and gets {:?}", state.mood, event.pointer("/Records/0/s3/object"));
-        if matches!(state.mood, ReceiverMood::Works | ReceiverMood::Forgetful) {
+        let works = matches!(state.mood, ReceiverMood::Works | ReceiverMood::Busy(_));
+        if works || state.mood == ReceiverMood::Forgetful {
             state.accepted.push(event);
         }
-        state.failures += u64::from(state.mood != ReceiverMood::Works);
+        state.failures += u64::from(!works);
         state.mood
+    }
+
+    /// Returns the time at which the worker will have done this work, too.
+    fn queue(&self, work: Duration) -> Instant {
+        let busy_until = &mut self.state.lock().busy_until;
+        *busy_until.insert(busy_until.unwrap_or_else(Instant::now).max(Instant::now()) + work)
     }
 }
 
@@ -92,7 +106,7 @@ struct Transport {
 }
 
 impl WebhookTransport for Transport {
-    fn post<'a>(&'a self, _: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<u16, String>> {
+    fn post<'a>(&'a self, _: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<WebhookAnswer, String>> {
         Box::pin(async move {
             // Requests overtake each other, so only the sender can keep the order.
             sleep(self.receiver.rng.millis(0..20)).await;
@@ -101,9 +115,17 @@ impl WebhookTransport for Transport {
             }
             let mood = self.receiver.receive(&json);
             sleep(self.receiver.rng.millis(0..20)).await;
+            let answer = |status| WebhookAnswer { status, retry_after: None };
             match mood {
-                ReceiverMood::Works => Ok(200),
-                ReceiverMood::Fails => Ok(503),
+                ReceiverMood::Works => Ok(answer(200)),
+                ReceiverMood::Busy(seconds) => {
+                    sleep_until(self.receiver.queue(Duration::from_secs(seconds))).await;
+                    Ok(answer(200))
+                }
+                ReceiverMood::Throttles(seconds) => {
+                    Ok(WebhookAnswer { status: 429, retry_after: Some(Duration::from_secs(seconds)) })
+                }
+                ReceiverMood::Fails => Ok(answer(503)),
                 ReceiverMood::Forgetful => Err("connection reset".into()),
                 ReceiverMood::Silent => pending().await,
                 ReceiverMood::Away => Err("connection refused".into()),

@@ -24,7 +24,7 @@ async fn listed(client: &Client) -> ListedFeed {
 }
 
 async fn backlog(client: &Client) -> FeedBacklog {
-    FeedBacklog::new(client, listed(client).await)
+    FeedBacklog::new(client, FeedCalls::new(client).list_and_renew().await.unwrap().remove(0))
 }
 
 async fn next_key(feed: &mut Feed) -> Bytes {

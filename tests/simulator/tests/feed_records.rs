@@ -31,7 +31,7 @@ async fn add(client: &Client, name: &str, user: Option<&str>) -> ListedFeed {
 }
 
 fn at(position: &str) -> FeedProgress {
-    FeedProgress { position: position.into(), age: Duration::ZERO, state: FeedState::Running }
+    FeedProgress { position: position.into(), age: Duration::ZERO, state: FeedState::Running, is_idle: false }
 }
 
 fn webhook(name: &str, suffix: &str) -> WebhookRules {

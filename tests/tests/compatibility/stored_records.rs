@@ -171,7 +171,12 @@ fn states_of_a_feed_keep_their_bytes() {
     ];
     for (state, bytes) in states {
         let record = FeedRecord { state, ..FeedRecord::default() };
-        assert_frozen(&record, &[&[0; 5], bytes, &[0; 2]], |it| it.encode().into(), FeedRecord::decode);
+        assert_frozen(
+            &record,
+            &[&[1, 0, 0, 0, 0], bytes, &[0; 2]],
+            |it| it.encode().into(),
+            FeedRecord::decode,
+        );
     }
 }
 
@@ -196,12 +201,29 @@ fn feed_of_a_webhook_keeps_its_bytes() {
         rules: Some(WebhookRules { webhook: "w".into(), rules: vec![rule, NotificationRule::default()] }),
     };
     let pieces: [&[u8]; 4] = [
-        b"\x00\x01b\x01\x01u\x01q\xac\x02\x02\x01",
+        b"\x01\x01b\x01\x01u\x01q\xac\x02\x02\x01",
         &[7; 16],
         b"\x01\x01w\x02\x01i\x01a\x01\x01\x01e\x01p\x01s",
         &[0; 6],
     ];
     assert_frozen(&record, &pieces, |it| it.encode().into(), FeedRecord::decode);
+}
+
+/// Catches: a stored rule that stops getting copies, forms or multipart uploads; a new one that gets them.
+#[test]
+fn rule_for_puts_of_the_first_format_keeps_all_creations() {
+    let with_events = |events: &[&str]| {
+        let events = Vec::from_iter(events.iter().map(|event| (*event).to_owned()));
+        let rules = vec![NotificationRule { events, ..NotificationRule::default() }];
+        FeedRecord { rules: Some(WebhookRules { webhook: "w".into(), rules }), ..FeedRecord::default() }
+    };
+    let all = kv_api::feeds::CREATION_EVENTS;
+    let removal = ["s3:ObjectRemoved:*"];
+    for (stored, read) in [(&all[..1], &all[..]), (&all[..2], &all), (&removal, &removal)] {
+        let bytes = with_events(stored).encode();
+        assert_eq!(FeedRecord::decode(&bytes), Some(with_events(stored)));
+        assert_eq!(FeedRecord::decode(&[&[0], &bytes[1..]].concat()), Some(with_events(read)));
+    }
 }
 
 /// Catches: a field that the wire omits at its default, so that the following stored fields move.

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
@@ -24,10 +24,13 @@ pub(super) async fn run(args: &RunFeed, input: Vec<u8>) -> Result<Result<(), Str
     let mut words = args.command.iter();
     let program = words.next().cloned().unwrap_or_default();
     let mut command = Command::new(&program);
-    command.args(words).stdin(Stdio::piped()).process_group(0);
+    command.args(words).process_group(0);
+    let input_bytes = input.len() as u64;
     match timeout(args.time_limit, run_to_end(command, input)).await {
-        Ok(Ok(status)) if status.success() => Ok(Ok(())),
-        Ok(Ok(status)) => Ok(Err(match status.code() {
+        // A command that reads nothing only wants to know that there are changes.
+        Ok(Ok((status, unread))) if status.success() && [0, input_bytes].contains(&unread) => Ok(Ok(())),
+        Ok(Ok((status, _))) => Ok(Err(match status.code() {
+            Some(0) => "the command has read only a part of its input".into(),
             Some(code) => format!("the command has ended with exit code {code}"),
             None => format!("the command has ended with {status}"),
         })),
@@ -39,16 +42,16 @@ pub(super) async fn run(args: &RunFeed, input: Vec<u8>) -> Result<Result<(), Str
     }
 }
 
-async fn run_to_end(mut command: Command, input: Vec<u8>) -> io::Result<ExitStatus> {
+/// Returns the status, and the number of bytes that the command has not read.
+async fn run_to_end(mut command: Command, input: Vec<u8>) -> io::Result<(ExitStatus, u64)> {
     let mut ended_children = signal(SignalKind::child())?;
-    let mut running = RunningCommand(command.spawn()?);
-    if let Some(mut pipe) = running.0.stdin.take() {
-        // The write fails or waits if the command does not read. Only the exit code counts.
-        std::thread::Builder::new().spawn(move || pipe.write_all(&input))?;
-    }
+    let (mut rest, mut pipe) = io::pipe()?;
+    let mut running = RunningCommand(command.stdin(rest.try_clone()?).spawn()?);
+    // The write waits while the command does not read.
+    std::thread::Builder::new().spawn(move || pipe.write_all(&input))?;
     loop {
         if let Some(status) = running.0.try_wait()? {
-            return Ok(status);
+            return Ok((status, io::copy(&mut rest, &mut io::sink())?));
         }
         ended_children.recv().await;
     }

@@ -2,29 +2,21 @@
 
 mod child;
 mod input;
+pub(super) mod removal;
 mod run;
-
-use std::time::Duration;
 
 use kv_api::disks::short_time;
 use kv_api::feeds::{FeedState, ListedFeed};
-use kv_api::ranges::GroupId;
 use kv_client::{Client, Error, FeedBacklog, FeedCalls, Scan};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use crate::args::{FeedAction, Key};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_with_advice};
+use crate::keys;
 use crate::output::{Align, Base64, TextTable};
 use crate::progress::message;
 use crate::question::confirm;
-use crate::{groups, keys};
-
-/// Default time for which `group remove` waits for feeds.
-const REMOVAL_WAIT: Duration = Duration::from_secs(60);
-/// Pause between two of its looks at them.
-const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs the command.
 ///
@@ -51,44 +43,6 @@ pub async fn run(action: FeedAction, context: &mut Context) -> Result<Exit, Fail
     };
     context.out.result(&json, &text)?;
     Ok(Exit::Ok)
-}
-
-/// Waits until no feed can need the changes of a drained group.
-///
-/// # Errors
-/// A feed is still behind after `--timeout`, or no node answers.
-pub(super) async fn wait_until_past(group: GroupId, context: &Context) -> Result<(), Failure> {
-    let client = context.client()?;
-    let limit = context.global.timeout.unwrap_or(REMOVAL_WAIT);
-    let until = Instant::now() + limit;
-    let mut is_announced = false;
-    loop {
-        let mut behind = Vec::new();
-        for feed in FeedCalls::new(&client).list().await? {
-            let name = feed.name.clone();
-            if feed.state != FeedState::Gap && FeedBacklog::new(&client, feed).needs_former_owner().await? {
-                behind.push(name);
-            }
-        }
-        if behind.is_empty() {
-            return Ok(());
-        }
-        // The store itself refuses to remove a group with keys, or an unknown one.
-        let status = groups::status(&client).await?;
-        if status.groups.get(&group).is_none_or(|it| it.as_ref().is_ok_and(|it| !it.owned.is_empty())) {
-            return Ok(());
-        }
-        let why = format!("these feeds may still need the changes of group {group}: {}", behind.join(", "));
-        if Instant::now() >= until {
-            return Err(Failure::error(format!(
-                "{why}. Let their consumers catch up, or give the changes up with `kvadmin feed skip NAME --all`"
-            )));
-        }
-        if !std::mem::replace(&mut is_announced, true) {
-            message(&format!("{why}; waiting for up to {} s (--timeout)", limit.as_secs()));
-        }
-        sleep(REMOVAL_PAUSE).await;
-    }
 }
 
 async fn add(

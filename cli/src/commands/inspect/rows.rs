@@ -172,6 +172,9 @@ fn key_and_detail(op: &Op) -> (Option<&[u8]>, Option<String>) {
         }
         Op::WriteTime { seconds } => views::seconds((*seconds).into()),
         Op::Kept { .. } if *op == kv_lsm::changes::AMENDMENT => "none: the entry is an amendment".into(),
+        Op::Kept { revision, .. } if kv_lsm::changes::label_of(op).is_some() => {
+            format!("none: the puts of the entry have the label {revision}")
+        }
         Op::Kept { op, revision, written_at } => {
             let written = written_at.map(|seconds| format!(", written {}", views::seconds(seconds.into())));
             format!("of operation {op}: {revision}{}", written.unwrap_or_default())

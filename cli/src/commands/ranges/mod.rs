@@ -48,7 +48,7 @@ pub async fn group(action: GroupAction, context: &mut Context) -> Result<Exit, F
             return add(number, address, spread, context).await;
         }
         GroupAction::Remove { number } => {
-            super::feeds::wait_until_past(number, context).await?;
+            super::feeds::removal::Leaving::Group(number).wait_for_feeds(context).await?;
             (
                 RangeCommand::RemoveGroup(number),
                 json!({ "removed": number }),

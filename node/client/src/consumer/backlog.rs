@@ -89,16 +89,36 @@ impl FeedBacklog {
     /// # Errors
     /// See [`Client::get`].
     pub async fn needs_former_owner(&self) -> Result<bool, Error> {
-        let client = &self.client;
-        client.router.fresh_table(client.until()).await?;
-        for (span, after) in WatchProgress::at(self.range().span(), &stored_position(&self.feed)?)?.parts() {
-            for part in ChangeFeed::new(client, self.range().within(span), Some(after), None).placed() {
-                if !part.is_after_arrival().await? {
-                    return Ok(true);
-                }
+        for part in self.parts().await? {
+            if !part.is_after_arrival().await? {
+                return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Returns true if the member with this address has next changes that no other one has.
+    ///
+    /// # Errors
+    /// See [`Client::get`]. [`Cause::MemberNeeded`](crate::Cause) if the member may have them, but does not answer.
+    pub async fn needs_member(&self, address: &str) -> Result<bool, Error> {
+        for part in self.parts().await? {
+            if part.is_only_on(address).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns a feed from the present owner of each part of the prefix, at its stored position.
+    async fn parts(&self) -> Result<Vec<ChangeFeed>, Error> {
+        let client = &self.client;
+        client.router.fresh_table(client.until()).await?;
+        let progress = WatchProgress::at(self.range().span(), &stored_position(&self.feed)?)?;
+        let feeds = progress
+            .parts()
+            .map(|(span, after)| ChangeFeed::new(client, self.range().within(span), Some(after), None));
+        Ok(feeds.flat_map(|feed| if feed.needs_place() { feed.placed() } else { vec![feed] }).collect())
     }
 
     fn range(&self) -> Scan {
@@ -107,7 +127,7 @@ impl FeedBacklog {
 
     async fn store(&self, feed: &ListedFeed, position: &StorePosition, age: Duration) -> Result<(), Error> {
         let state = if feed.state.failure().is_some() { FeedState::Skipped } else { FeedState::Running };
-        let progress = FeedProgress { position: position.to_string(), age, state };
+        let progress = FeedProgress { position: position.to_string(), age, state, is_idle: false };
         FeedCalls::new(&self.client).advance(&feed.name, feed.revision, progress).await.map(drop)
     }
 }

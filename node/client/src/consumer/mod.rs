@@ -66,13 +66,25 @@ impl Client {
     /// | [`Error::Invalid`] | there is no such feed whose prefix the user may read |
     /// | an error of [`get`](Client::get) | call this method again to continue |
     pub fn feed(&self, name: &str) -> Feed {
-        let reporter = FeedReporter::new(self.linearizable(), name);
-        let phase = FeedPhase::Opening(reporter.clone().open());
-        Feed { reporter, phase, last: FeedMark::first(), storing: None }
+        let (delays_gap, page_items) = (false, 0);
+        Feed::new(FeedReporter::new(self.linearizable(), name, delays_gap), page_items)
     }
 }
 
 impl Feed {
+    /// [`Client::feed`] for the sender of a webhook. It keeps at most `page_items` changes in memory. The store ends a sender
+    /// whose feed has a gap, so this is stored only once all earlier changes are confirmed.
+    #[doc(hidden)]
+    pub fn of_webhook(client: &Client, name: &str, page_items: u32) -> Self {
+        let delays_gap = true;
+        Self::new(FeedReporter::new(client.linearizable(), name, delays_gap), page_items)
+    }
+
+    fn new(reporter: FeedReporter, page_items: u32) -> Self {
+        let phase = FeedPhase::Opening(reporter.clone().open(page_items));
+        Self { reporter, phase, last: FeedMark::first(), storing: None }
+    }
+
     /// Confirms all changes that were returned, and waits until that is durable. Each commit of new changes costs a write.
     ///
     /// # Errors

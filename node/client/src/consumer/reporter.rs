@@ -13,9 +13,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::{
     cause::texts,
-    feeds::{FailingChange, FeedProgress, FeedState, IDLE_WRITE_INTERVAL},
+    feeds::{FailingChange, FeedProgress, FeedState},
     kv::Revision,
-    ranges::{GroupId, KeySpan},
     watch::Change,
 };
 use parking_lot::Mutex;
@@ -31,8 +30,6 @@ use crate::{Cause, Client, DetailedWatch, Error, FeedCalls, Reason, Scan, StoreP
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Maximum time between two reports.
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// Time after a move of its keys during which each report has a new position. `kvadmin group remove` waits for that.
-const AFTER_MOVE: Duration = Duration::from_secs(60);
 /// Time after which a feed that has not begun shows [`Cause::GroupNeeded`].
 const BEGINNING: Duration = Duration::from_secs(5);
 /// Number of attempts to take a feed over from a consumer that keeps writing.
@@ -96,6 +93,8 @@ struct ConsumerWork {
     failure: Option<ConsumerFailure>,
     /// State in which the stream has ended.
     end: Option<FeedState>,
+    /// True if a gap is stored only after all changes before it are confirmed.
+    delays_gap: bool,
 }
 
 #[derive(PartialEq)]
@@ -107,7 +106,9 @@ enum ConsumerFailure {
 
 impl ConsumerWork {
     fn state(&self) -> FeedState {
-        match (&self.end, &self.failure, self.done.next.get()) {
+        let is_early = self.delays_gap && self.done.number < self.newest.number;
+        let end = self.end.as_ref().filter(|end| !(is_early && **end == FeedState::Gap));
+        match (end, &self.failure, self.done.next.get()) {
             (Some(end), ..) => end.clone(),
             (_, Some(ConsumerFailure::OfNextChange(why)), Some((key, revision))) => {
                 FeedState::FailingAt(FailingChange {
@@ -125,41 +126,13 @@ impl ConsumerWork {
     }
 }
 
-/// The last report, which may have got no answer.
+/// The last report that the store has accepted.
 struct LastReport {
-    span: KeySpan,
     revision: Revision,
-    position: String,
-    /// [`FeedMark::number`] of the position.
+    /// Position at which the feed has begun.
+    start: String,
+    /// [`FeedMark::number`] of its position.
     number: u64,
-    /// Time from which on a newer position is worth a write, even without a change.
-    renewal_at: Instant,
-    owners: Vec<(KeySpan, GroupId)>,
-    /// Last time at which `owners` changed.
-    moved_at: Option<Instant>,
-}
-
-impl LastReport {
-    /// Takes the position of the mark, unless a write of the record would gain too little.
-    fn update(&mut self, client: &Client, done: &FeedMark) {
-        let now = Instant::now();
-        if client.router.has_map() {
-            let parts = client.router.divide(&self.span);
-            let owners = Vec::from_iter(parts.into_iter().map(|(span, group)| (span, group.id())));
-            if owners != self.owners {
-                self.owners = owners;
-                self.moved_at = Some(now);
-            }
-        }
-        let has_moved = self.moved_at.is_some_and(|at| now < at + AFTER_MOVE);
-        if let Some(position) = &done.position
-            && (done.number > self.number || now >= self.renewal_at || has_moved)
-        {
-            self.position = position.to_string();
-            self.number = done.number;
-            self.renewal_at = now + IDLE_WRITE_INTERVAL;
-        }
-    }
 }
 
 impl FeedReporter {
@@ -190,23 +163,36 @@ impl FeedReporter {
     #[inline(never)]
     pub fn store(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let ReporterParts { client, calls, name, work, report, .. } = &*self.0;
+            let ReporterParts { calls, name, work, report, .. } = &*self.0;
             let mut report = report.lock().await;
             let Some(report) = report.as_mut() else { return Ok(()) };
-            let progress = {
+            let (progress, number) = {
                 let work = work.lock();
-                report.update(client, &work.done);
-                let age = work.done.age.saturating_add(work.done.taken_at.elapsed());
-                FeedProgress { position: report.position.clone(), age, state: work.state() }
+                let FeedMark { number, position, age, taken_at, .. } = &work.done;
+                let progress = FeedProgress {
+                    position: position
+                        .as_ref()
+                        .map_or_else(|| report.start.clone(), StorePosition::to_string),
+                    age: age.saturating_add(taken_at.elapsed()),
+                    state: work.state(),
+                    is_idle: *number == report.number,
+                };
+                (progress, *number)
             };
             report.revision = calls.advance(name, report.revision, progress).await?;
+            report.number = number;
             Ok(())
         })
     }
 
-    pub(super) fn new(client: Client, name: &str) -> Self {
-        let work =
-            ConsumerWork { done: FeedMark::first(), newest: FeedMark::first(), failure: None, end: None };
+    pub(super) fn new(client: Client, name: &str, delays_gap: bool) -> Self {
+        let work = ConsumerWork {
+            done: FeedMark::first(),
+            newest: FeedMark::first(),
+            failure: None,
+            end: None,
+            delays_gap,
+        };
         Self(Arc::new(ReporterParts {
             calls: FeedCalls::new(&client),
             client,
@@ -217,9 +203,9 @@ impl FeedReporter {
         }))
     }
 
-    /// Takes the feed over, and returns a watch that has begun at its position.
+    /// Takes the feed over, and returns a watch that has begun at its position. See [`Scan::page_items`] for the argument.
     #[inline(never)]
-    pub(super) fn open(self) -> BoxFuture<'static, Result<DetailedWatch, Error>> {
+    pub(super) fn open(self, page_items: u32) -> BoxFuture<'static, Result<DetailedWatch, Error>> {
         Box::pin(async move {
             let ReporterParts { client, calls, name, .. } = &*self.0;
             let mut attempts = 1..TAKEOVERS_MAX;
@@ -233,25 +219,22 @@ impl FeedReporter {
                 } else {
                     FeedState::Running
                 };
-                let progress = FeedProgress { position: feed.position.clone(), age: Duration::MAX, state };
+                let progress = FeedProgress {
+                    position: feed.position.clone(),
+                    age: Duration::MAX,
+                    state,
+                    is_idle: false,
+                };
                 match calls.advance(name, feed.revision, progress).await {
                     Err(Error::Refused { .. }) if attempts.next().is_some() => {}
                     revision => break (feed, revision?),
                 }
             };
-            // Only a new position ends the state `gap`, if a node with the changes is back.
-            let renewal = if feed.state == FeedState::Gap { Duration::ZERO } else { IDLE_WRITE_INTERVAL };
-            *self.0.report.lock().await = Some(LastReport {
-                span: KeySpan::prefix(&feed.prefix),
-                revision,
-                position: feed.position.clone(),
-                number: 0,
-                renewal_at: Instant::now() + renewal,
-                owners: Vec::new(),
-                moved_at: None,
-            });
+            *self.0.report.lock().await =
+                Some(LastReport { revision, start: feed.position.clone(), number: 0 });
             let position = stored_position(&feed)?;
-            let mut watch = DetailedWatch::new(client, Scan::prefix(feed.prefix), Some(&position));
+            let mut watch =
+                DetailedWatch::new(client, Scan::prefix(feed.prefix).page_items(page_items), Some(&position));
             if let Ok(position) = timeout(BEGINNING, watch.store_position()).await {
                 return position.map(|_| watch);
             }

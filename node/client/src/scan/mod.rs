@@ -23,7 +23,7 @@ pub struct Scan {
     pub(crate) from: Bytes,
     pub(crate) to: Option<Bytes>,
     pub(crate) limit: Option<u64>,
-    page_items: u32,
+    pub(crate) page_items: u32,
     pub(crate) keys_only: bool,
     omits_long_values: bool,
     pub(crate) at_revision: Option<Revision>,

@@ -157,6 +157,30 @@ impl ChangeFeed {
         }
     }
 
+    /// Returns true if this address is that of a member of the group, and no other member has the next changes.
+    pub(crate) async fn is_only_on(&self, address: &str) -> Result<bool, Error> {
+        let until = || self.client.until().min(Instant::now() + SILENCE_MAX);
+        let call = GroupCall::read(self.client.read_route(&self.group), Size::Small, until());
+        let mut members = call.send(&self.group, &|_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await?;
+        if members.extract_if(.., |member| member == address).count() == 0 {
+            return Ok(false);
+        }
+        let ask =
+            |member: String| async move { self.ask(&Route::Only(member), Duration::ZERO, until()).await };
+        let others: FuturesUnordered<_> = members.into_iter().map(ask).collect();
+        if others.any(|answer| std::future::ready(answer.is_ok())).await {
+            return Ok(false);
+        }
+        match ask(address.into()).await {
+            Ok(_) => Ok(true),
+            // They are lost anyway, or in another group.
+            Err(error) if matches!(error, Error::Compacted { .. }) || error.is_moved() => Ok(false),
+            Err(_) => {
+                Err(Error::Unreachable { endpoints: vec![address.into()], last: texts::member_needed() })
+            }
+        }
+    }
+
     async fn locate(&self, group: &PlacedRange, after: Revision) -> Result<Vec<(KeySpan, GroupId)>, Error> {
         let (span, until) = (self.span(), self.client.until());
         let take = |response| match response {
@@ -196,6 +220,7 @@ impl ChangeFeed {
             value_bytes_max,
             consistency: self.client.consistency,
             has_old_versions: self.is_detailed,
+            changes_max: if self.is_detailed { self.range.page_items } else { 0 },
         })
     }
 

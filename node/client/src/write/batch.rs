@@ -127,6 +127,14 @@ impl Batch {
         self.with(KeyChange::Stamp { key, terms: Box::new(terms) })
     }
 
+    /// Tells feeds which request has made the put or upload that was added last. Add its attributes and its stamp first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn made_by(self, origin: kv_api::watch::PutOrigin) -> Self {
+        let key = self.0.changes.last().map(|change| change.key().clone()).unwrap_or_default();
+        self.with(KeyChange::Origin { key, origin })
+    }
+
     /// Adds a put of the long value that the version `id` of the key has. Both versions then share the parts; the attributes
     /// are not copied. Needs the role admin.
     ///
@@ -208,6 +216,7 @@ impl fmt::Debug for Batch {
             }
             KeyChange::EditVersion { key, id, .. } => format!("edit version {id:x} of {:?}", Shortened(key)),
             KeyChange::Stamp { terms, .. } => format!("as {terms:?}"),
+            KeyChange::Origin { origin, .. } => format!("by {origin:?}"),
             other => format!("put {:?} in parts", Shortened(other.key())),
         });
         f.debug_list().entries(conditions.chain(changes).take(SHOWN_OPS)).finish()

@@ -170,9 +170,12 @@ impl<'a> KeyUpdate<'a> {
     ) -> BoxFuture<'_, Result<Option<Revision>, Error>> {
         Box::pin(async move {
             let mut write = touching(&self.key, revision, ttl);
-            write.changes.extend(
-                attributes.map(|attributes| KeyChange::Describe { key: self.key.clone(), attributes }),
-            );
+            if let Some(attributes) = attributes {
+                // Only a copy of an object onto itself replaces them.
+                let (key, origin) = (self.key.clone(), kv_api::watch::PutOrigin::Copy);
+                write.changes.push(KeyChange::Describe { key: key.clone(), attributes });
+                write.changes.push(KeyChange::Origin { key, origin });
+            }
             let written = self.client.router.write(&write, None, self.client.until()).await?;
             Ok(if let WriteReply::Done { revision } = written.reply { Some(revision) } else { None })
         })

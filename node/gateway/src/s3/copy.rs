@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use kv_api::host::RequestTimer;
 use kv_api::versions::ObjectLock;
+use kv_api::watch::PutOrigin;
 use kv_client::{Attributes, Download, Revision, Ttl};
 use tokio::time::timeout;
 
@@ -223,7 +224,8 @@ async fn copy(
     let mut body = body_from(call, download, 0..object.bytes).await?;
     let of_source = object.digests.and_then(|digests| digests.checksum).map(|checksum| checksum.algorithm);
     algorithm.or(of_source).into_iter().for_each(|algorithm| body.compute(algorithm));
-    let (digests, revision) = store_object(call, &mut body, &attributes, lock, &conditions).await?;
+    let (digests, revision) =
+        store_object(call, &mut body, &attributes, lock, &conditions, Some(PutOrigin::Copy)).await?;
     digests.write_checksum(
         xml.field("ETag", format!("\"{}\"", digests.etag())).time("LastModified", call.api.now()),
     );

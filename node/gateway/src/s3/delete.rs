@@ -1,11 +1,14 @@
 //! The delete of one object or version: `DeleteObject`, and each entry of `DeleteObjects` that needs a write of its own.
 
+use std::time::Duration;
+
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, format_id};
-use kv_client::{Batch, Browse, Revision, VersionCalls};
+use kv_client::{Batch, Browse, Revision, UserRole, VersionCalls};
+use tokio::time::{Instant, timeout_at};
 
 use super::audit::S3Audit;
 use super::buckets::require_bucket;
@@ -80,6 +83,9 @@ pub(super) async fn delete_if(
         return Box::pin(remove_version(call, key, id, &conditions, audit)).await;
     }
     check_is_null(version)?;
+    if MissingKeys::new(call).contains(&key).await {
+        return Ok(DeletedObject::default());
+    }
     if !conditions.is_empty() && versioning::recent(call, &key).await?.is_some() {
         // A condition names an object. Without one, there is nothing for a marker to hide.
         match Box::pin(VersionCalls::new(&call.client).info(key.clone(), VersionChoice::Latest)).await? {
@@ -94,6 +100,34 @@ pub(super) async fn delete_if(
     let marker =
         versioning::after_write(call, &key).await?.map(|it| if it.is_suspended { NULL_ID } else { revision });
     Ok(DeletedObject { revision: Some(revision), marker })
+}
+
+/// Finds the deletes that need no write, and so have no event. Two stores that mirror each other would otherwise pass such a
+/// delete back and forth for ever. In doubt, the write decides, also about the rights of a caller without a user.
+pub(super) struct MissingKeys<'a> {
+    call: &'a S3Call,
+    until: Instant,
+}
+
+impl<'a> MissingKeys<'a> {
+    /// Time for all lookups together. A group that is down must not cost a request its deadline twice.
+    const TIME_MAX: Duration = Duration::from_secs(1);
+
+    pub(super) fn new(call: &'a S3Call) -> Self {
+        Self { call, until: Instant::now() + Self::TIME_MAX }
+    }
+
+    pub(super) async fn contains(&self, key: &Bytes) -> bool {
+        let call = self.call;
+        let is_missing = async {
+            // The first read needs no leader, and ends the usual case.
+            matches!(call.client.stale().exists(key.clone()).await, Ok(false))
+                && (call.user.is_some() || call.api.host().anonymous_role().await >= Some(UserRole::Write))
+                && matches!(Box::pin(versioning::is_set(call, key)).await, Ok(false))
+                && matches!(call.client.exists(key.clone()).await, Ok(false))
+        };
+        Instant::now() < self.until && timeout_at(self.until, is_missing).await.unwrap_or(false)
+    }
 }
 
 async fn remove_version(

@@ -13,7 +13,7 @@ use super::audit::S3Audit;
 use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::conditions::WriteConditions;
-use super::delete::delete_if;
+use super::delete::{MissingKeys, delete_if};
 use super::error::{S3Code, S3Error};
 use super::request::{parse_number, parse_version};
 use super::versioning;
@@ -29,6 +29,8 @@ const DELETES_MAX: usize = 1_000;
 const DELETES_AT_ONCE: usize = 16;
 /// The same in a bucket with versioning. The client combines them into few writes.
 const VERSIONS_AT_ONCE: usize = 128;
+/// Maximum number of objects whose existence is checked at a time. The client combines these reads, too.
+const LOOKUPS_AT_ONCE: usize = 128;
 /// Maximum length of the answer, as far as it is known before the deletes. Keys that S3 can create always fit.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Upper bound for the tags of one entry of the answer, and for those around all entries.
@@ -198,6 +200,10 @@ async fn delete_share(
     let keys: Vec<_> = plain.iter().map(|object| call.request.key_of(&object.name)).collect();
     let common_write = async {
         call.api.resources.groups.with_body(&call.client, &any_key, body_bytes).await?;
+        let missing = &MissingKeys::new(call);
+        let existing =
+            stream::iter(keys).map(|key| async move { (!missing.contains(&key).await).then_some(key) });
+        let keys: Vec<_> = existing.buffered(LOOKUPS_AT_ONCE).filter_map(std::future::ready).collect().await;
         if !keys.is_empty() {
             call.client.delete_keys(stream::iter(keys).map(Ok)).await?;
         }

@@ -207,7 +207,7 @@ pub(super) async fn post_object(
 ) -> Result<Response, S3Error> {
     let ReceivedForm { mut location, redirect, status } =
         *form.ok_or_else(|| S3Error::not_implemented("this operation"))?;
-    let (stored, etag) = store_request(call, body).await?;
+    let (stored, etag) = store_request(call, body, Some(kv_api::watch::PutOrigin::Form)).await?;
     let S3Request { bucket, object, .. } = &call.request;
     let etag = format!("\"{etag}\"");
     let mut response = empty_response(status);

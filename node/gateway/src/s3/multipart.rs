@@ -338,6 +338,7 @@ async fn join(call: &S3Call, upload: &Multipart, named: &[NamedPart]) -> Result<
     }
     let attributes = with_acl(call, attributes).await?;
     let batch = locked(join.described(digests.encode_with(&attributes)), lock);
+    let batch = batch.made_by(kv_api::watch::PutOrigin::Multipart);
     let revision = conditions.commit(&call.client, &call.request.key(), batch).await?;
     let expiry = ExpiryHeader::of_written(call, bytes, &attributes);
     Ok(CompletedUpload { digests, id: new_id(call, revision).await?, expiry })

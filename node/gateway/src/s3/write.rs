@@ -3,6 +3,7 @@
 use axum::http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use axum::response::Response;
 use kv_api::versions::ObjectLock;
+use kv_api::watch::PutOrigin;
 use kv_client::{Attributes, Batch, Revision, Ttl};
 
 use super::buckets::require_bucket;
@@ -69,19 +70,20 @@ pub(super) async fn put_object(call: &mut S3Call, body: &mut RequestBody) -> Res
     call.prepare_body(body, BodyRole::Object)?;
     require_length(call)?;
     check_length(body.length.unwrap_or(0))?;
-    Ok(store_request(call, body).await?.0)
+    Ok(store_request(call, body, None).await?.0)
 }
 
 /// Stores a body as the headers of the request describe it. Returns the answer to a put, and the ETag.
 pub(super) async fn store_request(
     call: &S3Call,
     body: &mut RequestBody,
+    origin: Option<PutOrigin>,
 ) -> Result<(Response, String), S3Error> {
     let attributes = attributes_of(&call.request.headers)?;
     let conditions = WriteConditions::of(&call.request)?;
     let lock = admit_write(call).await?;
     let attributes = public::with_acl(call, attributes).await?;
-    let (digests, revision) = store_object(call, body, &attributes, lock, &conditions).await?;
+    let (digests, revision) = store_object(call, body, &attributes, lock, &conditions, origin).await?;
     let mut response = with_id(Response::default(), new_id(call, revision).await?);
     digests.set_headers(&mut response);
     set(&mut response, REVISION, revision);
@@ -97,6 +99,7 @@ pub(super) async fn store_object(
     attributes: &Attributes,
     lock: Option<ObjectLock>,
     conditions: &WriteConditions,
+    origin: Option<PutOrigin>,
 ) -> Result<(ContentDigests, Revision), S3Error> {
     let (client, key) = (&call.client, call.request.key());
     if !conditions.is_empty() && body.length.is_none_or(|bytes| bytes > SHORT_BYTES_MAX) {
@@ -112,7 +115,8 @@ pub(super) async fn store_object(
         require_bucket(call, &call.request.bucket).await?;
         let batch =
             Batch::new().put_upload(content.upload(), Ttl::Never).described(digests.encode_with(attributes));
-        conditions.commit(client, &key, locked(batch, lock)).await.map(|revision| (digests, revision))
+        let batch = origin.into_iter().fold(locked(batch, lock), Batch::made_by);
+        conditions.commit(client, &key, batch).await.map(|revision| (digests, revision))
     };
     let written = writing.await;
     content.end(client, written.is_ok()).await;

@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesOrdered;
 use kv_api::feeds::{NotificationRule, WebhookFeed};
 use kv_api::watch::FeedChange;
-use kv_client::{Client, FeedMark, FeedReporter};
+use kv_client::{Client, Error, Feed, FeedMark, FeedReporter};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -29,6 +29,10 @@ const LOG: &str = "kvnode::webhooks";
 const LANES: u64 = 8;
 /// Maximum number of changes that were read, but not confirmed.
 const OPEN_MAX: usize = 64;
+/// Number of them for which a feed needs no place from the budget of its webhook.
+const OPEN_OWN: usize = 8;
+/// Maximum number of changes that were fetched, but not read. All feeds may have so many while their receivers are down.
+const PAGE_CHANGES_MAX: u32 = 100;
 /// Pause after the first failure. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -69,21 +73,35 @@ impl FeedDelivery {
     async fn follow(&self) -> Result<Infallible, String> {
         let client = self.resources.clients.with_token(self.feed.token.as_deref());
         let client = &client.map_err(|error| error.message().to_owned())?;
-        let mut changes = client.feed(&self.feed.name);
+        let mut changes = Feed::of_webhook(client, &self.feed.name, PAGE_CHANGES_MAX);
         let progress = &DeliveryProgress::new(&self.feed.name, changes.progress());
         // For each lane, a channel that closes when its last event is accepted.
         let mut lanes = BTreeMap::new();
         let mut open = FuturesOrdered::new();
         let mut changes_read = 0;
+        let mut places = Vec::new();
         loop {
+            // The open changes and the next one need so many.
+            let wanted = OPEN_MAX.min(open.len() + 1).saturating_sub(OPEN_OWN);
+            places.truncate(wanted);
+            places.extend(
+                self.outlet.iter().filter(|_| places.len() < wanted).find_map(|outlet| outlet.try_place()),
+            );
             let next = tokio::select! {
                 biased;
                 Some(mark) = open.next() => {
                     progress.confirm_first(mark);
                     continue;
                 }
-                next = changes.next(), if open.len() < OPEN_MAX => next,
+                next = changes.next(), if open.len() < OPEN_OWN + places.len() => next,
             };
+            if matches!(next, Some(Err(Error::Compacted { .. }))) {
+                // No later attempt could read the open changes again.
+                while let Some(mark) = open.next().await {
+                    progress.confirm_first(mark);
+                }
+                let _ = progress.reporter.store().await;
+            }
             let change = next.ok_or("it has ended")?.map_err(|error| error.to_string())?;
             let mark = changes.mark();
             let number = changes_read;
@@ -97,7 +115,7 @@ impl FeedDelivery {
                 }
                 let mut pause = PAUSE_MIN;
                 while let Some((event, rule)) = &event
-                    && let Err(why) = self.send(client, event, rule).await
+                    && let Err(why) = Box::pin(self.send(client, event, rule)).await
                 {
                     progress.note_failure(number, Some(why));
                     back_off(&mut pause).await;
@@ -131,7 +149,7 @@ impl FeedDelivery {
                 self.feed.rules.webhook
             ));
         };
-        outlet.send(Box::pin(event.webhook_body(client, rule))).await
+        outlet.send(&|| Box::pin(event.webhook_body(client, rule))).await
     }
 }
 

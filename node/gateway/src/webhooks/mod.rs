@@ -4,6 +4,7 @@
 //! WebhookSender   keeps one task for each feed that its node must serve
 //! delivery        that task: reads the feed, orders and repeats its events, and confirms them
 //! outlet          limits and counts the requests to one webhook
+//! window          decides how many of them run at a time
 //! transport       makes a request
 //! ```
 //! The sender has no queue. An event that waits is a change after the position of its feed.
@@ -11,6 +12,7 @@
 mod delivery;
 mod outlet;
 mod transport;
+mod window;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use tokio::task::JoinSet;
 use self::delivery::FeedDelivery;
 pub use self::outlet::WebhookCounts;
 use self::outlet::WebhookOutlet;
-pub use self::transport::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
+pub use self::transport::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookAnswer, WebhookTransport};
 use crate::Gateway;
 use crate::resources::GatewayResources;
 

@@ -6,14 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_client::Error;
-use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit, watch};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::transport::{WEBHOOK_REQUESTS_MAX, Webhook, WebhookTransport};
+use super::transport::{Webhook, WebhookAnswer, WebhookTransport};
+use super::window::RequestWindow;
 
-/// Maximum time of a request.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Maximum time for which `Retry-After` stops the requests.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// Number of unconfirmed changes that the feeds of a webhook share, beyond a few for each.
+const PLACES: usize = 512;
 
 /// Numbers of the requests to a webhook.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,33 +30,108 @@ pub struct WebhookCounts {
 pub(super) struct WebhookOutlet {
     webhook: Webhook,
     transport: Arc<dyn WebhookTransport>,
-    turns: Semaphore,
-    counts: Mutex<WebhookCounts>,
+    /// Only the request with this lock waits for its turn, so that requests begin in order.
+    queue: Mutex<()>,
+    state: watch::Sender<OutletState>,
+    places: Semaphore,
+}
+
+struct OutletState {
+    window: RequestWindow,
+    running: usize,
+    /// Time before which no request begins.
+    paused_until: Instant,
+    counts: WebhookCounts,
+}
+
+/// Counts a request as running.
+struct RunningRequest<'a>(&'a watch::Sender<OutletState>);
+
+impl Drop for RunningRequest<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|state| state.running -= 1);
+    }
 }
 
 impl WebhookOutlet {
     pub(super) fn new(webhook: Webhook, transport: Arc<dyn WebhookTransport>) -> Self {
-        Self { webhook, transport, turns: Semaphore::new(WEBHOOK_REQUESTS_MAX), counts: Mutex::default() }
+        let window = RequestWindow::new(webhook.time_limit);
+        let state = OutletState {
+            window,
+            running: 0,
+            paused_until: Instant::now(),
+            counts: WebhookCounts::default(),
+        };
+        Self {
+            webhook,
+            transport,
+            queue: Mutex::default(),
+            state: watch::Sender::new(state),
+            places: Semaphore::new(PLACES),
+        }
+    }
+
+    /// Returns the right to keep one more unconfirmed change in memory.
+    pub(super) fn try_place(&self) -> Option<SemaphorePermit<'_>> {
+        self.places.try_acquire().ok()
     }
 
     /// Makes one request, and returns the reason if it fails. `body` runs only in the turn of the request, so the turns also
     /// limit reads and their memory.
-    pub(super) async fn send(&self, body: BoxFuture<'_, Result<Bytes, Error>>) -> Result<(), String> {
-        let _turn = self.turns.acquire().await;
-        let body = body.await.map_err(|error| format!("cannot read the object: {error}"))?;
-        let sent = match timeout(ANSWER_MAX, self.transport.post(&self.webhook, body)).await {
-            Ok(Ok(200..300)) => Ok(()),
-            Ok(Ok(status)) => Err(format!("the receiver answers with status {status}")),
-            Ok(Err(why)) => Err(format!("no answer: {why}")),
-            Err(_) => Err(format!("no answer within {} s", ANSWER_MAX.as_secs())),
-        };
-        let mut counts = self.counts.lock();
-        counts.accepted += u64::from(sent.is_ok());
-        counts.failed += u64::from(sent.is_err());
-        sent
+    pub(super) async fn send<'a>(
+        &self,
+        body: &(dyn Fn() -> BoxFuture<'a, Result<Bytes, Error>> + Sync),
+    ) -> Result<(), String> {
+        let _running = self.wait_for_turn().await;
+        let body = body().await.map_err(|error| format!("cannot read the object: {error}"))?;
+        let began = Instant::now();
+        let answer = timeout(self.webhook.time_limit, self.transport.post(&self.webhook, body)).await.ok();
+        self.state.send_modify(|state| state.note(answer.as_ref(), began.elapsed()));
+        match answer {
+            Some(Ok(answer)) if answer.is_accepted() => Ok(()),
+            Some(Ok(answer)) => Err(format!("the receiver answers with status {}", answer.status)),
+            Some(Err(why)) => Err(format!("no answer: {why}")),
+            None => Err(format!(
+                "no answer within {} (s3.webhook_timeout_ms)",
+                humantime::format_duration(self.webhook.time_limit)
+            )),
+        }
     }
 
     pub(super) fn counts(&self) -> WebhookCounts {
-        *self.counts.lock()
+        self.state.borrow().counts
+    }
+
+    async fn wait_for_turn(&self) -> RunningRequest<'_> {
+        let _first = self.queue.lock().await;
+        let mut changes = self.state.subscribe();
+        while let Ok(until) = changes
+            .wait_for(|state| state.running < state.window.width())
+            .await
+            .map(|state| state.paused_until)
+            && until > Instant::now()
+        {
+            sleep_until(until).await;
+        }
+        self.state.send_modify(|state| state.running += 1);
+        RunningRequest(&self.state)
+    }
+}
+
+impl OutletState {
+    /// `answer` is `None` after a timeout.
+    fn note(&mut self, answer: Option<&Result<WebhookAnswer, String>>, time: Duration) {
+        match answer {
+            Some(Ok(answer)) if answer.is_accepted() => {
+                self.counts.accepted += 1;
+                return self.window.note_accepted(time);
+            }
+            Some(Ok(WebhookAnswer { retry_after: Some(pause), .. })) => {
+                self.paused_until = self.paused_until.max(Instant::now() + RETRY_AFTER_MAX.min(*pause));
+            }
+            Some(_) => {}
+            None => self.window.note_timeout(),
+        }
+        self.counts.failed += 1;
     }
 }

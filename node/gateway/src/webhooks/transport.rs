@@ -1,6 +1,7 @@
 //! The receivers that the settings name, and the seam through which requests reach them.
 
 use std::fmt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -17,6 +18,8 @@ pub struct Webhook {
     pub url: String,
     /// Its entry in the setting `s3.webhook_tokens`.
     pub token: Option<String>,
+    /// Maximum time of a request.
+    pub time_limit: Duration,
 }
 
 impl fmt::Debug for Webhook {
@@ -25,11 +28,26 @@ impl fmt::Debug for Webhook {
     }
 }
 
+/// Head of a receiver's answer.
+#[derive(Clone, Copy, Debug)]
+pub struct WebhookAnswer {
+    /// Status of HTTP.
+    pub status: u16,
+    /// Time that the header `Retry-After` asks for.
+    pub retry_after: Option<Duration>,
+}
+
+impl WebhookAnswer {
+    pub(super) fn is_accepted(self) -> bool {
+        (200..300).contains(&self.status)
+    }
+}
+
 /// Sends requests to webhooks. A simulation replaces it.
 pub trait WebhookTransport: Send + Sync {
-    /// Posts this JSON once, and returns the status of the answer. The caller sets the time limit.
+    /// Posts this JSON once. The caller sets the time limit.
     ///
     /// # Errors
     /// The reason why there is no answer. Users see it, so it has no part of the URL or the token.
-    fn post<'a>(&'a self, webhook: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<u16, String>>;
+    fn post<'a>(&'a self, webhook: &'a Webhook, json: Bytes) -> BoxFuture<'a, Result<WebhookAnswer, String>>;
 }

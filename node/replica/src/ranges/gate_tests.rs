@@ -66,6 +66,7 @@ async fn watcher_ahead_of_the_node_keeps_its_position_through_a_shift() {
         value_bytes_max: None,
         consistency: Consistency::Stale,
         has_old_versions: false,
+        changes_max: 0,
     };
     let catch_up = async |request: WatchRequest| {
         let shift = |record: &mut GroupRecord, _: &GroupState| {

@@ -50,10 +50,6 @@ impl FoundChanges {
             let mut found = Self { is_from_file: true, ..found.clone() };
             let end = visit_logged(&node.store, after, &mut found.collector(&request, after, newest))?;
             found.through = found.through.min(end);
-            // Otherwise each reply that waits for its client could keep a whole file in memory.
-            for change in &mut found.changes {
-                change.key = Bytes::copy_from_slice(&change.key);
-            }
             Ok(found)
         });
         reading.await
@@ -80,7 +76,8 @@ impl FoundChanges {
             let is_full = begins_write && (bytes >= PAGE_BYTES || delays_writes);
             bytes += if is_wanted { page_bytes(change, request.value_bytes_max) } else { 0 };
             self.through_time = Some(facts.time);
-            if change.revision > newest || is_full || bytes > PAGE_BYTES_MAX {
+            let has_all = request.changes_max > 0 && self.changes.len() >= request.changes_max as usize;
+            if change.revision > newest || is_full || has_all || bytes > PAGE_BYTES_MAX {
                 if !planted_bug::is("page claims too much") {
                     self.through = self.through.min(change.revision - 1);
                 }
@@ -88,7 +85,10 @@ impl FoundChanges {
             }
             examined += 1;
             if is_wanted {
-                self.changes.push(change.clone());
+                // A page that waits for its consumer must not keep a whole file, or a block of the list, in memory.
+                let is_copied = self.is_from_file || request.changes_max > 0;
+                let key = if is_copied { Bytes::copy_from_slice(&change.key) } else { change.key.clone() };
+                self.changes.push(StoredChange { key, ..*change });
                 self.facts.push(facts);
             }
             true

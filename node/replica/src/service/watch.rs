@@ -15,8 +15,8 @@ use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::ranges::KeySpan;
 use kv_api::transport::release_request_memory;
 use kv_api::watch::{
-    Change, ChangeKind, ChangedValue, FeedChange, FeedPage, KeysPage, WAIT_MS_MAX, WATCHED_VALUE_BYTES_MAX,
-    WatchRequest,
+    Change, ChangeKind, ChangedValue, FeedChange, FeedPage, KeysPage, PutOrigin, WAIT_MS_MAX,
+    WATCHED_VALUE_BYTES_MAX, WatchRequest,
 };
 use kv_lsm::changes::{ChangeFacts, StoredKind, log_stats, visit_recent};
 use kv_lsm::key::RESERVED_PREFIX;
@@ -113,6 +113,7 @@ fn with_facts(call: &ClientCall, change: Change, facts: ChangeFacts) -> FeedChan
     detailed.is_old_version = facts.is_old_version;
     detailed.changed_at = call.raft.core().time().to_wall_clock(facts.time);
     detailed.log_time = facts.time;
+    detailed.origin = PutOrigin::from_number(facts.label);
     detailed
 }
 

@@ -111,7 +111,6 @@ fn rule_that_would_not_work_is_refused() {
             (queue("arn:minio:sqs::thumbs:kafka", CREATED), 400, "s3.webhooks"),
             (queue(ARN, ""), 400, "needs an Event"),
             (queue(ARN, &format!("{CREATED}<Event>s3:ObjectAccessed:*</Event>")), 501, "--event put,delete"),
-            (queue(ARN, "<Event>s3:ObjectCreated:Copy</Event>"), 501, "without s3:ObjectCreated:Put"),
             (filtered(&[("Prefix", "a"), ("prefix", "b")]), 400, "one prefix"),
             (filtered(&[("suffix", "*.jpg")]), 501, "wildcards"),
             ("<EventBridgeConfiguration/>".into(), 501, "EventBridge"),
@@ -144,7 +143,8 @@ fn rule_that_would_not_work_is_refused() {
 fn listener_gets_the_events_of_its_objects() {
     simulate(async |world| {
         let (node, s3) = node_with_bucket(world.nodes(1)).await;
-        let mut listener = listen(&s3, "&prefix=img%2F&suffix=.jpg&ping=1").await;
+        let mut listener = listen(&s3, "&prefix=img%2F%2A&suffix=%2A.jpg&ping=1").await;
+        s3.ask(&format!("{LISTEN}&suffix=a%2A.jpg")).await.fails(501, "NotImplemented");
         let path = "/shop/img/a%20%22b.jpg";
         let put =
             async || s3.send(&format!("PUT {path}"), &[("x-amz-meta-taken-by", "ann")], "hello").await.ok();
@@ -156,7 +156,7 @@ fn listener_gets_the_events_of_its_objects() {
         assert_eq!(record["s3"]["bucket"]["name"], "shop");
         let object = json!({
             "key": "img/a \"b.jpg", "size": 5, "eTag": "5d41402abc4b2a76b9719d911017c592", "contentType": "image/jpeg",
-            "userMetadata": { "X-Amz-Meta-Taken-By": "ann" }, "sequencer": format!("{revision:016X}"),
+            "userMetadata": { "content-type": "image/jpeg", "X-Amz-Meta-Taken-By": "ann" }, "sequencer": format!("{revision:016X}"),
         });
         assert_eq!(record["s3"]["object"], object);
         s3.send(&format!("PUT {path}?tagging"), &[], tagging("seen", "yes")).await.ok();

@@ -230,7 +230,7 @@ fn feed_request(p: &mut ArgumentPools) -> KvRequest {
         _ => {
             let state = [FeedState::Running, FeedState::Failing(text(p, "why")), FeedState::Gap];
             let age = std::time::Duration::from_secs(p.mostly(1));
-            let progress = FeedProgress { position, age, state: p.pick(&state) };
+            let progress = FeedProgress { position, age, state: p.pick(&state), is_idle: p.one_in(4) };
             let revision = p.revisions.get(name.as_bytes()).copied().unwrap_or_default();
             KvRequest::AdvanceFeed { name, revision, consumer: [u8::from(p.one_in(8)); 16], progress }
         }
@@ -288,6 +288,7 @@ fn watch(p: &mut ArgumentPools, may_wait: bool) -> WatchRequest {
         value_bytes_max,
         consistency: consistency(p),
         has_old_versions: p.one_in(2),
+        changes_max: p.pick(&[0, 0, 1, u32::MAX]),
     }
 }
 
@@ -399,6 +400,11 @@ fn once(p: &mut ArgumentPools) -> OnceRequest {
             at,
             KeyChange::Describe { key, attributes: p.rarely(8, ArgumentPools::value).unwrap_or(valid) },
         );
+    }
+    if let Some(key) =
+        changes.last().map(|last| last.key().clone()).filter(|_| changes.len() < 100 && p.one_in(8))
+    {
+        changes.push(KeyChange::Origin { key, origin: kv_api::watch::PutOrigin::Form });
     }
     let mut conditions = p.rarely(6, |p| p.list(condition)).unwrap_or_default();
     if let Some(keeping) = changes.iter().find(|change| change.ttl() == Some(PutTtl::Keep))

@@ -60,7 +60,12 @@ async fn store_grows_as_the_manual_says_and_shrinks_again() {
     // Only group 1 knows of a gap.
     let calls = kv_client::FeedCalls::new(&third.client());
     let feed = calls.get("search").await.unwrap().unwrap();
-    let gap = FeedProgress { position: feed.position, age: std::time::Duration::ZERO, state: FeedState::Gap };
+    let gap = FeedProgress {
+        position: feed.position,
+        age: std::time::Duration::ZERO,
+        state: FeedState::Gap,
+        is_idle: false,
+    };
     calls.advance("search", feed.revision, gap).await.unwrap();
     assert_eq!(run(third, "cluster health").expect_code(0).matches("the feed search has stopped").count(), 1);
     json(third, "feed skip search --all --yes");

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use kv_tests::s3::S3Client;
-use kv_tests::{Cluster, Launch, Node, files, programs, wait};
+use kv_tests::{Cluster, Launch, Node, Process, files, kvadmin, kvadmin_command, noise, programs, wait};
 use parking_lot::Mutex;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
 use super::node_with_bucket;
+use crate::membership::{joining, wait_for_voters};
 
 /// A request that a receiver got.
 #[derive(Clone, Debug)]
@@ -293,4 +294,51 @@ async fn https_needs_a_trusted_certificate() {
     assert_eq!(trusted.keys(1).await, ["a"]);
     listed(&node, "SSL_CERT_FILE").await;
     assert!(unknown.arrivals.lock().is_empty());
+}
+
+/// Catches: an idle feed whose stored position is older than each new node; a removal that takes the changes of a feed along.
+#[tokio::test(flavor = "multi_thread")]
+async fn feeds_have_no_gap_after_each_node_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = EventReceiver::start(accept);
+    // A new node then gets a snapshot, and none of the changes before it.
+    let prepare = |launch: Launch| {
+        let sizes = ["engine.segment_bytes_min", "engine.segment_bytes_max", "raft.retained_log_bytes"];
+        let launch = sizes.into_iter().fold(launch, |launch, key| launch.setting(key, "1MiB"));
+        launch.setting("s3.webhooks", format!("idle={}", receiver.url))
+    };
+    let (mut old, s3) = node_with_bucket(prepare(Launch::new(&dir.path().join("1")))).await;
+    notify(&s3, &["idle"]).await;
+    for line in ["feed add busy --prefix busy/", "feed add stopped --prefix shop/"] {
+        old.kvadmin(line.split(' ')).expect_code(0);
+    }
+    for id in [2, 3] {
+        let client = old.client();
+        let written = client.put(format!("shop/{id}"), "").await.unwrap();
+        receiver.keys(id as usize - 1).await;
+        let fill = async || {
+            client.put("other", noise(id, 1 << 20)).await.unwrap();
+            client.admin().flush().await.unwrap();
+            client.admin().cluster_status().await.unwrap().nodes[0].first_log
+        };
+        wait().until(fill, |first_log| *first_log > (written >> 16) + 9).await;
+        let new = prepare(joining(dir.path(), id, &old)).start();
+        wait_for_voters(&client, &[id - 1, id]).await;
+        let both = format!("{},{}", old.listen, new.listen);
+        let busy = Process::spawn(kvadmin_command(&both).args("feed run busy --keys -- cat".split(' ')));
+        client.put(format!("busy/{id}"), "").await.unwrap();
+        while busy.line().unwrap() != id.to_string() {}
+
+        let remove = format!("cluster remove-node {} --wait", id - 1);
+        if id == 2 {
+            let refused = kvadmin(&both, remove.split(' ').chain(["--timeout", "3s"]));
+            refused.fails_with_code(1, &["may still need the changes of node 1", "stopped"]);
+            kvadmin(&both, "feed remove stopped --yes".split(' ')).expect_code(0);
+        }
+        kvadmin(&both, remove.split(' ')).expect_code(0);
+        std::mem::replace(&mut old, new).process.wait().expect_code(1);
+    }
+    old.client().put("shop/last", "").await.unwrap();
+    wait().until(async || receiver.keys(1).await, |keys| keys.iter().any(|key| key == "last")).await;
+    assert!(!old.kvadmin(["feed", "list"]).expect_code(0).contains("gap"));
 }

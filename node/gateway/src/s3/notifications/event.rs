@@ -3,30 +3,29 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use kv_api::feeds::NotificationRule;
+use kv_api::feeds::{CREATION_EVENTS, NotificationRule};
 use kv_api::presign::ENCODED;
 use kv_api::versions::{NULL_ID, RETAINED_UNTIL_MAX, VersionChoice, format_id};
 use kv_api::watch::{ChangeKind, FeedChange};
-use kv_client::{Cause, Client, Error, Revision, VersionCalls};
-use percent_encoding::utf8_percent_encode;
+use kv_client::{Cause, Client, ContentHeader, Error, Revision, VersionCalls};
+use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
 use crate::get::FirstRead;
 use crate::s3::metadata::{METADATA_PREFIX, ObjectInfo};
 use crate::web_rules::content_type;
 
-pub(super) const CREATED: &str = "s3:ObjectCreated:Put";
 const DELETED: &str = "s3:ObjectRemoved:Delete";
 const MARKED: &str = "s3:ObjectRemoved:DeleteMarkerCreated";
 
 /// Returns true if a name in a rule, such as `s3:ObjectRemoved:*`, stands for this event.
-pub(super) fn covers(pattern: &str, event: &str) -> bool {
+fn covers(pattern: &str, event: &str) -> bool {
     pattern == event || pattern.strip_suffix(":*") == event.rsplit_once(':').map(|(family, _)| family)
 }
 
 /// Returns true if a name in a rule stands for any event that kvnode sends.
 pub(super) fn is_sent(pattern: &str) -> bool {
-    [CREATED, DELETED, MARKED].iter().any(|event| covers(pattern, event))
+    CREATION_EVENTS.iter().chain(&[DELETED, MARKED]).any(|event| covers(pattern, event))
 }
 
 /// A change of an object, as S3 reports it.
@@ -50,7 +49,7 @@ impl ObjectEvent {
             ChangeKind::VersionRemoved => DELETED,
             // A restored version is no news about its object.
             _ if changed.is_old_version => return None,
-            ChangeKind::Put => CREATED,
+            ChangeKind::Put => CREATION_EVENTS.get(changed.origin.map_or(0, |origin| origin as usize))?,
             ChangeKind::Delete => DELETED,
             ChangeKind::DeleteMarker => MARKED,
             _ => return None,
@@ -63,7 +62,7 @@ impl ObjectEvent {
             object: object.into(),
             revision: change.revision,
             version_id: changed.version_id,
-            bytes: change.put.as_ref().filter(|_| name == CREATED).map(|put| put.value_bytes),
+            bytes: change.put.as_ref().filter(|_| changed.kind == ChangeKind::Put).map(|put| put.value_bytes),
             // RFC 3339 has no later year.
             time: changed.changed_at.min(RETAINED_UNTIL_MAX),
         })
@@ -71,7 +70,9 @@ impl ObjectEvent {
 
     /// Returns true if a rule asks for this event.
     pub(crate) fn matches(&self, rule: &NotificationRule) -> bool {
-        self.is_among(&rule.events, &rule.suffix) && self.object.starts_with(&rule.prefix)
+        self.is_among(&rule.events, "")
+            && in_any_spelling(&rule.prefix, &|prefix| self.object.starts_with(prefix))
+            && in_any_spelling(&rule.suffix, &|suffix| self.object.ends_with(suffix))
     }
 
     pub(super) fn is_among(&self, patterns: &[String], suffix: &str) -> bool {
@@ -103,7 +104,7 @@ impl ObjectEvent {
     async fn look_up(&self, client: &Client) -> Result<Option<ObjectInfo>, Error> {
         let key = Bytes::from(self.key());
         let found = match self.version_id {
-            _ if self.name != CREATED => return Ok(None),
+            _ if self.bytes.is_none() => return Ok(None),
             Some(id) if id != NULL_ID => (VersionCalls::new(client).info(key, VersionChoice::Id(id)).await)
                 .map(|found| found.map(|(_, stored)| ObjectInfo::new(&stored))),
             _ => FirstRead::Nothing.open(client, key).await.map(|found| {
@@ -125,15 +126,25 @@ impl ObjectEvent {
         add("key", shown_key.into());
         if let Some(bytes) = self.bytes {
             let found = found.as_ref();
+            let attributes = found.map(|it| &it.attributes);
             let by_ending = content_type(self.object.as_bytes());
-            let metadata = found.iter().flat_map(|it| it.attributes.all_metadata());
+            let content_type = attributes.map(|it| it.content_type().unwrap_or(by_ending));
+            let headers = ContentHeader::ALL.iter().filter_map(|header| {
+                let text = if *header == ContentHeader::ContentType {
+                    content_type
+                } else {
+                    attributes?.header(*header)
+                };
+                Some((header.name().to_owned(), text?))
+            });
+            let metadata = attributes
+                .iter()
+                .flat_map(|it| it.all_metadata())
+                .map(|(name, text)| (header_name(name), text));
             add("size", bytes.into());
             add("eTag", found.map_or("", |it| &it.etag).into());
-            add(
-                "contentType",
-                found.map_or("", |it| it.attributes.content_type().unwrap_or(by_ending)).into(),
-            );
-            add("userMetadata", metadata.map(|(name, text)| (header_name(name), text)).collect());
+            add("contentType", content_type.unwrap_or_default().into());
+            add("userMetadata", headers.chain(metadata).collect());
         }
         if let Some(id) = self.version_id {
             add("versionId", format_id(id).into());
@@ -147,8 +158,9 @@ impl ObjectEvent {
             "eventTime": time.to_string(),
             "eventName": self.name,
             "userIdentity": { "principalId": "" },
-            "requestParameters": { "sourceIPAddress": "" },
-            "responseElements": {},
+            "requestParameters": { "principalId": "", "region": "", "sourceIPAddress": "" },
+            "responseElements": { "x-amz-id-2": "", "x-amz-request-id": "" },
+            "source": { "host": "", "port": "", "userAgent": "" },
             "s3": {
                 "s3SchemaVersion": "1.0",
                 "configurationId": if rule_id.is_empty() { "Config" } else { rule_id },
@@ -161,6 +173,13 @@ impl ObjectEvent {
             },
         })
     }
+}
+
+/// Returns true if the text of a filter matches as MinIO reads it, or as AWS does, which wants it URL-encoded.
+fn in_any_spelling(text: &str, matches: &dyn Fn(&str) -> bool) -> bool {
+    matches(text)
+        || text.contains(['%', '+'])
+            && matches(&percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy())
 }
 
 /// Returns the header of an entry of metadata as MinIO spells it: `X-Amz-Meta-Taken-By`.

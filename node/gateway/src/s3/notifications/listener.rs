@@ -74,14 +74,22 @@ pub(in crate::s3) async fn listen(
     if patterns.is_empty() {
         return Err(unsupported_event(text(EVENTS)));
     }
+    // MinIO matches the pattern PREFIX*SUFFIX.
+    let (prefix, suffix) = (text("prefix").trim_end_matches('*'), text("suffix").trim_start_matches('*'));
+    if prefix.contains('*') || suffix.contains('*') {
+        return Err(S3Error::unsupported(
+            "a wildcard within a prefix or a suffix",
+            "use a plain prefix and suffix",
+        ));
+    }
     let ping_seconds = request.number("ping")?.unwrap_or(PING_SECONDS_MAX).clamp(1, PING_SECONDS_MAX);
     require_bucket(call, &request.bucket).await?;
     let mut listener = EventListener {
         _permit: call.api.listeners.admit()?,
         client: call.client.clone(),
-        changes: DetailedWatch::new(&call.client, Scan::prefix(request.key_of(text("prefix"))), None),
+        changes: DetailedWatch::new(&call.client, Scan::prefix(request.key_of(prefix)), None),
         patterns,
-        suffix: text("suffix").into(),
+        suffix: suffix.into(),
         ping: Duration::from_secs(ping_seconds),
     };
     listener.changes.store_position().await?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv_api::feeds::{NotificationRule, WebhookRules};
 use kv_client::{FeedCalls, UserRole};
 
-use super::event::{CREATED, covers, is_sent};
+use super::event::is_sent;
 use crate::reply::shortened;
 use crate::s3::call::S3Call;
 use crate::s3::error::{S3Code, S3Error};
@@ -13,9 +13,6 @@ use crate::s3::xml_reader::{XmlRecord, malformed, read_setting};
 use crate::s3::xml_writer::XmlWriter;
 
 const ROOT: &str = "NotificationConfiguration";
-/// The log does not tell these writes from a put.
-const LIKE_PUT: [&str; 3] =
-    ["s3:ObjectCreated:Copy", "s3:ObjectCreated:Post", "s3:ObjectCreated:CompleteMultipartUpload"];
 
 /// Returns the elements of a rule, and of its ARN.
 fn element_names(is_topic: bool) -> (&'static str, &'static str) {
@@ -107,15 +104,8 @@ fn parse_rule(record: XmlRecord) -> Result<NotificationRule, S3Error> {
     if events.is_empty() {
         return Err(malformed(format!("{element} needs an Event")));
     }
-    let has_puts = events.iter().any(|name| covers(name, CREATED));
-    for name in events.iter().filter(|name| !is_sent(name)) {
-        if !LIKE_PUT.contains(&&**name) {
-            return Err(unsupported_event(name));
-        }
-        if !has_puts {
-            let advice = "each new object has that event, so add it, or use s3:ObjectCreated:*";
-            return Err(S3Error::unsupported(format!("the event {name} without {CREATED}"), advice));
-        }
+    if let Some(name) = events.iter().find(|name| !is_sent(name)) {
+        return Err(unsupported_event(name));
     }
     Ok(NotificationRule { id, arn: arn.trim().into(), is_topic, events, prefix, suffix })
 }

@@ -1,5 +1,7 @@
 //! Lists, adds, removes and advances feeds. A feed exists only for callers who may read its whole prefix.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::buckets::prefix_of;
@@ -12,6 +14,7 @@ use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::transport::run_to_end;
 use kv_api::users::UserRole;
 use kv_lsm::key::RESERVED_PREFIX;
+use tokio::time::Instant;
 
 use super::table::StoredFeed;
 use super::{FeedWrite, check_position, now, reports};
@@ -20,14 +23,19 @@ use crate::service::call::ClientCall;
 
 /// Upper bound of the bytes that a listed feed has beyond its record: name, numbers and a derived failure.
 const LISTED_BYTES_EXTRA: usize = 1_024;
+/// Time for which [`FeedQuery::Renewing`] has its effect.
+const RENEWAL_TIME: Duration = Duration::from_secs(30);
 
 pub(in crate::service) async fn list(
     call: &ClientCall,
     query: FeedQuery,
 ) -> Result<Vec<ListedFeed>, KvError> {
     call.feeds.lead(call).await?;
+    if query == FeedQuery::Renewing && call.is_admin() {
+        *call.feeds.renewal_end.lock() = Some(Instant::now() + RENEWAL_TIME);
+    }
     let mut table = match &query {
-        FeedQuery::All => call.feeds.all(),
+        FeedQuery::All | FeedQuery::Renewing => call.feeds.all(),
         FeedQuery::Named(name) => call.feeds.get(name).map(|feed| (name.clone(), feed)).into_iter().collect(),
         FeedQuery::OfBucket(bucket) => super::webhooks::of_bucket(call, &prefix_of(bucket)),
     };
@@ -151,9 +159,10 @@ pub(in crate::service) async fn advance(
             return Ok(AdvanceReply::Refused(Some(feed.revision)));
         }
         let is_new_position = progress.position != feed.record.position;
+        let may_wait = progress.is_idle && *call.feeds.renewal_end.lock() < Some(Instant::now());
         let after = advanced(&feed, consumer, progress, now(&call));
         let is_due = after.complete_at.abs_diff(feed.record.complete_at) >= IDLE_WRITE_INTERVAL.as_secs();
-        if is_known && !is_new_position && after.state == feed.record.state && !is_due {
+        if is_known && (!is_new_position || may_wait) && after.state == feed.record.state && !is_due {
             feed.note_complete_at(after.complete_at);
             return Ok(AdvanceReply::Done(feed.revision));
         }
@@ -178,7 +187,7 @@ pub(in crate::service) async fn advance(
 
 /// Returns the record after a report at the time `now`.
 fn advanced(feed: &StoredFeed, consumer: ConsumerId, progress: FeedProgress, now: u64) -> FeedRecord {
-    let FeedProgress { position, age, state } = progress;
+    let FeedProgress { position, age, state, .. } = progress;
     // Otherwise each start of a consumer would end the alert.
     let keeps_gap = feed.has_gap() && position == feed.record.position;
     let state = if keeps_gap { FeedState::Gap } else { state.bounded() };

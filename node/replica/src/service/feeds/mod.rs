@@ -37,6 +37,8 @@ pub(super) struct Feeds {
     known: Mutex<(FeedTable, Option<u64>)>,
     /// Reports of consumers share this lock. All other changes, and the read of all records, have it alone.
     turn: RwLock<()>,
+    /// Time until which each new position of an idle consumer is written.
+    renewal_end: Mutex<Option<tokio::time::Instant>>,
     pub(super) webhooks: ServedWebhooks,
 }
 

@@ -43,7 +43,7 @@ use kv_vlog::{Expiry, LogTime, Op, OpValue, StoredValue};
 use self::audited::AuditedEdits;
 use self::labels::note_log_time;
 pub(super) use self::labels::retag;
-use self::operations::{WriteContext, list_of, take_attributes, to_checks, to_ops};
+use self::operations::{WriteContext, list_of, origin_op, take_attributes, to_checks, to_ops};
 use self::range_checks::check_cost;
 pub(super) use self::reservations::KeyReservations;
 pub(super) use self::versions::read_versions_ahead;
@@ -285,6 +285,7 @@ async fn propose(
             read_versions_ahead(&call, keys).await?;
         }
     }
+    orders.extend(origin_op(&write));
     let described = take_attributes(&mut write);
     if matches!(write_time, WriteTime::Touched | WriteTime::Kept(_)) {
         // By this mark, feeds tell a put of the same value from a new one.

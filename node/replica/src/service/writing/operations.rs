@@ -18,6 +18,7 @@ use kv_api::multipart::PieceRun;
 use kv_api::once::{AtomicWrite, Condition, KeyChange, PutTtl};
 use kv_api::uploads::{UploadName, UploadTicket};
 use kv_api::{KvError, Limit};
+use kv_lsm::changes::label_op;
 use kv_lsm::keeping::{find_version, list_to_share};
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{
@@ -66,6 +67,14 @@ impl WriteContext {
             None => Op::Check { key, expect: kv_vlog::Expect::Seq(u64::MAX) },
         }
     }
+}
+
+/// Returns the operation by which feeds learn the origin of the puts of a write.
+pub(super) fn origin_op(write: &AtomicWrite) -> Option<Op> {
+    write.changes.iter().find_map(|change| match change {
+        KeyChange::Origin { origin, .. } => Some(label_op(*origin as u8)),
+        _ => None,
+    })
 }
 
 /// Removes the annotations from a write. Returns the attributes by the new number of their change.

@@ -166,6 +166,7 @@ pub(super) fn keys_under_rules(store: &Store, write: &AtomicWrite) -> Vec<(Bytes
         KeyChange::BeginUpload { .. }
         | KeyChange::PutPart { .. }
         | KeyChange::ClaimPiece { .. }
+        | KeyChange::Origin { .. }
         | KeyChange::Describe { .. } => None,
         other => Some((other.key().clone(), None)),
     };

@@ -48,7 +48,7 @@ impl SimulatedConsumer {
                 if key.ends_with(LAST.as_bytes()) {
                     finished.insert(key.clone());
                 }
-                arrivals.push(ArrivedChange { key, revision, kind: next.kind });
+                arrivals.push(ArrivedChange { key, revision, kind: next.kind, origin: next.origin });
                 let has_all = finished.len() == FOLDERS.len();
                 if has_all || rng.one_in(12) {
                     feed.commit().await.expect("a commit waits through all faults");

@@ -118,12 +118,14 @@ async fn states(client: &Client) -> Vec<(String, FeedState)> {
 
 fn arrival_of(event: &Value) -> ArrivedChange {
     let text = |path| event.pointer(path).and_then(Value::as_str).expect("a field of each event");
+    let creation = (0..).zip(kv_api::feeds::CREATION_EVENTS).find(|(_, name)| *name == text("/EventName"));
+    let origin = creation.and_then(|(number, _)| kv_api::watch::PutOrigin::from_number(number));
     let kind = match text("/EventName") {
-        "s3:ObjectCreated:Put" => ChangeKind::Put,
+        _ if creation.is_some() => ChangeKind::Put,
         "s3:ObjectRemoved:Delete" => ChangeKind::Delete,
         "s3:ObjectRemoved:DeleteMarkerCreated" => ChangeKind::DeleteMarker,
         other => unreachable!("the rules do not ask for {other}"),
     };
     let revision = u64::from_str_radix(text("/Records/0/s3/object/sequencer"), 16).expect("a revision");
-    ArrivedChange { key: Bytes::from(text("/Key").to_owned()), revision, kind }
+    ArrivedChange { key: Bytes::from(text("/Key").to_owned()), revision, kind, origin }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_api::watch::PutOrigin;
 use kv_client::{Batch, ChangeKind, Client, Error, Expect, Revision};
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -22,13 +23,16 @@ pub struct ArrivedChange {
     pub key: Bytes,
     pub revision: Revision,
     pub kind: ChangeKind,
+    pub origin: Option<PutOrigin>,
 }
+
+type ChangeTable = BTreeMap<(Bytes, Revision), (ChangeKind, Option<PutOrigin>)>;
 
 /// All changes of the bucket. Clones share them.
 #[derive(Clone)]
 pub struct AcknowledgedWrites {
     /// Two groups may use the same revision for different keys.
-    changes: Arc<Mutex<BTreeMap<(Bytes, Revision), ChangeKind>>>,
+    changes: Arc<Mutex<ChangeTable>>,
     delete_kind: ChangeKind,
 }
 
@@ -55,6 +59,9 @@ impl AcknowledgedWrites {
                 };
                 changes.push((key, kind));
             }
+            let ends_with_put = matches!(changes.last(), Some((_, ChangeKind::Put)));
+            let origin = PutOrigin::from_number(rng.range(0..6) as u8).filter(|_| ends_with_put);
+            batch = origin.into_iter().fold(batch, Batch::made_by);
             if rng.one_in(8) {
                 batch = batch.check(format!("{folder}none"), Expect::Revision(1));
             }
@@ -62,8 +69,9 @@ impl AcknowledgedWrites {
                 Err(Error::Refused { .. }) => {}
                 result => {
                     let revisions = result.expect("a write waits through all faults")..;
-                    let changes =
-                        revisions.zip(changes).map(|(revision, (key, kind))| ((key, revision), kind));
+                    let changes = revisions.zip(changes).map(|(revision, (key, kind))| {
+                        ((key, revision), (kind, origin.filter(|_| kind == ChangeKind::Put)))
+                    });
                     self.changes.lock().extend(changes);
                 }
             }
@@ -76,7 +84,7 @@ impl AcknowledgedWrites {
         for folder in FOLDERS {
             let key = Bytes::from(format!("{folder}{LAST}"));
             let revision = client.put(&key, "").await.expect("a put");
-            self.changes.lock().insert((key, revision), ChangeKind::Put);
+            self.changes.lock().insert((key, revision), (ChangeKind::Put, None));
         }
     }
 
@@ -101,7 +109,11 @@ impl AcknowledgedWrites {
         let mut awaited = changes.clone();
         for arrival in arrivals {
             let change = (arrival.key.clone(), arrival.revision);
-            assert_eq!(changes.get(&change), Some(&arrival.kind), "{who} has got {arrival:?}");
+            assert_eq!(
+                changes.get(&change),
+                Some(&(arrival.kind, arrival.origin)),
+                "{who} has got {arrival:?}"
+            );
             awaited.remove(&change);
             let earlier = awaited.range((arrival.key.clone(), 0)..change).next();
             assert_eq!(earlier, None, "{who} has got {arrival:?} before an earlier change");
