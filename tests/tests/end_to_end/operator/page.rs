@@ -88,3 +88,20 @@ async fn page_and_report_can_be_read_on_any_screen() {
     inspect(&mut browser, "report", &format!("file://{}", report.display()), "19 live", "state");
     browser.wait_for("values in use: ");
 }
+
+/// Catches: a green "Nothing is wrong" on the page of a stopped node.
+#[test]
+fn old_figures_look_old() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(mut browser) = Browser::start(&dir.path().join("profile")) else { return };
+    let node = kv_tests::Node::start(&dir.path().join("data"));
+    browser.open(&format!("http://{}/", node.http));
+    browser.wait_for("Nothing is wrong.");
+    node.kill();
+    browser.value_of("refresh()");
+    browser.wait_for("The node does not answer");
+    assert_eq!(browser.value_of("document.body.innerText.includes('Nothing is wrong')"), false);
+    assert_eq!(browser.value_of("getComputedStyle($('health')).filter"), "grayscale(1)");
+    assert_eq!(browser.value_of("$('icon').href.includes('gray')"), true);
+    browser.check_screens("stopped");
+}
