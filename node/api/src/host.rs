@@ -54,6 +54,9 @@ pub trait GatewayHost: Send + Sync {
     /// Returns the user of a token, as far as this node knows. Only for the audit log.
     fn user_of<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Option<Arc<Principal>>>;
 
+    /// Returns true if this node knows the user as objects-only. A node may lag, so this must decide no right.
+    fn is_objects_only<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool>;
+
     /// Returns the audit log. The calls of [`GatewayHost::enter`] log no refusal and no edit of a version: the gateway does.
     fn audit_log(&self) -> Arc<AuditLog>;
 

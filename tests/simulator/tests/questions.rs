@@ -66,6 +66,7 @@ fn questions_need_the_rights_of_reads() {
             let own = json!({
                 "name": "bob", "role": "read", "prefixes": [{ "key": "shop/own/" }], "can_share": false,
                 "grants": [{ "prefix": { "key": "shop/own/" }, "role": "read" }], "expires_at": null,
+                "anonymous_role": null,
             });
             assert_eq!(ask("GET /?user").await.ok().json(), own);
             let sums = json!({

@@ -52,19 +52,25 @@ impl Asker<'_> {
     }
 
     async fn user(&self) -> Result<Value, HttpError> {
-        let Some(OwnUser { user, has_secret_key }) = own_user(self.client).await? else {
-            let role = self.host.anonymous_role().await.unwrap_or(UserRole::Read);
-            return Ok(
-                json!({ "name": null, "role": role, "prefixes": [], "grants": [{ "role": role, "prefix": null }], "can_share": false }),
-            );
+        let own = own_user(self.client).await?;
+        let anonymous_role = self.host.anonymous_role().await;
+        let Some(OwnUser { user, has_secret_key }) = own else {
+            let role = anonymous_role.unwrap_or(UserRole::Read);
+            return Ok(json!({
+                "name": null,
+                "role": role,
+                "prefixes": [],
+                "grants": [{ "role": role, "prefix": null }],
+                "can_share": false,
+                "anonymous_role": role,
+            }));
         };
         let can_share = self.sender.is_signed() || has_secret_key && self.s3.is_enabled();
         let mut fields = super::manage::user_fields(&user);
         fields.insert("can_share".into(), can_share.into());
+        fields.insert("anonymous_role".into(), json!(anonymous_role));
         // Only a hint for the page, so a node that lags may leave it out. The service decides.
-        if has_secret_key
-            && matches!(self.host.s3_user(&user.name).await, Ok(Some(own)) if own.is_objects_only)
-        {
+        if self.host.is_objects_only(&user.name).await {
             fields.insert("objects_only".into(), true.into());
         }
         Ok(fields.into())

@@ -84,6 +84,10 @@ impl GatewayHost for Host {
         Box::pin(access::known_user(&self.shared, token))
     }
 
+    fn is_objects_only<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(access::is_objects_only(&self.shared, name))
+    }
+
     fn audit_log(&self) -> Arc<AuditLog> {
         self.shared.access.audit_log().clone()
     }

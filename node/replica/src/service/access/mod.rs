@@ -204,6 +204,12 @@ pub(super) async fn known_user(shared: &Arc<Shared>, token: &Token) -> Option<Ar
     users.with_token(&token).filter(|user| !users.access.is_on_hold && !has_expired(shared, user))
 }
 
+/// Returns true if this node knows the user as objects-only.
+pub(super) async fn is_objects_only(shared: &Arc<Shared>, name: &str) -> bool {
+    let users = current_users(shared).await;
+    users.is_ok_and(|users| users.flags.get(name).is_some_and(|flags| flags.is_objects_only))
+}
+
 /// Returns true if a scraper of metrics may learn the names of all buckets and feeds. Also reads the users, which the
 /// metrics count.
 #[inline(never)]
