@@ -30,7 +30,7 @@ fn begin_with_compose() -> Option<Visit> {
 }
 
 /// Returns the request for the link in the input with this label.
-fn link_in(visit: &mut Visit, label: &str) -> String {
+pub(super) fn link_in(visit: &mut Visit, label: &str) -> String {
     visit.focus(label);
     let link = visit.browser.value_of("document.activeElement.value.replace(location.origin, 'GET ')");
     link.as_str().unwrap().into()

@@ -22,7 +22,7 @@ impl Visit {
     }
 
     #[track_caller]
-    fn tick(&mut self, label: &str) {
+    pub(super) fn tick(&mut self, label: &str) {
         self.focus(label);
         self.browser.press(" ", 32);
     }
@@ -45,7 +45,7 @@ impl Visit {
 
     /// Returns the token that a dialog shows.
     #[track_caller]
-    fn shown_token(&mut self) -> String {
+    pub(super) fn shown_token(&mut self) -> String {
         self.browser.wait_for("It is not shown again.");
         let token = self.browser.value_of("[...document.querySelectorAll('dialog input')].at(-1).value");
         token.as_str().unwrap().into()
@@ -258,11 +258,7 @@ async fn administrator_adds_changes_and_rotates_a_user() {
 /// Catches: a first user who locks the person out of the page.
 #[tokio::test(flavor = "multi_thread")]
 async fn open_store_gets_an_administrator_first() {
-    let dir = tempfile::tempdir().unwrap();
-    let Some(browser) = super::Browser::start(&dir.path().join("profile")) else { return };
-    let node = kv_tests::Node::start(&dir.path().join("data"));
-    let mut visit = Visit { browser, node, admin: String::new(), ann: String::new(), dir };
-    visit.browser.open(&format!("http://{}/", visit.node.listen));
+    let Some(mut visit) = Visit::begin_open() else { return };
     visit.choose("Users");
     visit.choose("Add administrator");
     visit.type_into("Name", "root");

@@ -4,7 +4,9 @@ mod access_keys;
 mod management;
 mod objects;
 mod past;
+mod present_state;
 mod rights;
+mod transfers;
 
 use std::path::{Path, PathBuf};
 
@@ -42,10 +44,41 @@ impl Visit {
         Some(visit)
     }
 
-    /// Enters the bare address of the node, with this name for its host.
-    fn arrive_at(&mut self, host: &str) {
+    /// Opens the page of an open store.
+    fn begin_open() -> Option<Self> {
+        let dir = tempfile::tempdir().unwrap();
+        let mut browser = Browser::start(&dir.path().join("profile"))?;
+        let node = Node::start(&dir.path().join("data"));
+        browser.open(&format!("http://{}/", node.listen));
+        browser.wait_for("There are no keys yet.");
+        Some(Self { browser, node, admin: String::new(), ann: String::new(), dir })
+    }
+
+    fn allow_downloads(&mut self) {
         let saving = json!({ "behavior": "allow", "downloadPath": self.dir.path().join("saved") });
         self.browser.call("Browser.setDownloadBehavior", saving);
+    }
+
+    /// Holds each request whose path begins with this text, until the page calls `release()`.
+    fn hold_requests(&mut self, start: &str) {
+        self.browser.value_of(&format!(
+            "{{ const send = fetch, {{ promise, resolve }} = Promise.withResolvers(); window.release = resolve; \
+             window.fetch = async (path, options) => (path.startsWith({}) && await promise, send(path, options)) }}",
+            json!(start)
+        ));
+    }
+
+    /// Lets each change reach the node, and then fail as after a broken connection.
+    fn lose_answers_to_changes(&mut self) {
+        self.browser.value_of(
+            "{ const send = fetch; window.fetch = (path, options) => \
+             send(path, options).then(answer => options.method ? Promise.reject(new TypeError()) : answer) }",
+        );
+    }
+
+    /// Enters the bare address of the node, with this name for its host.
+    fn arrive_at(&mut self, host: &str) {
+        self.allow_downloads();
         self.browser.open(&format!("http://{host}:{}/", self.node.listen.rsplit_once(':').unwrap().1));
         self.browser.wait_for("Sign in with the token");
     }

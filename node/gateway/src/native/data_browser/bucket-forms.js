@@ -1,9 +1,11 @@
 // Dialogs that create a bucket, and that change its settings. The node checks each change, and asks before one that deletes.
 
-import { hasStatus, pathOf } from "./api.js";
+import { UnconfirmedChange, hasStatus, pathOf } from "./api.js";
+import { sizeOf } from "./buckets.js";
 import { bar, count, element, errorBox, field, fill, openDialog, refresh, size, whileBusy } from "./dom.js";
 import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf, warningBoxes } from "./forms.js";
 import { keyOfText, listLink } from "./keys.js";
+import { now } from "./signing.js";
 import { ACLS_IN_WORDS, filesWith, listInWords, readInWords, ruleInWords, selectsAll } from "./words.js";
 
 /**
@@ -11,7 +13,8 @@ import { ACLS_IN_WORDS, filesWith, listInWords, readInWords, ruleInWords, select
  * @typedef {import("./forms.js").Step} Step
  * @typedef {{ bucket: import("./words.js").Settings, basis: string, retention: { mode: string, days: number } | null,
  *   retention_max_seconds: number | null }} Shown The settings that the person sees.
- * @typedef {{ content: Child[], change: () => object }} Fields
+ * @typedef {{ content: Child[], change: () => object, doubt?: (signal: AbortSignal) => Promise<string | false> }} Fields
+ *   `doubt` returns a reason to ask before the change is sent.
  * @typedef {{ count: number, bytes: number, read: number, complete: boolean }} Due
  * @typedef {{ due_objects?: Due, due_versions?: Due, ended_reads?: string[], ended_lists?: string[],
  *   ended_rules?: import("./words.js").Rule[], rewrites_policy?: boolean, ends_acls?: boolean, doubts?: string[] }} Question
@@ -19,6 +22,8 @@ import { ACLS_IN_WORDS, filesWith, listInWords, readInWords, ruleInWords, select
 
 const DAY_SECONDS = 86_400;
 const USUAL_DAYS = 30;
+/** Length of a lock above which the page asks first. */
+const USUAL_LOCK_DAYS_MAX = 366;
 const UNITS = ["MiB", "GiB", "TiB"];
 
 /** @param {(files: string) => string} outlook Says what will happen to the chosen files. @param {Record<string, string>} [more] Further choices. */
@@ -101,22 +106,65 @@ export function lockFields(shown, isAdmin) {
       isAdmin && field("Longest lock, in days", limit, "Only administrators may exceed it. Without it, only compliance is limited, to 366 days."),
     ],
     change: () => ({ object_lock: true, ...newRetention(), ...(limit.value === formerLimit ? {} : newLimit()) }),
+    async doubt() {
+      if (!newRetention().default_retention || days.valueAsNumber <= USUAL_LOCK_DAYS_MAX) return false;
+      const who = mode.value === "compliance" ? "Not even an administrator can" : "Only a user who may bypass governance can";
+      const year = new Date(1000 * (now() + days.valueAsNumber * DAY_SECONDS)).getFullYear();
+      return `each new version is locked for ${count(days.valueAsNumber, "day")}: one of today until ${year}. ${who} remove it before.`;
+    },
   };
 }
 
-/** @param {number | null} bytes @returns {Fields} */
-export function quotaFields(bytes) {
+/** Returns the shortest number of units that gives these bytes. @param {number} bytes @param {number} unitBytes */
+function inUnits(bytes, unitBytes) {
+  const rounded = Array.from({ length: 17 }, (_, at) => Number((bytes / unitBytes).toPrecision(at + 1)));
+  return rounded.find(number => Math.round(number * unitBytes) === bytes);
+}
+
+/** @param {Shown | null} shown @returns {Fields} */
+export function quotaFields(shown) {
+  const bytes = shown?.bucket.quota_bytes ?? null;
   const bytesOf = (/** @type {string} */ unit) => 1024 ** (2 + UNITS.indexOf(unit));
   const former = bytes === null ? "GiB" : (UNITS.findLast(unit => bytes >= bytesOf(unit)) ?? "MiB");
-  const value = bytes === null ? "" : String(bytes / bytesOf(former));
+  const value = bytes === null ? "" : String(inUnits(bytes, bytesOf(former)));
   const amount = element("input", { type: "number", min: "0", max: "1000000", step: "any", placeholder: "None", value });
   const unit = choice(Object.fromEntries(UNITS.map(name => [name, name])), former);
   const fields = bar(field("Quota", amount), field("Unit", unit));
   fields.classList.add("pair");
+  const wanted = () => Math.round(amount.valueAsNumber * bytesOf(unit.value));
   return {
     content: [fields, prose("Uploads are refused once files, old versions and unfinished uploads have this size.", "soft")],
-    change: () => (amount.value ? { quota_bytes: Math.round(amount.valueAsNumber * bytesOf(unit.value)) } : { no_quota: true }),
+    change: () => (amount.value ? { quota_bytes: wanted() } : { no_quota: true }),
+    async doubt(signal) {
+      if (!shown || !amount.value) return false;
+      // Only a bucket with a quota tells its use. The size of the files is the least that any other uses.
+      const { name, used_bytes } = shown.bucket;
+      const used = used_bytes ?? (await sizeOf(keyOfText(`${name}/`), signal).catch(() => null))?.value_bytes ?? 0;
+      return wanted() < used && `the bucket already uses ${size(used)}. With a quota of ${size(wanted())}, it refuses each upload. No file is deleted.`;
+    },
   };
+}
+
+/**
+ * Runs an action, or returns the step that asks first.
+ * @param {string | false | undefined} doubt @param {(signal: AbortSignal) => Promise<Step>} action @param {AbortSignal} signal
+ * @returns {Promise<Step>}
+ */
+async function unlessDoubted(doubt, action, signal) {
+  if (!doubt) return action(signal);
+  return () => openStep({ title: "Save this setting?", content: warningBoxes([doubt]), submit: "Confirm", isDanger: true, action });
+}
+
+/** @param {string} name @param {object} settings @param {AbortSignal} signal @returns {Promise<Step>} */
+async function create(name, settings, signal) {
+  const folder = keyOfText(`${name}/`);
+  const answer = await post(pathOf(folder, "create-bucket"), settings, signal).catch(error => {
+    if (!hasStatus(error, 412)) throw error;
+  });
+  const open = () => (location.hash = listLink(folder));
+  if (answer) return afterWarnings(answer.warnings, open);
+  const content = [prose("Its files and settings stay as they are.")];
+  return () => openStep({ title: `The bucket ${name} exists already`, content, submit: "Open it", action: async () => open });
 }
 
 /** @param {import("./api.js").User} user */
@@ -139,16 +187,10 @@ export function askForBucket(user) {
     ],
     submit: "Create",
     async action(signal) {
-      const folder = keyOfText(`${name.value}/`);
-      const limits = /** @type {{ quota_bytes?: number }} */ (quota.change());
-      const settings = { ...(hasVersions() && versions.change()), ...(hasVersions() && locks.input.checked && lock.change()) };
-      const answer = await post(pathOf(folder, "create-bucket"), { ...settings, quota_bytes: limits.quota_bytes }, signal).catch(error => {
-        if (!hasStatus(error, 412)) throw error;
-      });
-      const open = () => (location.hash = listLink(folder));
-      if (answer) return afterWarnings(answer.warnings, open);
-      const content = [prose("Nothing was changed. A bucket without any key is not listed, but keeps its settings.")];
-      return () => openStep({ title: `The bucket ${name.value} exists already`, content, submit: "Open it", action: async () => open });
+      const { quota_bytes } = /** @type {{ quota_bytes?: number }} */ (quota.change());
+      const hasLock = hasVersions() && locks.input.checked;
+      const settings = { ...(hasVersions() && versions.change()), ...(hasLock && lock.change()), quota_bytes };
+      return unlessDoubted(hasLock && (await lock.doubt()), closed => create(name.value, settings, closed), signal);
     },
   });
 }
@@ -182,7 +224,7 @@ function questionInWords({ bucket }, question) {
 
 /**
  * Sends a change, which holds only for the settings that the person has seen. Returns the next step.
- * @param {Shown} shown @param {object} change @param {AbortSignal} signal @returns {Promise<Step>}
+ * @param {Shown} shown @param {object} change @param {AbortSignal} [signal] @returns {Promise<Step>}
  */
 async function send(shown, change, signal) {
   const path = pathOf(keyOfText(`${shown.bucket.name}/`), "set-bucket");
@@ -190,8 +232,9 @@ async function send(shown, change, signal) {
     if (!hasStatus(error, 412)) throw error;
   });
   if (!answer) {
-    const why = "Someone else has changed the settings of this bucket meanwhile. Look at them, and try again.";
-    return () => openDialog({ title: "Nothing was changed", content: [prose(why)] }).addEventListener("abort", refresh);
+    // The browser itself repeats a request whose connection has ended.
+    const why = "Someone else has changed the settings of this bucket, or an attempt of yours whose answer was lost. Look at them before you try again.";
+    return () => openDialog({ title: "The settings have changed meanwhile", content: [prose(why)] }).addEventListener("abort", refresh);
   }
   /** @type {Question | undefined} */
   const question = answer.question;
@@ -208,14 +251,15 @@ async function send(shown, change, signal) {
 }
 
 /** @param {Shown} shown @param {string} title @param {Fields} fields */
-export const askForChange = (shown, title, { content, change }, submit = "Save") =>
-  openStep({ title, content, submit, action: signal => send(shown, change(), signal) });
+export const askForChange = (shown, title, { content, change, doubt }, submit = "Save") =>
+  openStep({ title, content, submit, action: async signal => unlessDoubted(await doubt?.(signal), closed => send(shown, change(), closed), signal) });
 
-/** Sends a change that needs no form. @param {Shown} shown @param {object} change @param {AbortSignal} signal */
-export async function changeNow(shown, change, signal) {
+/** Sends a change that needs no form. It goes on if the view changes. @param {Shown} shown @param {object} change */
+export async function changeNow(shown, change) {
   try {
-    (await whileBusy(send(shown, change, signal)))();
+    (await whileBusy(send(shown, change)))();
   } catch (error) {
-    if (!signal.aborted) openDialog({ title: "The change has failed", content: [errorBox(error)] });
+    openDialog({ title: error instanceof UnconfirmedChange ? "No answer" : "The change has failed", content: [errorBox(error)] });
+    refresh();
   }
 }

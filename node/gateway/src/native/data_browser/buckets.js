@@ -28,14 +28,15 @@ async function sizesOf(prefix, signal) {
  * Returns the size of one row. The node reads all keys of a prefix that is no bucket.
  * @param {string} name @param {AbortSignal} signal @returns {Promise<Size | null>}
  */
-async function sizeOf(name, signal) {
+export async function sizeOf(name, signal) {
   const known = name.indexOf("/") === name.length - 1 ? await sizesOf(name, signal) : null;
   const size = known?.get(name);
   return size === undefined ? /** @type {Usage} */ (await getJson(pathOf(name, "usage"), signal)).total : size;
 }
 
 /**
- * Begins the requests. Returns a function that completes the row of a bucket, or of a prefix of the user.
+ * Begins the requests. Returns the names of the buckets with settings, and a function that completes the row of a bucket, or of a
+ * prefix of the user.
  * @param {import("./main.js").View} view
  */
 export function describeBuckets({ user, signal }) {
@@ -66,13 +67,14 @@ export function describeBuckets({ user, signal }) {
       fill(bytes, "not counted");
     }
   };
-  return (/** @type {string} */ name, /** @type {HTMLTableRowElement} */ row) => {
+  const describe = (/** @type {string} */ name, /** @type {HTMLTableRowElement} */ row) => {
     settings.then(known => {
       const bucket = known.get(name);
       if (bucket) row.cells[0].append(element("small", {}, summaryOf(bucket)));
     });
     showSize(name, row);
   };
+  return { names: settings.then(known => Array.from(known.keys())), describe };
 }
 
 /** Time for the settings, in milliseconds. They are in the first group, whose outage must not hide the keys of others. */

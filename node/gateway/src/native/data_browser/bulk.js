@@ -1,15 +1,13 @@
 // Changes many keys, one request for each. A batch would be refused if they are in different units, or the request is signed.
 
 import { getJson, hasStatus } from "./api.js";
-import { count, element } from "./dom.js";
+import { count, element, firstOf } from "./dom.js";
 import { shown } from "./keys.js";
 
 /** @typedef {import("./selection.js").Entry} Entry */
 
 /** Number of keys that are changed at the same time. */
 const PARALLEL = 6;
-/** Number of entries that a question names. */
-const NAMED_MAX = 5;
 /** Statuses that concern one key. After any other, the next keys would fail, too. */
 const OF_ONE_KEY = [404, 412, 500];
 
@@ -23,11 +21,7 @@ export async function* pagesOf(path, signal) {
 }
 
 /** Returns the first names, for a question. @param {Entry[]} entries */
-export function namesOf(entries) {
-  const names = entries.slice(0, NAMED_MAX).map(({ key }) => shown(key));
-  const more = entries.length > NAMED_MAX ? [`and ${entries.length - NAMED_MAX} more`] : [];
-  return element("ul", {}, ...[...names, ...more].map(name => element("li", {}, name)));
-}
+export const namesOf = entries => element("ul", {}, ...firstOf(entries, ({ key }) => shown(key)));
 
 /** Returns a text such as "2 files and 1 folder". @param {Entry[]} entries */
 export function kindsOf(entries) {

@@ -31,7 +31,7 @@ export function askToDeleteFolder(folder, versioning) {
   const isBucket = !parentOf(folder);
   const note = isBucket && element("p", { className: "soft" }, "Settings of the bucket stay, if it has any.");
   askToDeleteAll(`Delete ${shown(folder)}?`, [{ key: folder, isFolder: true }], note, versioning, async signal => {
-    // Without any key, the bucket would leave the list, and with it the way to its deleted files.
+    // The marker keeps the bucket in each list of folders, such as that of `kvadmin ls`.
     if (isBucket && (versioning === "enabled" || versioning === "suspended")) {
       await request(pathOf(folder), { method: "PUT", headers: { "If-None-Match": "*" }, signal }).catch(error => {
         if (!hasStatus(error, 412)) throw error;

@@ -1,5 +1,6 @@
 // Elements, dialogs and texts that all views use. No text ever becomes markup.
 
+import { UnconfirmedChange } from "./api.js";
 import { folderOf, listLink, shown } from "./keys.js";
 
 /** @typedef {Node | string | false | null | undefined} Child */
@@ -52,6 +53,15 @@ export function copyField(label, value) {
   return bar(input, copy);
 }
 
+/** Number of entries that a list names. */
+const NAMED_MAX = 8;
+
+/** Returns list items that name the first entries, and count the rest. @template T @param {T[]} entries @param {(entry: T, at: number) => string} textOf */
+export function firstOf(entries, textOf) {
+  const rest = entries.length > NAMED_MAX ? [`and ${(entries.length - NAMED_MAX).toLocaleString("en-US")} more`] : [];
+  return [...entries.slice(0, NAMED_MAX).map(textOf), ...rest].map(text => element("li", {}, text));
+}
+
 /** Time after which the page says that it waits, in milliseconds. */
 const PATIENCE_MS = 400;
 /** Number of tasks that have taken longer. */
@@ -93,15 +103,24 @@ export function heading(title) {
 
 /**
  * Shows a dialog. Its submit button runs `action`, which closes the dialog unless it fails. Closing aborts the signal.
- * @param {{ title: string, content: Child[], submit?: string, isDanger?: boolean, action?: (signal: AbortSignal) => Promise<void> }} parts
+ * With `isShownOnce`, only its button closes it.
+ * @param {{ title: string, content: Child[], submit?: string, isDanger?: boolean, isShownOnce?: boolean,
+ *   action?: (signal: AbortSignal) => Promise<void> }} parts
  */
-export function openDialog({ title, content, submit, isDanger = false, action }) {
+export function openDialog({ title, content, submit, isDanger = false, isShownOnce = false, action }) {
   const closed = new AbortController();
   const failure = element("div");
   const cancel = button(submit ? "Cancel" : "Close", () => dialog.close());
-  const confirm = element("button", { className: isDanger ? "danger" : "primary", hidden: !submit }, submit);
-  const form = element("form", {}, element("h2", {}, title), ...content, failure, bar(cancel, confirm));
+  const confirm = element("button", { className: isDanger ? "danger" : "primary", hidden: !submit, disabled: !submit }, submit);
+  const top = element("h2", {}, title);
+  const form = element("form", {}, top, ...content, failure, bar(cancel, confirm));
   const dialog = element("dialog", { ariaLabel: title }, form);
+  if (isShownOnce) {
+    // A browser closes the dialog at the second Escape, even if `cancel` is prevented.
+    addEventListener("keydown", event => event.key === "Escape" && event.preventDefault(), { signal: closed.signal });
+    dialog.oncancel = event => event.preventDefault();
+    addEventListener("beforeunload", event => event.preventDefault(), { signal: closed.signal });
+  }
   dialog.onclose = () => {
     closed.abort();
     dialog.remove();
@@ -117,12 +136,16 @@ export function openDialog({ title, content, submit, isDanger = false, action })
       fill(failure, errorBox(error));
       confirm.disabled = false;
       cancel.focus();
+      // A request that was cut may have changed something, too.
+      if (error instanceof UnconfirmedChange || closed.signal.aborted) refresh();
     }
   };
   // After the Back button, a question would concern a view that is gone. Running changes and results stay.
   addEventListener("hashchange", () => submit && !confirm.disabled && dialog.close(), { signal: closed.signal });
   document.body.append(dialog);
   dialog.showModal();
+  // A repeated Enter must not dismiss a result unread.
+  if (!submit && document.activeElement === cancel) Object.assign(top, { tabIndex: -1 }).focus();
   return closed.signal;
 }
 

@@ -5,9 +5,9 @@ import { askForBucket } from "./bucket-forms.js";
 import { describeBuckets, versioningOf } from "./buckets.js";
 import { askToDeleteFolder, askToDeleteSelected } from "./deletes.js";
 import { bar, button, date, element, errorBox, fill, heading, headingIn, openDialog, size, whileBusy } from "./dom.js";
+import { downloadCommand } from "./downloads.js";
 import { deletedLink, folderOf, keyLink, keyOf, keyOfText, listLink, parentOf, settingsLink, shown } from "./keys.js";
 import { Selection } from "./selection.js";
-import { downloadCommand } from "./value.js";
 import { pastButton } from "./versions.js";
 
 /** @typedef {import("./main.js").View} View */
@@ -23,8 +23,12 @@ class Listing {
   #rows = element("tbody");
   #end = element("div");
   #search = new AbortController();
-  /** Fills in what is known about the buckets. */
-  #describe;
+  /** The rows of folders, by their keys. @type {Map<string, HTMLTableRowElement>} */
+  #folderRows = new Map();
+  /** Number of pages that the rows come from. */
+  #pages = 0;
+  /** Only in the list of buckets. */
+  #buckets;
   #selection;
 
   /** @param {View} view @param {string} folder @param {Selection | null} selection */
@@ -32,7 +36,7 @@ class Listing {
     this.#selection = selection;
     this.#view = view;
     this.#folder = folder;
-    this.#describe = folder ? null : describeBuckets(view);
+    this.#buckets = folder ? null : describeBuckets(view);
   }
 
   get elements() {
@@ -40,7 +44,7 @@ class Listing {
     return [element("table", {}, element("thead", {}, element("tr", {}, ...names)), this.#rows), this.#end];
   }
 
-  /** Shows the first entries with this prefix. @param {string} prefix */
+  /** Shows the first entries with this prefix, or as many as this place had before. @param {string} prefix */
   async show(prefix) {
     this.#search.abort();
     this.#search = new AbortController();
@@ -54,7 +58,7 @@ class Listing {
     fill(this.#end, element("p", { className: "soft" }, note));
   }
 
-  /** @param {string} path @param {string} prefix @param {boolean} isFirst */
+  /** @param {string} path @param {string} prefix @param {boolean} isFirst @returns {Promise<void>} */
   async #load(path, prefix, isFirst) {
     const signal = AbortSignal.any([this.#view.signal, this.#search.signal]);
     fill(this.#end);
@@ -64,11 +68,18 @@ class Listing {
       if (isFirst) this.#clear();
       // An empty value with the name of the folder only marks it.
       const files = items.filter(item => item.value_bytes > 0 || keyOf(item) !== this.#folder);
-      const rows = [...folders.map(keyOf).map(name => this.#folderRow(name)), ...files.map(item => this.#fileRow(item))];
-      this.#rows.append(...rows);
-      const more = next && bar(button("Show more", () => this.#load(next, prefix, false)));
+      this.#rows.append(...folders.map(keyOf).map(name => this.#folderRow(name)), ...files.map(item => this.#fileRow(item)));
+      const { place } = this.#view;
+      place.pages = Math.max(place.pages, ++this.#pages);
+      this.#addEmptyBuckets(prefix, next ? [...folders, ...items].map(keyOf) : null, signal);
+      if (next && this.#pages < place.pages) return this.#load(next, prefix, false);
+      const showMore = async (/** @type {string} */ rest) => {
+        const before = this.#rows.rows.length;
+        await this.#load(rest, prefix, false);
+        this.#rows.rows[before]?.querySelector("a")?.focus();
+      };
+      const more = next && bar(button("Show more", () => showMore(next)));
       fill(this.#end, more, !more && !this.#rows.rows.length && element("p", { className: "empty" }, this.#emptyText(prefix)));
-      if (!isFirst) rows[0]?.querySelector("a")?.focus();
     } catch (error) {
       if (signal.aborted) return;
       if (isFirst) this.#clear();
@@ -76,8 +87,24 @@ class Listing {
     }
   }
 
+  /**
+   * Adds the buckets that have settings, but no key. They may still keep deleted files.
+   * @param {string} prefix @param {string[] | null} listed The names of a page, unless it is the last one. @param {AbortSignal} signal
+   */
+  async #addEmptyBuckets(prefix, listed, signal) {
+    for (const name of (await this.#buckets?.names) ?? []) {
+      const isReached = listed?.some(other => name < other) ?? true;
+      if (signal.aborted || !isReached || !name.startsWith(prefix) || this.#folderRows.has(name)) continue;
+      const [following] = Array.from(this.#folderRows.keys()).filter(other => other > name).sort();
+      this.#rows.insertBefore(this.#folderRow(name), this.#folderRows.get(following) ?? null);
+      this.#end.querySelector(".empty")?.remove();
+    }
+  }
+
   #clear() {
     fill(this.#rows);
+    this.#folderRows.clear();
+    this.#pages = 0;
     this.#selection?.reset();
   }
 
@@ -94,7 +121,8 @@ class Listing {
     const link = element("a", { href: listLink(name), className: "folder" }, text);
     const cell = this.#selection?.add({ key: name, isFolder: true }, link) ?? link;
     const row = element("tr", {}, element("td", {}, cell), element("td"), element("td"));
-    this.#describe?.(name, row);
+    this.#folderRows.set(name, row);
+    this.#buckets?.describe(name, row);
     return row;
   }
 
@@ -120,11 +148,10 @@ export const mayWrite = (user, key) => user.grants.some(({ role, prefix }) => ro
 /** @param {View} view @param {string} prefix A folder, and perhaps the start of the names in it. */
 export async function showFolder(view, prefix) {
   const folder = folderOf(prefix);
-  const status = element("div", { role: "status" });
   /** @param {import("./selection.js").Entry[]} entries @returns {void} */
   const run = entries => askToDeleteSelected(entries, versioning);
-  const commands = [downloadCommand(view, status), mayWrite(view.user, prefix) && { text: "Delete", run, className: "danger" }];
-  const selection = folder ? new Selection(commands) : null;
+  const commands = [downloadCommand(view), mayWrite(view.user, prefix) && { text: "Delete", run, className: "danger" }];
+  const selection = folder ? new Selection(view.place, commands) : null;
   const listing = new Listing(view, folder, selection);
   const [versioning] = await Promise.all([versioningOf(folder, view.signal), listing.show(prefix)]);
   view.signal.throwIfAborted();
@@ -136,13 +163,24 @@ export async function showFolder(view, prefix) {
   const settings = folder && !parentOf(folder) && mayRead(view.user, folder) && button("Settings", () => (location.hash = settingsLink(folder)));
   const removal = parentOf(folder) ? "Delete folder" : "Delete all keys";
   const remove = folder && tools.length > 0 && button(removal, () => askToDeleteFolder(folder, versioning), "danger");
-  const all = bar(searchField(view, prefix, listing), ...tools, deleted, hasPast && pastButton(folder), settings, remove);
-  fill(view.area, ...top, selection?.tools(all) ?? all, status, ...listing.elements);
-  if (tools.length) view.uploads.acceptDrops(view.area, folder, view.signal);
+  const search = searchField(view, prefix, listing);
+  const all = bar(search, ...tools, deleted, hasPast && pastButton(folder), settings, remove);
+  const focused = document.activeElement;
+  fill(view.area, ...top, selection?.tools(all) ?? all, ...listing.elements);
+  if (tools.length) view.uploads.acceptDrops(folder, all);
+  if (view.isRedraw && focused instanceof HTMLInputElement && focused.type === "search") continueSearch(search, focused.value);
+}
+
+/** Takes over what the person was typing when the view was drawn again. @param {HTMLInputElement} field @param {string} typed */
+function continueSearch(field, typed) {
+  field.focus();
+  if (field.value === typed) return;
+  field.value = typed;
+  field.dispatchEvent(new Event("input"));
 }
 
 /** @param {View} view @param {string} prefix @param {Listing} listing */
-function searchField({ signal }, prefix, listing) {
+function searchField({ place, signal }, prefix, listing) {
   const folder = folderOf(prefix);
   const label = "Search by the start of a name";
   const value = shown(prefix.slice(folder.length));
@@ -153,7 +191,8 @@ function searchField({ signal }, prefix, listing) {
     timer = setTimeout(() => {
       if (signal.aborted) return;
       const wanted = folder + keyOfText(field.value);
-      history.replaceState(null, "", listLink(wanted));
+      history.replaceState(history.state, "", listLink(wanted));
+      place.pages = 1;
       listing.show(wanted);
     }, SEARCH_DELAY);
   };
@@ -166,7 +205,7 @@ function toolsOf({ uploads, user }, folder) {
   const picker = (text, webkitdirectory) => {
     const input = element("input", { type: "file", multiple: true, webkitdirectory, hidden: true });
     input.onchange = () => {
-      for (const file of input.files ?? []) uploads.add(folder + keyOfText(file.webkitRelativePath || file.name), file);
+      uploads.add(folder, Array.from(input.files ?? []));
       input.value = "";
     };
     return [button(text, () => input.click(), webkitdirectory || !folder ? "" : "primary"), input];
@@ -182,8 +221,8 @@ function toolsOf({ uploads, user }, folder) {
 /** @param {string} parent */
 function askForName(parent) {
   const name = element("input", { ariaLabel: "Name", required: true, autocapitalize: "none" });
-  const rule = "The name must have no slash.";
-  Object.assign(name, { pattern: "[^\\/]+", title: rule });
+  const rule = "The name must have no slash, and cannot be . or .. alone.";
+  Object.assign(name, { pattern: "(?!\\.\\.?$)[^\\/]+", title: rule });
   openDialog({
     title: "New folder",
     content: [bar(name), element("p", { className: "soft" }, rule)],

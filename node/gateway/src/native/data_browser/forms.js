@@ -1,7 +1,8 @@
 // Controls and steps that the dialogs for buckets and users share: a form, perhaps a question of the node, and its warnings.
 
-import { ApiError, request } from "./api.js";
-import { element, openDialog, refresh } from "./dom.js";
+import { forPage } from "./advice.js";
+import { ApiError, UnconfirmedChange, request } from "./api.js";
+import { element, openDialog } from "./dom.js";
 
 /**
  * @typedef {import("./dom.js").Child} Child
@@ -55,7 +56,8 @@ export const tokenAdvice = subject => [
 export async function post(path, change, signal) {
   const headers = { "Content-Type": "application/json" };
   try {
-    return await (await request(path, { method: "POST", headers, body: JSON.stringify(change), signal })).json();
+    const answer = await request(path, { method: "POST", headers, body: JSON.stringify(change), signal });
+    return await answer.json().catch(() => Promise.reject(new UnconfirmedChange()));
   } catch (error) {
     if (error instanceof ApiError && error.question) return { question: error.question };
     throw error;
@@ -69,11 +71,7 @@ export async function post(path, change, signal) {
 export function openStep(parts) {
   /** @param {AbortSignal} closed */
   const action = async closed => {
-    const next = await parts.action(closed).catch(error => {
-      // The request was cut, and may have changed something.
-      if (closed.aborted) return refresh;
-      throw error;
-    });
+    const next = await parts.action(closed);
     if (closed.aborted) next();
     else closed.addEventListener("abort", next);
   };
@@ -81,7 +79,7 @@ export function openStep(parts) {
 }
 
 /** @param {string[]} warnings */
-export const warningBoxes = warnings => warnings.map(text => prose(`Warning: ${text}`, "warning"));
+export const warningBoxes = warnings => warnings.map(text => prose(`Warning: ${forPage(text)}`, "warning"));
 
 /** Returns the step after a change: its warnings, if it has any, and then `next`. @param {string[]} warnings @param {Step} next */
 export const afterWarnings = (warnings, next) => () => {

@@ -20,12 +20,14 @@ macro_rules! files {
 }
 
 const SCRIPTS: &[(&str, &str)] = files![
+    "advice.js",
     "api.js",
     "bucket-forms.js",
     "buckets.js",
     "bulk.js",
     "deletes.js",
     "dom.js",
+    "downloads.js",
     "folder.js",
     "forms.js",
     "keys.js",

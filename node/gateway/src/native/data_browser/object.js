@@ -6,9 +6,9 @@ import { askToDeleteKey } from "./deletes.js";
 import { bar, button, count, date, element, errorBox, fill, headingIn, size } from "./dom.js";
 import { mayWrite } from "./folder.js";
 import { folderOf, shown } from "./keys.js";
-import { showPreview } from "./preview.js";
+import { showPreview, withCharset } from "./preview.js";
 import { aclButton, publicNote, share } from "./sharing.js";
-import { StoredValue, save } from "./value.js";
+import { StoredValue } from "./value.js";
 import { versionsOf } from "./versions.js";
 
 /**
@@ -19,7 +19,7 @@ import { versionsOf } from "./versions.js";
 
 /** @param {import("./main.js").View} view @param {string} key */
 export async function showObject(view, key) {
-  const { area, user, signal } = view;
+  const { area, user, downloads, signal } = view;
   const name = shown(key.slice(folderOf(key).length)) || "(no name)";
   const versioning = await versioningOf(key, signal);
   const versions = versioning && (await versionsOf(view, key));
@@ -33,13 +33,13 @@ export async function showObject(view, key) {
     return fill(area, ...headingIn(key, name), hasStatus(error, 404) ? missing : errorBox(error), versions);
   }
   const value = new StoredValue(key, facts.value_bytes, user, signal);
-  const status = element("div", { role: "status" });
   const preview = element("div", { className: "preview" });
-  const download = button("Download", () => save([value], download, status), "primary");
+  const download = button("Download", () => downloads.add(user, [{ key, bytes: value.bytes }]), "primary");
+  const link = button("Share", async () => share(key, user, await withCharset(facts.content_type, value.bytes, most => value.start(most))));
   const remove = mayWrite(user, key) && button("Delete", () => askToDeleteKey(key, facts.revision, versioning), "danger");
   const acl = facts.acl && mayWrite(user, key) && aclButton(key, user, facts.acl === "public-read");
-  const tools = bar(download, button("Share", () => share(key, user)), acl, remove);
-  fill(area, ...headingIn(key, name), tools, status, facts.public && publicNote(key), element("div", { className: "object" }, preview, factList(facts)), versions);
+  const tools = bar(download, link, acl, remove);
+  fill(area, ...headingIn(key, name), tools, facts.public && publicNote(key), element("div", { className: "object" }, preview, factList(facts)), versions);
   showPreview(preview, value, facts.content_type);
 }
 

@@ -3,13 +3,14 @@
 import { getJson, pathOf } from "./api.js";
 import { pagesOf } from "./bulk.js";
 import { bar, button, dateToSecond, element, fill, headingIn, size } from "./dom.js";
+import { downloadCommand } from "./downloads.js";
 import { mayWrite, showFolder } from "./folder.js";
 import { folderOf, keyLink, keyOf, listLink, parentOf, pastLink, shown } from "./keys.js";
 import { showPreview } from "./preview.js";
 import { askToRestoreAll } from "./restores.js";
 import { Selection } from "./selection.js";
 import { now } from "./signing.js";
-import { StoredValue, downloadCommand, save } from "./value.js";
+import { StoredValue } from "./value.js";
 import { FOLDER_PAGE_ENTRIES, pagedTable, row, written } from "./versions.js";
 
 /**
@@ -39,29 +40,27 @@ function askToGoBack(time, folder, entries) {
 }
 
 /** @param {View} view @param {number} time @param {string} key */
-async function showPastFile({ area, user, signal }, time, key) {
+async function showPastFile({ area, user, downloads, signal }, time, key) {
   /** @type {VersionsPage} */
   const { versions: [version] } = await getJson(pathOf(key, `history&at=${time}`), signal);
   const present = button("Back to the present", () => (location.hash = keyLink(key)));
   if (!version) return fill(area, ...headingAt(time, key), bar(present), element("p", { className: "empty" }, "No version of that time is kept."));
   const value = new StoredValue(key, version.value_bytes, user, signal, version.id);
-  const status = element("div", { role: "status" });
   const preview = element("div", { className: "preview" });
-  const download = button("Download", () => save([value], download, status), "primary");
+  const download = button("Download", () => downloads.add(user, [entryOf(version)]), "primary");
   const restore = !version.current && mayWrite(user, key) && button("Restore", () => askToGoBack(time, folderOf(key), [entryOf(version)]));
   const facts = `${size(version.value_bytes)} · written ${written(version)} · ${version.current ? "unchanged" : "changed or deleted"} since`;
-  fill(area, ...headingAt(time, key), bar(download, restore, present), status, element("p", { className: "soft" }, facts), preview);
+  fill(area, ...headingAt(time, key), bar(download, restore, present), element("p", { className: "soft" }, facts), preview);
   showPreview(preview, value, version.content_type);
 }
 
 /** @param {View} view @param {number} time @param {string} folder */
 async function showPastFolder(view, time, folder) {
-  const { area, user, signal } = view;
+  const { area, user, place } = view;
   /** @param {Entry[]} entries */
   const restore = entries => askToGoBack(time, folder, entries);
-  const status = element("div", { role: "status" });
   const mayRestore = mayWrite(user, folder);
-  const selection = new Selection([downloadCommand(view, status), mayRestore && { text: "Restore", run: restore, className: "primary" }]);
+  const selection = new Selection(place, [downloadCommand(view), mayRestore && { text: "Restore", run: restore, className: "primary" }]);
   /** @param {string} key */
   const link = (key, className = "") => element("a", { href: pastLink(time, key), className }, shown(key.slice(folder.length)) || "(no name)");
   /** @param {import("./versions.js").Version} version */
@@ -77,12 +76,12 @@ async function showPastFolder(view, time, folder) {
     ...versions.filter(version => version.value_bytes > 0 || keyOf(version) !== folder).map(fileRow),
   ];
   const first = pathOf(folder, `versions&at=${time}&delimiter=/&limit=${FOLDER_PAGE_ENTRIES}`);
-  const table = await pagedTable([selection.head("Name"), "Size", "Written"], first, rowsOf, signal);
+  const empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
+  const table = await pagedTable(view, [selection.head("Name"), "Size", "Written"], first, rowsOf, empty);
   const restoreAll = table && mayRestore && button("Restore this folder", () => restore([{ key: folder, isFolder: true }]));
   const tools = bar(timeForm(time, folder), restoreAll, button("Back to the present", () => (location.hash = listLink(folder))));
-  const empty = element("p", { className: "empty" }, "This folder had no files at that time. Enter another time above.");
   const caveat = element("p", { className: "soft" }, "If the version of that time was removed, a file is missing here, or older.");
-  fill(area, ...headingAt(time, folder), selection.tools(tools), status, table ?? empty, caveat);
+  fill(area, ...headingAt(time, folder), selection.tools(tools), table ?? empty, caveat);
 }
 
 /** @param {number} time @param {string} folder */

@@ -64,6 +64,17 @@ async function showStart(area, value) {
   fill(area, content, value.bytes > bytes && note(`The first ${size(bytes)} of ${size(value.bytes)}.`));
 }
 
+/**
+ * Returns the type of a text in UTF-8 with its charset; undefined if it needs none. Without it, browsers assume a legacy encoding.
+ * @param {string | null} type @param {number} bytes @param {(bytesMax: number) => Promise<Uint8Array>} readStart
+ */
+export async function withCharset(type, bytes, readStart) {
+  if (!type?.startsWith("text/") || /charset=/i.test(type) || bytes === 0) return undefined;
+  const text = await readStart(TEXT_BYTES).then(start => asText(start, bytes > TEXT_BYTES), () => null);
+  const isAscii = text?.length === bytes;
+  return text === null || isAscii ? undefined : `${type}; charset=utf-8`;
+}
+
 /** Returns null for binary data. @param {Uint8Array} bytes @param {boolean} isCut True if the last character may be incomplete. */
 function asText(bytes, isCut) {
   try {

@@ -26,9 +26,9 @@ async function restore({ key, id }, signal) {
 /**
  * Shows the present state of `folder` afterwards. `contentOf` yields the versions to restore in a selected folder.
  * @param {{ entries: Entry[], outlook: string, folder: string,
- *   contentOf?: (folder: string, signal: AbortSignal) => AsyncIterable<Entry[]> }} task
+ *   contentOf: (folder: string, signal: AbortSignal) => AsyncIterable<Entry[]> }} task
  */
-export function askToRestoreAll({ entries, outlook, folder, contentOf = async function* () {} }) {
+export function askToRestoreAll({ entries, outlook, folder, contentOf }) {
   const bulk = new BulkChange(entries, contentOf);
   const status = element("p", { role: "status" }, "Counting what has changed…");
   let hasBegun = false;

@@ -6,8 +6,11 @@ import { shown } from "./keys.js";
 /**
  * A file or a folder. A file has the revision or the id that the person has seen, and `isCurrent` if this version was its value then.
  * @typedef {{ key: string, isFolder?: boolean, bytes?: number, revision?: string, id?: string, isCurrent?: boolean }} Entry
- * @typedef {{ text: string, run: (entries: Entry[], trigger: HTMLButtonElement) => unknown, className?: string, needsFiles?: boolean }} Command
+ * @typedef {{ text: string, run: (entries: Entry[]) => unknown, className?: string, needsFiles?: boolean }} Command
  */
+
+/** A row stays selected only while it shows the same value. @param {Entry} entry */
+const identityOf = ({ key, revision, id }) => `${revision ?? id ?? ""} ${key}`;
 
 export class Selection {
   /** @type {Map<HTMLInputElement, Entry>} */
@@ -16,11 +19,15 @@ export class Selection {
   #count = element("span", { role: "status" });
   #bar;
   #forFiles;
+  #place;
+  /** False while the view still reads the rows that it had before. */
+  #isShown = false;
 
-  /** @param {(Command | false)[]} commands */
-  constructor(commands) {
+  /** @param {import("./main.js").Place} place @param {(Command | false)[]} commands */
+  constructor(place, commands) {
+    this.#place = place;
     const offered = commands.filter(command => command !== false);
-    const buttons = offered.map(({ text, run, className }, at) => button(text, () => void run(this.#selected(), buttons[at]), className));
+    const buttons = offered.map(({ text, run, className }) => button(text, () => void run(this.#selected()), className));
     this.#forFiles = buttons.filter((_, at) => offered[at].needsFiles);
     const clear = () => {
       this.#selectAll(false);
@@ -34,6 +41,8 @@ export class Selection {
 
   /** Returns the tools of a view. While anything is selected, the commands take their place. @param {HTMLElement} others */
   tools(others) {
+    this.#isShown = true;
+    this.#show();
     return element("div", { className: "tools" }, others, this.#bar);
   }
 
@@ -45,8 +54,9 @@ export class Selection {
   /** Returns the first cell of a row. @param {Entry} entry @param {import("./dom.js").Child[]} content */
   add(entry, ...content) {
     const box = element("input", { type: "checkbox", ariaLabel: `Select ${shown(entry.key)}`, onchange: () => this.#show() });
+    box.checked = this.#place.selected.has(identityOf(entry));
     this.#entries.set(box, entry);
-    // This row is not selected.
+    // Once the view is shown, no new row is selected.
     Object.assign(this.#all, { indeterminate: !this.#bar.hidden, checked: false, disabled: false });
     return element("div", { className: "pick" }, element("label", {}, box), element("div", {}, ...content));
   }
@@ -69,6 +79,7 @@ export class Selection {
 
   #show() {
     const selected = this.#selected();
+    if (this.#isShown) this.#place.selected = new Set(selected.map(identityOf));
     const checked = selected.length > 0 && selected.length === this.#entries.size;
     Object.assign(this.#all, { checked, indeterminate: selected.length > 0 && !checked, disabled: this.#entries.size === 0 });
     const hasFolder = selected.some(entry => entry.isFolder);

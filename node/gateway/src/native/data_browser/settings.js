@@ -5,6 +5,7 @@ import { askForChange, changeNow, expiryFields, explained, lockFields, publicFie
 import { bar, button, count, element, fill, headingIn, size } from "./dom.js";
 import { prose, tokenAdvice } from "./forms.js";
 import { mayWrite } from "./folder.js";
+import { openStoreNote } from "./sharing.js";
 import { ACLS_IN_WORDS, deletesFiles, ignoresAcls, ignoresPolicy, listInWords, readInWords, ruleInWords, versionsInWords } from "./words.js";
 
 /**
@@ -35,7 +36,7 @@ class BucketSections {
 
   /** Returns a setting, and perhaps a button that ends it. @param {string} text @param {string} [label] @param {object} [change] */
   #line(text, label, change) {
-    const end = this.#mayChange && label && change && button(label, () => changeNow(this.#shown, change, this.#view.signal));
+    const end = this.#mayChange && label && change && button(label, () => changeNow(this.#shown, change));
     if (end) end.ariaLabel = `${label}: ${text}`;
     return element("li", {}, element("span", {}, text), end);
   }
@@ -50,15 +51,19 @@ class BucketSections {
     for (const text of [bucket.listable_by_acl && listInWords("*"), bucket.acls && ACLS_IN_WORDS]) {
       if (text) lines.push(element("li", {}, element("span", {}, noted(text, ignoresAcls(bucket))), this.#opener("End this", () => end, "Confirm")));
     }
-    const block = explained("No file is public then, and none can be made public, until the block is removed.", { block_public: true });
+    const isOpen = this.#view.user.anonymous_role !== null;
+    const onceClosed = isOpen ? " once the store is closed" : "";
+    const block = explained(`No file is public${onceClosed || " then"}, and none can be made public, until the block is removed.`, { block_public: true });
     const unblock = explained("All that these settings mark as blocked becomes public again, and writers can make files public.", { no_block_public: true });
     const isClosed = bucket.block.length === BLOCK_FLAGS;
+    const blocked = isOpen ? "The block of public access takes effect once the store is closed" : "All public access is blocked";
     return section(
       "Public access",
       [
-        ...(lines.length ? lines : [this.#line("Nothing is public")]),
+        isOpen && element("li", {}, openStoreNote(this.#view.user)),
+        ...(lines.length || isOpen ? lines : [this.#line("Nothing is public")]),
         bucket.public_off && this.#line("This node serves no public files: see its settings s3.public_buckets and s3.enabled"),
-        bucket.block.length > 0 && this.#line(isClosed ? "All public access is blocked" : `Public access is partly blocked: ${bucket.block.join(", ")}`),
+        bucket.block.length > 0 && this.#line(isClosed ? blocked : `Public access is partly blocked${onceClosed}: ${bucket.block.join(", ")}`),
         bucket.pins_block && this.#line("Only administrators may remove this block"),
       ],
       bar(
@@ -105,7 +110,7 @@ class BucketSections {
   quota() {
     const { quota_bytes: quota, used_bytes: used } = this.#shown.bucket;
     const text = quota === null ? "No quota" : used === null ? `Quota of ${size(quota)}` : `${size(used)} of ${size(quota)} used`;
-    const tools = this.#view.user.role === "admin" ? [bar(this.#opener("Change quota", () => quotaFields(quota)))] : tokenAdvice("Quotas");
+    const tools = this.#view.user.role === "admin" ? [bar(this.#opener("Change quota", () => quotaFields(this.#shown)))] : tokenAdvice("Quotas");
     // A signed request does not learn the quota.
     return section("Quota", [!isSigned() && this.#line(text)], ...tools);
   }

@@ -1,13 +1,23 @@
 // Ways to let others read a file: its public link, its ACL, and links that expire.
 
-import { ApiError, NO_ANSWER, s3Key } from "./api.js";
+import { forPage } from "./advice.js";
+import { ApiError, UnconfirmedChange, ofChange, s3Key } from "./api.js";
 import { button, copyField, date, element, fill, openDialog, refresh } from "./dom.js";
+import { prose } from "./forms.js";
 import { shown } from "./keys.js";
 import { now, objectPath, presigned, signatureHeaders } from "./signing.js";
 
 /** Times for which a shared link can be valid, by their seconds. */
 const LIFETIMES = { 3600: "1 hour", 86400: "1 day", 604800: "7 days" };
 const ENTITIES = new Map(Object.entries({ amp: "&", apos: "'", gt: ">", lt: "<", quot: '"' }));
+
+/** Returns a warning if no setting of a bucket or a file can keep readers out. @param {import("./api.js").User} user */
+export function openStoreNote({ anonymous_role: role }) {
+  if (role === null) return null;
+  const rights = role === "read" ? "read" : "read and change";
+  const remedy = role === "admin" ? "To close it, add an administrator under Users." : "`kvadmin access set --anonymous none` closes it.";
+  return prose(`This store is open: everyone who reaches it can ${rights} all files, without signing in. ${remedy}`, "warning");
+}
 
 /** @param {string} key */
 export function publicNote(key) {
@@ -16,8 +26,8 @@ export function publicNote(key) {
   return element("section", { className: "public" }, text, path && copyField("Public link", location.origin + path));
 }
 
-/** @param {string} key @param {import("./api.js").User} user */
-export function share(key, user) {
+/** @param {string} key @param {import("./api.js").User} user @param {string} [type] Replaces the stored content type. */
+export function share(key, user, type) {
   const title = "Share a link";
   const signer = s3Key(user);
   const path = objectPath(key);
@@ -34,7 +44,7 @@ export function share(key, user) {
   const renew = () => {
     const seconds = Number(lifetime.value);
     const note = `Anyone with this link can read the file until ${date(now() + seconds)}, or until your secret key changes.`;
-    fill(result, copyField("Link", presigned(signer, path, seconds)), element("p", { className: "soft" }, note));
+    fill(result, copyField("Link", presigned(signer, path, seconds, { "response-content-type": type })), element("p", { className: "soft" }, note), openStoreNote(user));
   };
   lifetime.onchange = renew;
   renew();
@@ -56,11 +66,12 @@ export function aclButton(key, user, isPublic) {
     const acl = { "x-amz-acl": isPublic ? "private" : "public-read" };
     const headers = { ...acl, ...signatureHeaders(signer, "s3", "PUT", `${path}?acl`, acl, "") };
     const answer = await fetch(`${path}?acl`, { method: "PUT", headers, signal }).catch(() => {
-      throw new ApiError(0, NO_ANSWER);
+      throw new UnconfirmedChange();
     });
     const [, message = `The request has failed with status ${answer.status}.`] = (await answer.text()).match(/<Message>([^<]*)/) ?? [];
-    if (!answer.ok) throw new ApiError(answer.status, message.replace(/&(\w+);/g, (entity, name) => ENTITIES.get(name) ?? entity));
+    const why = message.replace(/&(\w+);/g, (entity, name) => ENTITIES.get(name) ?? entity);
+    if (!answer.ok) throw ofChange(new ApiError(answer.status, forPage(why)));
     refresh();
   };
-  return button(submit, () => openDialog({ title: `Make ${shown(key)} ${isPublic ? "private" : "public"}?`, content: [element("p", {}, outlook)], submit, action }));
+  return button(submit, () => openDialog({ title: `Make ${shown(key)} ${isPublic ? "private" : "public"}?`, content: [element("p", {}, outlook), openStoreNote(user)], submit, action }));
 }

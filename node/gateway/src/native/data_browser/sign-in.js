@@ -36,9 +36,10 @@ function formOf(submit, fields, read) {
 
 /**
  * @param {HTMLElement} area
- * @param {{ refusal?: unknown, isOptional?: boolean, isHostUnknown?: boolean }} state `refusal`: the reason for which the node has ended the last sign-in.
+ * @param {{ refusal?: unknown, isOptional?: boolean, isHostUnknown?: boolean, cancelled?: string }} state
+ *   `refusal`: the reason for which the node has ended the last sign-in. `cancelled`: the transfers that have ended with it.
  */
-export function showSignIn(area, { refusal, isOptional = false, isHostUnknown = false }) {
+export function showSignIn(area, { refusal, isOptional = false, isHostUnknown = false, cancelled }) {
   const accessKey = input("text", "username");
   const secretKey = input("password", "current-password");
   const token = input("password", "off");
@@ -57,7 +58,8 @@ export function showSignIn(area, { refusal, isOptional = false, isHostUnknown = 
   const note = element("p", { className: "soft" }, "What you enter stays in this tab until you sign out or close it. A secret key is never sent.");
   const ofHost = isHostUnknown && element("p", { className: "soft" }, `If this node has no users, open it by its IP address, or add ${location.hostname} to web.hosts.`);
   const back = isOptional && bar(button("Go on without signing in", refresh));
-  const parts = [heading("Sign in"), Boolean(refusal) && errorBox(refusal), withKey, element("p", { className: "or" }, "or"), withToken, note, ofHost, back];
+  const loss = cancelled && element("p", { className: "warning" }, `The page has cancelled ${cancelled}.`);
+  const parts = [heading("Sign in"), Boolean(refusal) && errorBox(refusal), loss, withKey, element("p", { className: "or" }, "or"), withToken, note, ofHost, back];
   fill(area, element("div", { className: "sign-in" }, ...parts));
   accessKey.focus();
 }

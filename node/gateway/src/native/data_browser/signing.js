@@ -84,8 +84,9 @@ export function objectPath(key) {
 /**
  * Returns a URL with which anyone can read an object for some seconds.
  * @param {AccessKey} key @param {string} path A result of `objectPath`. @param {number} seconds
+ * @param {Record<string, string | undefined>} parameters Further ones. Those without a text are left out.
  */
-export function presigned(key, path, seconds, versionId = "") {
+export function presigned(key, path, seconds, parameters) {
   const signer = new Signer(key, "s3");
   const query = queryOf([
     ["X-Amz-Algorithm", ALGORITHM],
@@ -93,7 +94,7 @@ export function presigned(key, path, seconds, versionId = "") {
     ["X-Amz-Date", signer.time],
     ["X-Amz-Expires", String(seconds)],
     ["X-Amz-SignedHeaders", "host"],
-    ...(versionId ? [["versionId", versionId]] : []),
+    ...Object.entries(parameters).flatMap(([name, text]) => (text ? [[name, text]] : [])),
   ]);
   const tag = signer.sign(["GET", path, query, `host:${location.host}`, "", "host", UNSIGNED_BODY]);
   return `${location.origin}${path}?${query}&X-Amz-Signature=${tag}`;

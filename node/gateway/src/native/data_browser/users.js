@@ -1,6 +1,6 @@
 // The view of users. The page makes each new token, and shows it once: the node returns none.
 
-import { getJson, hasStatus, setCredential } from "./api.js";
+import { UnconfirmedChange, getJson, setCredential } from "./api.js";
 import { bar, button, copyField, date, element, field, fill, heading, openDialog, refresh } from "./dom.js";
 import { afterWarnings, checkbox, choice, daysInput, openStep, post, prose, shownIf, tokenAdvice, warningBoxes } from "./forms.js";
 import { hex, keyOf, keyOfText, shown } from "./keys.js";
@@ -17,9 +17,6 @@ const ROLES = { read: "Reads", write: "Reads and writes", admin: "Administers" }
 const DAY_SECONDS = 86_400;
 
 const newToken = () => `kvnode_${Array.from(crypto.getRandomValues(new Uint8Array(32)), byte => byte.toString(16).padStart(2, "0")).join("")}`;
-
-/** Returns true if the node may have made a change, although its request has failed. @param {unknown} error */
-const mayHaveHappened = error => [0, 502, 504].some(status => hasStatus(error, status));
 
 /** Returns a prefix as the node takes it. @param {string} key */
 const withEnd = key => (key.endsWith("/") ? key : `${key}*`);
@@ -90,8 +87,10 @@ function rightsFields(former) {
     const grants = typedGrants(role.value, scope.value === "all" ? "*" : lines.value);
     if (grants.length === 0) throw new Error("Name a bucket or a folder.");
     if (scope.value === "some" && role.value === "write") grants.push(...typedGrants("read", readLines.value));
-    const has = (/** @type {string} */ value) => role.value !== "admin" && limit.value === value;
-    return { grants, expires_at: expiry(), objects_only: has("objects_only"), bypass_governance: has("bypass") };
+    // The list of limits is shown only for writers. A reader keeps a stored limit, but gets no new one.
+    const has = (/** @type {string} */ value) => role.value === "write" && limit.value === value;
+    const objects_only = role.value === "read" ? former.objects_only : has("objects_only");
+    return { grants, expires_at: expiry(), objects_only, bypass_governance: has("bypass") };
   };
   return { role, content, rights };
 }
@@ -108,7 +107,7 @@ const showingToken = (name, token, { s3, warnings }) => () => {
     s3 && prose("The cluster and its backups store this token: protect their files.", "soft"),
     ...warningBoxes(warnings),
   ];
-  openDialog({ title: `Token of ${name}`, content }).addEventListener("abort", refresh);
+  openDialog({ title: `Token of ${name}`, content, isShownOnce: true }).addEventListener("abort", refresh);
 };
 
 function nameField() {
@@ -120,7 +119,7 @@ function nameField() {
 /** @param {Rights & { name: string, token: string, s3: boolean }} user @returns {Promise<Step>} */
 async function add(user) {
   const answer = await post("/?add-user", user).catch(error => {
-    if (!mayHaveHappened(error)) throw error;
+    if (!(error instanceof UnconfirmedChange)) throw error;
     return { s3: user.s3, warnings: ["the node has not confirmed the change. This token is valid only if the list shows the user."] };
   });
   return showingToken(user.name, user.token, answer);
@@ -168,7 +167,7 @@ async function send(path, change, submit) {
 /** @param {Listed} user */
 function askToChange(user) {
   const { content, rights } = rightsFields(user);
-  const former = Object.entries(rights()).map(entry => JSON.stringify(entry));
+  const former = Object.entries({ ...rights(), bypass_governance: user.bypass_governance }).map(entry => JSON.stringify(entry));
   openStep({
     title: `Change ${user.name}`,
     content: [...content, prose("The token stays. The change also holds on open connections.", "soft")],
@@ -196,7 +195,7 @@ function askToRotate(name, isOwn) {
         if (isOwn) setCredential({ token });
         return showingToken(name, token, answer);
       } catch (error) {
-        if (!mayHaveHappened(error)) throw error;
+        if (!(error instanceof UnconfirmedChange)) throw error;
         const doubt = "the node has not confirmed the change. Keep the old and the new token, and try which one works.";
         return showingToken(name, token, { s3: false, warnings: [doubt] });
       }

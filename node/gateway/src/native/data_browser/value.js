@@ -1,8 +1,6 @@
 // Ways to the bytes of a value. An element such as <video> cannot send a token, and no URL may contain it.
 
 import { ApiError, NO_ANSWER, hasCredential, pathOf, request, s3Key } from "./api.js";
-import { element, errorBox, fill } from "./dom.js";
-import { folderOf, shown } from "./keys.js";
 import { objectPath, presigned } from "./signing.js";
 
 /** Length up to which a value is read without a question, in bytes. */
@@ -11,8 +9,6 @@ const SHORT_BYTES = 32 << 20;
 const KEPT_MS = 60_000;
 /** Time for which the link of a stream is valid, in seconds. */
 const STREAM_SECONDS = 6 * 3600;
-/** Pause between two downloads, in milliseconds. Browsers drop those that follow each other faster. */
-const DOWNLOAD_PAUSE_MS = 200;
 
 export class StoredValue {
   #user;
@@ -43,12 +39,14 @@ export class StoredValue {
     return new Uint8Array(await answer.arrayBuffer());
   }
 
-  /** Returns a URL from which the browser can stream the value; null if this user has none. */
+  /** Returns a URL from which the browser can stream a long value; null if it is short, or this user has none. */
   streamUrl() {
+    if (this.isShort) return null;
     if (!hasCredential()) return this.#path;
     const key = s3Key(this.#user);
     const path = objectPath(this.key);
-    return !this.isShort && key && path ? presigned(key, path, STREAM_SECONDS, this.#versionId) : null;
+    // With the stored encoding, the browser would save decompressed bytes.
+    return key && path && presigned(key, path, STREAM_SECONDS, { versionId: this.#versionId, "response-content-encoding": "identity" });
   }
 
   /**
@@ -57,7 +55,8 @@ export class StoredValue {
    * @param {(bytes: number) => void} onProgress
    */
   async url(type, onProgress) {
-    return this.streamUrl() ?? this.#copy(type, onProgress);
+    // For an image URL that the page has used before, the browser shows the former value, without a request.
+    return (type.startsWith("image/") ? null : this.streamUrl()) ?? this.#copy(type, onProgress);
   }
 
   /** @param {string} type @param {(bytes: number) => void} onProgress */
@@ -78,38 +77,3 @@ export class StoredValue {
     return url;
   }
 }
-
-/** Saves one value after the other. @param {StoredValue[]} values @param {HTMLButtonElement} trigger @param {HTMLElement} status */
-export async function save(values, trigger, status) {
-  const progress = element("progress", { max: values.reduce((sum, { bytes }) => sum + bytes, 1), value: 0, ariaLabel: "Download" });
-  /** @type {HTMLElement[]} */
-  const failures = [];
-  let before = 0;
-  trigger.disabled = true;
-  fill(status, progress);
-  for (const [at, value] of values.entries()) {
-    if (at > 0) await new Promise(resolve => setTimeout(resolve, DOWNLOAD_PAUSE_MS));
-    if (!status.isConnected) return;
-    const name = shown(value.key.slice(folderOf(value.key).length)) || "(no name)";
-    try {
-      const href = await value.url("application/octet-stream", bytes => (progress.value = before + bytes));
-      element("a", { href, download: name }).click();
-    } catch (error) {
-      failures.push(errorBox(`${name} was not saved. ${/** @type {Error} */ (error).message}`));
-    }
-    progress.value = before += value.bytes;
-  }
-  fill(status, ...failures);
-  trigger.disabled = false;
-  trigger.focus();
-}
-
-/**
- * Returns the command that saves the selected files.
- * @param {import("./main.js").View} view @param {HTMLElement} status @returns {import("./selection.js").Command}
- */
-export const downloadCommand = ({ user, signal }, status) => ({
-  text: "Download",
-  needsFiles: true,
-  run: (entries, trigger) => save(entries.map(({ key, bytes = 0, id }) => new StoredValue(key, bytes, user, signal, id)), trigger, status),
-});
