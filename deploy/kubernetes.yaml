@@ -7,6 +7,15 @@
 # Nodes prove who they are with cluster-secret. It gives all rights, so give applications only access-key and secret-key.
 # Without TLS, as here, data and tokens can be read on the network: see docs/security.md.
 # With TLS, the probes below need `scheme: HTTPS`.
+#
+# `kubectl apply` restarts no pod. After a change, such as a new image, replace them while the cluster is healthy:
+#
+#     for n in 1 2 3; do
+#         until kubectl exec kvnode-$n -- kvadmin cluster health; do sleep 5; done
+#         kubectl delete pod kvnode-$n
+#     done
+#
+# To add a value disk, see "Kubernetes without Helm" in docs/install.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -52,6 +61,8 @@ spec:
   ordinals: {start: 1}
   # A node is ready only when a majority runs, so the first one must not be waited for.
   podManagementPolicy: Parallel
+  # With that policy, a rolling update would stop pod 3 even if pod 1 is down, and so the majority.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: kvnode}
   template:
@@ -119,7 +130,17 @@ spec:
       containers:
         - name: kvnode
           image: kvnode:0.1.0
+          command:
+            - sh
+            - -ec
+            - |
+              # [::] serves both families, but a kernel without IPv6 refuses it.
+              case $POD_IPS in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
+              exec kvnode --listen="$any:7400" --http="$any:7480" "$@"
+            - kvnode
           env:
+            - name: POD_IPS
+              valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - name: KVNODE_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: POD
@@ -143,8 +164,6 @@ spec:
             - name: KVNODE_S3_BUCKETS
               valueFrom: {secretKeyRef: {name: kvnode-s3, key: buckets, optional: true}}
           args:
-            - --listen=0.0.0.0:7400
-            - --http=0.0.0.0:7480
             - --insecure-plaintext
             - --advertise=$(POD).kvnode.$(NAMESPACE).svc:7400
             # For more than three nodes: when the first three run, replace this flag by
@@ -162,7 +181,7 @@ spec:
             httpGet: {path: /livez, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
-          # Fails until a restarted node has caught up. So an update or a drain stops the next pod only then.
+          # Fails until a restarted node has caught up. So a drain stops the next pod only then.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5

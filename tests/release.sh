@@ -113,7 +113,7 @@ wait_for_node() { eventually curl -fsS "http://${1:-127.0.0.1}:7480/readyz"; }
 # Pods of kubernetes.yaml. They share one network, so pod N listens at 127.0.0.N.
 
 # Expands the variables of pod $1, as Kubernetes does.
-for_pod() { sed "s/[$](POD)/kvnode-$1/g; s/[$](NAMESPACE)/test/g; s/0\.0\.0\.0/127.0.0.$1/"; }
+for_pod() { sed "s/[$](POD)/kvnode-$1/g; s/[$](NAMESPACE)/test/g"; }
 
 # Sets the variables of pod $1, with the JSON object $2 as the Secret, and runs its init container.
 prepare_pod() {
@@ -135,7 +135,7 @@ start_pods() {
     for n in 1 2 3; do
         echo "KVNODE_NODE_ID=$n" >>"pod$n.env"
         # shellcheck disable=SC2046 # Each line is an argument.
-        start "pod$n" $(for_pod "$n" <<<"$arguments")
+        start "pod$n" --listen="127.0.0.$n:7400" --http="127.0.0.$n:7480" $(for_pod "$n" <<<"$arguments")
     done
     for n in 1 2 3; do wait_for_node "127.0.0.$n"; done
 }

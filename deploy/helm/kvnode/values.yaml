@@ -5,6 +5,9 @@
 nodes: 3
 # Nodes from now on, to grow or shrink a cluster that has data: 1 or 3. Once it is set, keep it set.
 resizeTo: null
+# `helm upgrade` refuses while one of three pods is not ready. This revision of the release proceeds, and may cause an outage.
+# The refusal prints the number. It holds for one upgrade, so a forgotten value does no harm.
+allowUnreadyInRevision: null
 
 image:
   repository: kvnode

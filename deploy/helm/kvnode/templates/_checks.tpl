@@ -76,13 +76,10 @@ another `nodes`, because the claim templates, which cannot change, have that num
 {{- $existing := dig "metadata" "annotations" "kvnode/volumes" "" $live }}
 {{- $wanted := include "kvnode.volumes" . }}
 {{- if ne $existing $wanted }}
-{{- fail (printf "Kubernetes cannot change the volumes of a StatefulSet, here from %q to %q. First run `kubectl delete statefulset %s --cascade=orphan`: see docs/helm.md" $existing $wanted $name) }}
+{{- fail (printf "Kubernetes cannot change the volumes of a StatefulSet, here from %q to %q. Follow the steps under Volumes in docs/helm.md, which include `kubectl delete statefulset %s --cascade=orphan`" $existing $wanted $name) }}
 {{- end }}
 {{- if and (not .Values.resizeTo) (ne $replicas (int $live.spec.replicas)) (gt (int $live.spec.replicas) 0) }}
 {{- fail (printf "this cluster has %v nodes, not %d. Set resizeTo=%v to keep them" $live.spec.replicas $replicas $live.spec.replicas) }}
-{{- end }}
-{{- if gt (dig "status" "readyReplicas" 0 $live | int) $replicas }}
-{{- fail "nodes 2 and 3 are still members, so node 1 alone would have no majority. First run `kvadmin cluster remove-node` for each: see docs/helm.md" }}
 {{- end }}
 {{- $proof := .Values.tls.secret | empty | ternary "/etc/kvnode/s3/cluster-secret" "KVNODE_TLS_CERT" }}
 {{- if and (gt (int $live.spec.replicas) 0) (gt (max $live.spec.replicas $replicas) 1) (not (contains $proof (toJson $live.spec.template))) }}
@@ -96,6 +93,54 @@ another `nodes`, because the claim templates, which cannot change, have that num
 {{- fail (printf "only node 1 has a volume, data-%s-1, so nodes 2 and 3 could begin an empty cluster. Set nodes=1, and then resizeTo=3" $name) }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/*
+Refuses an upgrade that could stop the majority. With the policy Parallel, Kubernetes replaces pod 3 even if pod 1 is down.
+Reads the pods themselves: during a change of the volumes, they run without a StatefulSet.
+*/}}
+{{- define "kvnode.checkPods" }}
+{{- $name := include "kvnode.name" . }}
+{{- $replicas := include "kvnode.replicas" . | int }}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $isCluster := gt (dig "spec" "replicas" 0 $live | int) 1 }}
+{{- $unready := list }}
+{{- range $node := list 1 2 3 }}
+{{- $podName := printf "%s-%d" $name $node }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $podName }}
+{{- $isReady := false }}
+{{- if and $pod (not $pod.metadata.deletionTimestamp) }}
+{{- $isCluster = or $isCluster (and (not $live) $.Release.IsUpgrade (gt $node 1)) }}
+{{- range dig "status" "conditions" list $pod }}
+{{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- end }}
+{{- if and $isCluster $isReady (gt $node $replicas) }}
+{{- fail "nodes 2 and 3 are still members, so node 1 alone would have no majority. First run `kvadmin cluster remove-node` for each: see docs/helm.md" }}
+{{- end }}
+{{- if and (not $isReady) (le $node $replicas) }}
+{{- $unready = append $unready $podName }}
+{{- end }}
+{{- end }}
+{{- if and $isCluster $unready (ne (int .Values.allowUnreadyInRevision) .Release.Revision) }}
+{{- fail (printf "not ready: %s. An upgrade could stop a further pod, and with it the majority. Wait until all pods are ready. If this upgrade is the remedy, accept an outage with --set allowUnreadyInRevision=%d" (join ", " $unready) .Release.Revision) }}
+{{- end }}
+{{- end }}
+
+{{/* Names of the running pods that lack a value disk, separated by blanks. */}}
+{{- define "kvnode.podsWithoutDisk" }}
+{{- $pods := list }}
+{{- range $node := list 1 2 3 }}
+{{- with lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "kvnode.name" $) $node) }}
+{{- $pod := . }}
+{{- range $.Values.valueDisks }}
+{{- if not (contains (printf `"claimName":"values-%s-%s"` .name $pod.metadata.name) (toJson $pod.spec.volumes)) }}
+{{- $pods = append $pods $pod.metadata.name }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- uniq $pods | join " " }}
 {{- end }}
 
 {{/* The volumes as the values spell them. In a claim template, Kubernetes writes 1024Gi as 1Ti. */}}

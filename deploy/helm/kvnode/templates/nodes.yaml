@@ -1,6 +1,7 @@
 {{- include "kvnode.checkValues" . }}
 {{- include "kvnode.checkSecrets" . }}
 {{- include "kvnode.checkChange" . }}
+{{- include "kvnode.checkPods" . }}
 {{- $replicas := include "kvnode.replicas" . | int }}
 {{- $tls := .Values.tls }}
 {{- $scheme := $tls.secret | empty | ternary "HTTP" "HTTPS" }}
@@ -66,25 +67,28 @@ spec:
       containers:
         - name: kvnode
           {{- include "kvnode.container" . | nindent 10 }}
-          {{- if and .Values.resizeTo (eq (int .Values.nodes) 1) }}
-          # A directory that has run alone refuses KVNODE_JOIN. Each later one needs it, or it would serve an empty store.
           command:
             - sh
             - -ec
             - |
+              # [::] serves both families, but a kernel without IPv6 refuses it.
+              case $POD_IPS in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
+              export KVNODE_LISTEN="$any:7400" KVNODE_HTTP="$any:7480"
+              {{- if and .Values.resizeTo (eq (int .Values.nodes) 1) }}
+              # A directory that has run alone refuses KVNODE_JOIN. Each later one needs it, or it would serve an empty store.
               cd /var/lib/kvnode
               if [ ! -e data/CURRENT ]; then touch joins; sync joins .; fi
               if [ ! -e joins ]; then unset KVNODE_JOIN; fi
+              {{- end }}
               exec kvnode
-          {{- end }}
           env:
+            - name: POD_IPS
+              valueFrom: {fieldRef: {fieldPath: status.podIPs}}
             - name: KVNODE_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: KVNODE_ADVERTISE
               value: {{ include "kvnode.host" (list . "$(KVNODE_NODE_ID)") }}:7400
             - {name: KVADMIN_ENDPOINTS, value: $(KVNODE_ADVERTISE)}
-            - {name: KVNODE_LISTEN, value: "0.0.0.0:7400"}
-            - {name: KVNODE_HTTP, value: "0.0.0.0:7480"}
             {{- if .Values.resizeTo }}
             # No node begins a cluster: an empty one waits for those that have the data.
             - name: KVNODE_JOIN
