@@ -16,7 +16,7 @@ Json = dict[str, Any]
 
 
 def attempt(*command: str | Path, given: str = "") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, input=given, capture_output=True, text=True, timeout=120)
+    return subprocess.run(command, input=given, capture_output=True, text=True, timeout=300)
 
 
 def run(*command: str | Path, given: str = "") -> str:

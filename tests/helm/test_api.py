@@ -1,64 +1,11 @@
-"""The chart with the real API server and controllers of Kubernetes. No machine runs the pods."""
+"""The checks of the chart, with the real API server and controllers of Kubernetes. No machine runs the pods."""
 
 import json
-import os
 import re
-import subprocess
-from base64 import b64decode
 from pathlib import Path
 
-from chart import (
-    CHART,
-    NAMESPACE,
-    VARIANTS,
-    Json,
-    attempt,
-    fails,
-    helm,
-    manifests,
-    render,
-    run,
-    run_tests,
-    succeeds,
-    wait_until,
-)
-
-FOLDER = Path("/run/kubernetes")
-
-
-def kubectl(line: str, given: str = "") -> str:
-    return run("kubectl", "--namespace", NAMESPACE, *line.split(), given=given)
-
-
-def start(line: str) -> None:
-    with open(FOLDER / f"{line.split()[0]}.log", "w") as log:
-        subprocess.Popen(line.split(), stdout=log, stderr=log)
-
-
-def start_kubernetes() -> None:
-    FOLDER.mkdir()
-    os.chdir(FOLDER)
-    os.environ.update(HOME=str(FOLDER), KUBECONFIG=str(FOLDER / "config"))
-    run("openssl", "genrsa", "-out", "accounts.key", "2048")
-    Path("tokens").write_text("test,admin,1,system:masters\n")
-    start("etcd --data-dir=etcd")
-    start("""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=certs --token-auth-file=tokens
-        --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none
-        --service-account-issuer=test --service-account-key-file=accounts.key
-        --service-account-signing-key-file=accounts.key --service-cluster-ip-range=10.0.0.0/24""")
-    run(*"kubectl config set-cluster test --server=https://127.0.0.1:6443 --insecure-skip-tls-verify".split())
-    run(*"kubectl config set-credentials test --token=test".split())
-    run(*"kubectl config set-context test --cluster=test --user=test".split())
-    run(*"kubectl config use-context test".split())
-    wait_until("the API server is ready", lambda: attempt("kubectl", "get", "--raw=/readyz").returncode == 0)
-    start("kube-controller-manager --kubeconfig=config --leader-elect=false --secure-port=0")
-    kubectl(f"create namespace {NAMESPACE}")
-    kubectl(f"label namespace {NAMESPACE} pod-security.kubernetes.io/enforce=restricted")
-    wait_until("the controllers work", lambda: kubectl("get serviceaccounts -o name"))
-
-
-def upgrade(values: Json) -> subprocess.CompletedProcess[str]:
-    return helm(values, "upgrade", "--install", "kvnode", CHART)
+from chart import NAMESPACE, VARIANTS, Json, attempt, fails, manifests, render, run, run_tests, succeeds, wait_until
+from control import kubectl, overriding, secret, start_kubernetes, upgrade
 
 
 def wait_for_pods(count: int) -> None:
@@ -75,7 +22,13 @@ def set_readiness(number: int, is_ready: bool, ready_count: int) -> None:
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]}
     kubectl(f"patch pod kvnode-{number} --subresource=status --patch-file=/dev/stdin", json.dumps({"status": status}))
     count = "get statefulset kvnode -o jsonpath={.status.readyReplicas}"
-    wait_until(f"{ready_count} pods are ready", lambda: kubectl(count) == str(ready_count))
+    wait_until(f"{ready_count} pods are ready", lambda: int(kubectl(count) or 0) == ready_count)
+
+
+def make_ready() -> None:
+    wait_for_pods(3)
+    for number in 1, 2, 3:
+        set_readiness(number, True, number)
 
 
 def each_variant_is_valid_and_restricted() -> None:
@@ -99,13 +52,14 @@ def type_in(text: str, pattern: str) -> str:
     return run("sh", "-ec", "\n".join(chosen))
 
 
-def stored(secret: str, key: str) -> str:
-    return b64decode(json.loads(kubectl(f"get secret {secret} -o json"))["data"][key]).decode()
+def stored(name: str, key: str) -> str:
+    return secret(name)[key]
 
 
 def missing_secrets_are_named_with_commands_that_work() -> None:
     """Catches: pods that wait without a reason; a command that fails, shows the cluster secret, or overwrites a key."""
     notes = succeeds(upgrade({}))
+    make_ready()
     type_in(notes, "create secret")
     assert re.fullmatch("[0-9a-f]{64}", stored("kvnode-s3", "cluster-secret"))
     assert type_in(notes, "get secret") == f"access-key: app\nsecret-key: {stored('kvnode-s3', 'secret-key')}\n"
@@ -156,7 +110,8 @@ def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
     fails(upgrade(with_disk), "--cascade=orphan")
     fails(upgrade(grown | {"storage": {"size": "30Gi"}}), "--cascade=orphan")
     kubectl("delete statefulset kvnode --cascade=orphan")
-    succeeds(upgrade(with_disk))
+    fails(refused := upgrade(with_disk), "not ready: kvnode-1, kvnode-2, kvnode-3.")
+    succeeds(upgrade(overriding(with_disk, refused.stderr)))
     uninstall()
 
     succeeds(upgrade(grown))
@@ -166,12 +121,13 @@ def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
     kubectl("scale statefulset kvnode --replicas=0")
     wait_for_pods(0)
     succeeds(upgrade(grown))
-    wait_for_pods(3)
-    for number in 1, 2, 3:
-        set_readiness(number, True, number)
+    make_ready()
     fails(upgrade(grown | {"resizeTo": 1}), "remove-node")
     for number in 3, 2:
         set_readiness(number, False, number - 1)
+    set_readiness(1, False, 0)
+    fails(upgrade(grown | {"resizeTo": 1}), "not ready: kvnode-1.")
+    set_readiness(1, True, 1)
     succeeds(upgrade(grown | {"resizeTo": 1}))
     wait_for_pods(1)
     uninstall()
@@ -179,11 +135,7 @@ def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
     assert not any({"ownerReferences", "deletionTimestamp"} & set(claim["metadata"]) for claim in claims["items"])
 
 
-try:
-    start_kubernetes()
-except AssertionError:
-    print(run("tail", *FOLDER.glob("*.log")))
-    raise
+start_kubernetes()
 run_tests(
     each_variant_is_valid_and_restricted,
     missing_secrets_are_named_with_commands_that_work,
