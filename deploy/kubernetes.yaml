@@ -62,7 +62,8 @@ spec:
   # A node is ready only when a majority runs, so the first one must not be waited for.
   podManagementPolicy: Parallel
   # With that policy, a rolling update would stop pod 3 even if pod 1 is down, and so the majority.
-  updateStrategy: {type: OnDelete}
+  # The null removes the default of an existing StatefulSet, which Kubernetes refuses beside OnDelete.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app: kvnode}
   template:

@@ -22,6 +22,7 @@ from control import CORE, UNVERIFIED, apply, call, is_ready, listed, secret
 
 IMAGE_VARIABLES = {"PATH": "/programs:/usr/sbin:/usr/bin:/sbin:/bin", "KVNODE_DATA_DIR": "/var/lib/kvnode"}
 IMAGE_USER = 740
+SHARED_PATHS = ("/usr", "/bin", "/lib", "/lib64", "/dev", "/proc", "/etc/hosts", "/etc/ssl/certs")
 CLIENT_HOST = f"kvnode-client.{NAMESPACE}.svc"
 # Number of the network of jobs. Those of the nodes are 1 to 3.
 JOB = 4
@@ -213,7 +214,7 @@ class Pod:
 
     def create_root(self, container: Json) -> Path:
         root = new_folder()
-        mounts = {path: Path(path) for path in ("/usr", "/bin", "/lib", "/lib64", "/dev", "/proc", "/etc/hosts")}
+        mounts = {path: Path(path) for path in SHARED_PATHS}
         mounts |= {f"/programs/{name}": self.kubelet.programs / name for name in ("kvnode", "kvadmin")}
         mounts |= {mount["mountPath"]: self.folders[mount["name"]] for mount in container["volumeMounts"]}
         for path, source in mounts.items():

@@ -4,7 +4,20 @@ import json
 import re
 from pathlib import Path
 
-from chart import NAMESPACE, VARIANTS, Json, attempt, fails, manifests, render, run, run_tests, succeeds, wait_until
+from chart import (
+    DEPLOY,
+    NAMESPACE,
+    VARIANTS,
+    Json,
+    attempt,
+    fails,
+    manifests,
+    render,
+    run,
+    run_tests,
+    succeeds,
+    wait_until,
+)
 from control import kubectl, overriding, secret, start_kubernetes, upgrade
 
 
@@ -135,9 +148,25 @@ def dangerous_upgrades_are_refused_and_volumes_stay() -> None:
     assert not any({"ownerReferences", "deletionTimestamp"} & set(claim["metadata"]) for claim in claims["items"])
 
 
+def manifest_ends_the_rolling_updates_of_an_existing_stateful_set() -> None:
+    """Catches: a default of the former strategy that stays, so that Kubernetes refuses the file."""
+    former = manifests()["StatefulSet/kvnode"]
+    del former["spec"]["updateStrategy"]
+    for command in "apply", "apply --server-side":
+        kubectl(f"{command} -f -", json.dumps(former))
+        if "server-side" in command:
+            # There, a null removes only a field that the same manager has set.
+            patch = "spec: {updateStrategy: {type: OnDelete, rollingUpdate: null}}"
+            kubectl("patch statefulset kvnode --patch-file=/dev/stdin", patch)
+        kubectl(f"{command} -f {DEPLOY}/kubernetes.yaml")
+        assert kubectl("get statefulset kvnode -o jsonpath={.spec.updateStrategy.type}") == "OnDelete"
+        kubectl(f"delete -f {DEPLOY}/kubernetes.yaml")
+
+
 start_kubernetes()
 run_tests(
     each_variant_is_valid_and_restricted,
     missing_secrets_are_named_with_commands_that_work,
     dangerous_upgrades_are_refused_and_volumes_stay,
+    manifest_ends_the_rolling_updates_of_an_existing_stateful_set,
 )
