@@ -44,7 +44,7 @@ from control import (
     start_kubernetes,
     upgrade,
 )
-from kubelet import CLIENT_HOST, IPV4, IPV6, JOB, Kubelet, Pod, host, new_folder
+from kubelet import CLIENT_HOST, IMAGE_USER, IPV4, IPV6, JOB, Kubelet, Pod, host, new_folder
 
 PROGRAMS = Path(sys.argv[1]).resolve()
 MANUAL = (DEPLOY.parent / "docs/helm.md").read_text()
@@ -224,14 +224,16 @@ def set_up_backups(is_encrypted: bool = True) -> None:
     wait_until("node 1 knows of the backup", lambda: "last backup to" in kvadmin(1, "cluster health").stdout)
 
 
-def restore(adapt: Callable[[Json], None] = lambda _pod: None) -> None:
+def restore(adapt: Callable[[Json], None] = lambda _pod: None) -> Pod:
     """Deletes all nodes and their volumes, and runs the job of the manual."""
     uninstall()
     kubectl("delete pvc " + " ".join(listed("persistentvolumeclaims").keys() - {"backups"}))
     claim, job = yaml.safe_load_all(block("# restore.yaml"))
     adapt(job["spec"]["template"]["spec"])
     apply(claim, job)
-    assert wait_for_job("kvnode-restore").process.returncode == 0
+    ended = wait_for_job("kvnode-restore")
+    assert ended.process.returncode == 0
+    return ended
 
 
 def shrink(values: Json) -> None:
@@ -519,6 +521,31 @@ def backup_in_object_storage_is_restored_with_a_new_cluster_secret() -> None:
 
 
 @procedure
+def restored_store_on_hold_is_confirmed() -> None:
+    """Catches: a hold that the job's log does not name, or that keeps the pod from starting."""
+    values = SHOP | {"nodes": 1, "backup": BACKUP}
+    deploy(values)
+    uninstall()
+    # The first repair leaves only tables. Without them, the second one has lost the users.
+    shell(f"""cd {kubelet.folder_of("data-kvnode-1")}
+        kvadmin repair data --into tables && rm -r data tables/*.sst
+        kvadmin repair tables --into data || [ $? = 6 ]
+        chown -R {IMAGE_USER} data""")
+    deploy(values)
+    token = (pod(1).folders["data"] / "data/node-admin.token").read_text()
+    set_secret("kvnode-backup-files", {"token": token, "key": secrets.token_hex(32)})
+    assert back_up().process.returncode == 0
+
+    assert "on hold" in restore().log.read_text()
+    set_secret("kvnode-s3", {"secret-key": "the next password"})
+    deploy(values)
+    assert s3(1, "-XPUT", "--data-binary", "@-") is None
+    shell(block("access confirm").replace(" -it", "") + " --yes")
+    put()
+    check(1)
+
+
+@procedure
 def manifests_in_ipv6_keep_the_majority_and_get_a_value_disk() -> None:
     """Catches: a change that stops a pod beside one that is down; steps for a value disk that do not work."""
     kubelet.network.use(IPV6)
@@ -621,6 +648,7 @@ TESTS = [
     three_nodes_with_everything_in_ipv6_survive_lost_volumes_and_restore_a_backup,
     one_node_with_both_families_grows_survives_a_rollback_and_shrinks,
     backup_in_object_storage_is_restored_with_a_new_cluster_secret,
+    restored_store_on_hold_is_confirmed,
     manifests_in_ipv6_keep_the_majority_and_get_a_value_disk,
     manifests_name_what_is_missing_and_restore_a_backup,
 ]
