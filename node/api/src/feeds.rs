@@ -297,6 +297,7 @@ pub struct FeedProgress {
     /// State of the consumer.
     pub state: FeedState,
     /// True if no change lies between the stored position and this one, so that the store need not write it yet.
+    #[serde(default)]
     pub is_idle: bool,
 }
 
