@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::feeds::removal::Leaving;
 use crate::args::{Change, Cluster};
 use crate::context::Context;
 use crate::exit::{Exit, Failure, failure_with_advice};
@@ -336,13 +337,15 @@ struct Replaced<'a> {
 async fn change_members(command: &Cluster, context: &mut Context) -> Result<Exit, Failure> {
     let Some((change, Change { dry_run, wait })) = requested_change(command) else { return Ok(Exit::Usage) };
     let admin = context.client()?.admin();
-    if let MemberChange::Remove { id: leaving } | MemberChange::Replace { old: leaving, .. } = change
-        && !dry_run
-    {
+    if let MemberChange::Remove { id: leaving } | MemberChange::Replace { old: leaving, .. } = change {
         // The preview makes each refusal come before the wait.
         let planned = admin.change_members(&change, true).await.map_err(failure_of_change)?;
-        if let Some(member) = planned.before.iter().find(|member| member.id == leaving) {
-            super::feeds::removal::Leaving::Node(member).wait_for_feeds(context).await?;
+        if let Some(leaving) = planned.before.iter().find(|member| member.id == leaving).map(Leaving::Node) {
+            if !dry_run {
+                leaving.wait_for_feeds(context).await?;
+            } else if let Some(why) = leaving.obstacle(&context.client()?).await? {
+                message(&format!("{why}; the change would wait for them"));
+            }
         }
     }
     let done = admin.change_members(&change, dry_run).await.map_err(failure_of_change)?;

@@ -169,10 +169,12 @@ fn repair_and_recover_keep_a_feed_with_a_gap() {
 /// Catches: changes that count as done, although the command has left them in its input.
 #[test]
 fn command_that_reads_a_part_of_its_input_gets_the_rest_again() {
-    let fed = FedNode::start(|launch| launch);
-    fed.put_all(0..9);
-    let running = fed.run(&["--keys"], r#"read -r name; echo "$name""#);
-    let mut names = Vec::from_iter(std::iter::from_fn(|| running.line().filter(|name| name != "8")));
-    names.dedup();
-    assert_eq!(names.concat(), "01234567");
+    for script in [r#"read -r name; echo "$name""#, "head -n 1"] {
+        let fed = FedNode::start(|launch| launch);
+        fed.put_all(0..9);
+        let running = fed.run(&["--keys"], script);
+        let mut names = Vec::from_iter(std::iter::from_fn(|| running.line().filter(|name| name != "8")));
+        names.dedup();
+        assert_eq!(names.concat(), "01234567", "{script}");
+    }
 }

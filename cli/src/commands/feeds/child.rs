@@ -1,8 +1,9 @@
 //! One run of the command of `feed run`.
 
-use std::io::{self, Write as _};
+use std::io::{self, PipeWriter, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
@@ -15,6 +16,9 @@ use crate::exit::Failure;
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 const GRACE_STEP: Duration = Duration::from_millis(10);
+/// Times between two looks at the unread input.
+const READ_PAUSE_MIN: Duration = Duration::from_micros(200);
+const READ_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A command in its own process group. If it still runs when this is dropped, the whole group is ended.
 struct RunningCommand(Child);
@@ -45,16 +49,31 @@ pub(super) async fn run(args: &RunFeed, input: Vec<u8>) -> Result<Result<(), Str
 /// Returns the status, and the number of bytes that the command has not read.
 async fn run_to_end(mut command: Command, input: Vec<u8>) -> io::Result<(ExitStatus, u64)> {
     let mut ended_children = signal(SignalKind::child())?;
-    let (mut rest, mut pipe) = io::pipe()?;
+    let (mut rest, pipe) = io::pipe()?;
     let mut running = RunningCommand(command.stdin(rest.try_clone()?).spawn()?);
-    // The write waits while the command does not read.
-    std::thread::Builder::new().spawn(move || pipe.write_all(&input))?;
+    let (is_running, ended) = mpsc::channel();
+    std::thread::Builder::new().spawn(move || write_input(pipe, &input, &ended))?;
     loop {
         if let Some(status) = running.0.try_wait()? {
+            drop(is_running);
             return Ok((status, io::copy(&mut rest, &mut io::sink())?));
         }
         ended_children.recv().await;
     }
+}
+
+/// Writes the last line only after the command has read the others. Otherwise the buffer of a command that stops early
+/// would take all lines at once, and hide that.
+fn write_input(mut pipe: PipeWriter, input: &[u8], ended: &Receiver<()>) -> io::Result<()> {
+    let last_line = input.split_inclusive(|byte| *byte == b'\n').next_back().unwrap_or_default();
+    pipe.write_all(input.strip_suffix(last_line).unwrap_or_default())?;
+    let mut pause = READ_PAUSE_MIN;
+    while rustix::io::ioctl_fionread(&pipe)? > 0
+        && ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+    {
+        pause = READ_PAUSE_MAX.min(pause + pause / 4);
+    }
+    pipe.write_all(last_line)
 }
 
 impl Drop for RunningCommand {

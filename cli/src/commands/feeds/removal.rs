@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kv_api::admin::Role;
 use kv_api::feeds::FeedState;
 use kv_api::members::Member;
 use kv_api::ranges::GroupId;
@@ -37,12 +38,7 @@ impl Leaving<'_> {
         let limit = context.global.timeout.unwrap_or(WAIT_MAX);
         let until = Instant::now() + limit;
         let mut is_announced = false;
-        while let behind @ [_, ..] = &*self.feeds_behind(&client).await? {
-            let holder = match self {
-                Self::Group(group) => format!("group {group}"),
-                Self::Node(member) => format!("node {}", member.id),
-            };
-            let why = format!("these feeds may still need the changes of {holder}: {}", behind.join(", "));
+        while let Some(why) = self.obstacle(&client).await? {
             if Instant::now() >= until {
                 return Err(Failure::error(format!(
                     "{why}. Let their consumers catch up, or give the changes up with `kvadmin feed skip NAME --all`"
@@ -56,28 +52,39 @@ impl Leaving<'_> {
         Ok(())
     }
 
-    async fn feeds_behind(self, client: &Client) -> Result<Vec<String>, Failure> {
-        match (self, self.feeds_that_need_it(client).await) {
-            // A lost machine must be removable, also while another group is down.
-            (Self::Node(_), Err(error))
-                if matches!(
-                    error.cause(),
-                    Some(Cause::MemberNeeded | Cause::GroupDown | Cause::GroupDetached)
-                ) =>
-            {
-                Ok(Vec::new())
-            }
-            (Self::Group(group), Ok(behind)) if !behind.is_empty() => {
+    /// Returns the reason why the removal must wait now.
+    ///
+    /// # Errors
+    /// The feeds cannot be checked.
+    pub async fn obstacle(self, client: &Client) -> Result<Option<String>, Failure> {
+        let (holder, behind) = match (self, self.feeds_that_need_it(client).await) {
+            (_, Ok(behind)) if behind.is_empty() => return Ok(None),
+            (Self::Group(group), behind) => {
+                let behind = behind?;
                 // The store itself refuses to remove a group with keys, or an unknown one.
                 let status = groups::status(client).await?;
-                let is_refused = status
-                    .groups
-                    .get(&group)
-                    .is_none_or(|it| it.as_ref().is_ok_and(|it| !it.owned.is_empty()));
-                Ok(if is_refused { Vec::new() } else { behind })
+                if status.groups.get(&group).is_none_or(|it| it.as_ref().is_ok_and(|it| !it.owned.is_empty()))
+                {
+                    return Ok(None);
+                }
+                (format!("group {group}"), behind)
             }
-            (_, behind) => Ok(behind?),
-        }
+            (Self::Node(member), Ok(behind)) => (format!("node {}", member.id), behind),
+            (Self::Node(Member { id, .. }), Err(error)) => {
+                // A lost machine must be removable, also while another group is down. A detached group serves no feed.
+                let nodes = client.admin().cluster_status().await?.nodes;
+                let runs = nodes.iter().any(|node| node.id == *id && node.role != Role::Down);
+                if !runs || error.cause() == Some(Cause::GroupDetached) {
+                    return Ok(None);
+                }
+                let why = format!(
+                    "cannot tell whether a feed needs the changes of node {id}: {error}. Try again when that has passed, or \
+                     stop node {id} first to give its changes up"
+                );
+                return Err(Failure::new(Failure::from(error).exit, why));
+            }
+        };
+        Ok(Some(format!("these feeds may still need the changes of {holder}: {}", behind.join(", "))))
     }
 
     async fn feeds_that_need_it(self, client: &Client) -> Result<Vec<String>, Error> {

@@ -77,7 +77,7 @@ async fn prepare_restart(end: ConsumerEnd, client: &Client, listed: &ListedFeed)
         ConsumerEnd::Command(failure) => Err(failure),
         ConsumerEnd::Feed(Error::Compacted { .. } | Error::ForeignCluster { .. }) => {
             Err(Failure::error(format!(
-                "the feed {name} has a gap: its next changes are too old, or a restore or a repair has replaced them. Run \
+                "the feed {name} has a gap: no node has its next changes, as after a long stop, a lost node, a restore or a repair. Run \
                  `kvadmin feed skip {word} --all`, and then let the consumer read all keys again",
                 word = shell_word(name)
             )))

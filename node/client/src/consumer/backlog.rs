@@ -97,7 +97,8 @@ impl FeedBacklog {
         Ok(false)
     }
 
-    /// Returns true if the member with this address has next changes that no other one has.
+    /// Returns true if the member with this address, in the group of the client's endpoints, has next changes that no other
+    /// one has.
     ///
     /// # Errors
     /// See [`Client::get`]. [`Cause::MemberNeeded`](crate::Cause) if the member may have them, but does not answer.

@@ -157,8 +157,11 @@ impl ChangeFeed {
         }
     }
 
-    /// Returns true if this address is that of a member of the group, and no other member has the next changes.
+    /// Returns true if this is a feed of the home group, and only its member with this address has the next changes.
     pub(crate) async fn is_only_on(&self, address: &str) -> Result<bool, Error> {
+        if !self.group.has_group_of(self.client.router.home()) {
+            return Ok(false);
+        }
         let until = || self.client.until().min(Instant::now() + SILENCE_MAX);
         let call = GroupCall::read(self.client.read_route(&self.group), Size::Small, until());
         let mut members = call.send(&self.group, &|_| Ok(KvRequest::Nodes {}), reply_of!(Nodes)).await?;

@@ -1,14 +1,16 @@
 //! The delete of one object or version: `DeleteObject`, and each entry of `DeleteObjects` that needs a write of its own.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use axum::http::header::USER_AGENT;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, format_id};
 use kv_client::{Batch, Browse, Revision, UserRole, VersionCalls};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::audit::S3Audit;
 use super::buckets::require_bucket;
@@ -106,27 +108,33 @@ pub(super) async fn delete_if(
 /// delete back and forth for ever. In doubt, the write decides, also about the rights of a caller without a user.
 pub(super) struct MissingKeys<'a> {
     call: &'a S3Call,
-    until: Instant,
+    /// True once a lookup has timed out. A group that is down must not cost a request its deadline twice.
+    has_given_up: AtomicBool,
 }
 
 impl<'a> MissingKeys<'a> {
-    /// Time for all lookups together. A group that is down must not cost a request its deadline twice.
-    const TIME_MAX: Duration = Duration::from_secs(1);
+    const LOOKUP_TIME_MAX: Duration = Duration::from_secs(2);
 
     pub(super) fn new(call: &'a S3Call) -> Self {
-        Self { call, until: Instant::now() + Self::TIME_MAX }
+        Self { call, has_given_up: false.into() }
     }
 
     pub(super) async fn contains(&self, key: &Bytes) -> bool {
+        if self.has_given_up.load(Relaxed) {
+            return false;
+        }
         let call = self.call;
+        // With versions, such a delete makes a marker. That has an event, too, which `mc mirror` would pass on for ever.
+        let is_mirror = call.request.header(USER_AGENT).is_some_and(|agent| agent.contains("mc-mirror"));
         let is_missing = async {
             // The first read needs no leader, and ends the usual case.
             matches!(call.client.stale().exists(key.clone()).await, Ok(false))
                 && (call.user.is_some() || call.api.host().anonymous_role().await >= Some(UserRole::Write))
-                && matches!(Box::pin(versioning::is_set(call, key)).await, Ok(false))
+                && (is_mirror || matches!(Box::pin(versioning::is_set(call, key)).await, Ok(false)))
                 && matches!(call.client.exists(key.clone()).await, Ok(false))
         };
-        Instant::now() < self.until && timeout_at(self.until, is_missing).await.unwrap_or(false)
+        let answer = timeout(Self::LOOKUP_TIME_MAX, is_missing).await;
+        answer.inspect_err(|_| self.has_given_up.store(true, Relaxed)).unwrap_or(false)
     }
 }
 

@@ -89,7 +89,11 @@ impl WebhookOutlet {
         self.state.send_modify(|state| state.note(answer.as_ref(), began.elapsed()));
         match answer {
             Some(Ok(answer)) if answer.is_accepted() => Ok(()),
-            Some(Ok(answer)) => Err(format!("the receiver answers with status {}", answer.status)),
+            Some(Ok(WebhookAnswer { status, retry_after })) => {
+                let pause = retry_after
+                    .map(|pause| format!(", and gets a pause of {} s", RETRY_AFTER_MAX.min(pause).as_secs()));
+                Err(format!("the receiver answers with status {status}{}", pause.unwrap_or_default()))
+            }
             Some(Err(why)) => Err(format!("no answer: {why}")),
             None => Err(format!(
                 "no answer within {} (s3.webhook_timeout_ms)",

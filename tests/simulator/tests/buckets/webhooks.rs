@@ -225,6 +225,22 @@ fn each_request_has_its_own_event_also_after_a_crash() {
     });
 }
 
+/// Catches: two mirrors of buckets with versions that add delete markers to each other for ever.
+#[test]
+fn delete_by_a_mirror_makes_no_marker_for_a_missing_object() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        super::change(&node.client(), kv_api::buckets::BucketChange::Versioning(true)).await;
+        s3.ask("PUT /shop/a").await.ok();
+        for (agent, has_marker) in
+            [("MinIO mc-mirror:b/1", true), ("MinIO mc-mirror:b/1", false), ("MinIO mc/1", true)]
+        {
+            let answer = s3.send("DELETE /shop/a", &[("user-agent", agent)], "").await.ok();
+            assert_eq!(answer.header("x-amz-delete-marker").is_some(), has_marker, "{agent}");
+        }
+    });
+}
+
 /// Catches: a filter that is written as AWS asks, and matches nothing; a rule for puts that gets copies.
 #[test]
 fn rule_matches_its_event_and_both_spellings_of_its_filter() {

@@ -273,3 +273,26 @@ async fn page_tells_how_many_keys_a_dead_group_has() {
     browser.wait_for("Group 2 is down: clients cannot reach its 2 keys. Start its nodes.");
     browser.check_screens("group-down");
 }
+
+/// Catches: a removal that waits for the feeds of another group; one that takes changes along because the records of the feeds
+/// cannot be read; a lost machine that must stay for that reason.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_leaves_beside_a_stopped_group_only_if_no_feed_can_need_it() {
+    let mut groups = Groups::start(2, 3).await;
+    for line in ["range allow --all", "range pin two/ --to 2", "feed add all"] {
+        json(groups.node(1), line);
+    }
+    groups.wait_until(|now| is_idle(now) && owns(now, 2, &KeySpan::prefix(b"two/"))).await;
+    groups.cluster(2).kill_all();
+    json(groups.node(1), "cluster remove-node 3");
+
+    for id in 1..=3 {
+        groups.cluster(2).launch(id);
+    }
+    groups.cluster(2).leader().await;
+    groups.cluster(1).kill_all();
+    let remove = "cluster remove-node 3 --timeout 5";
+    run(groups.node(2), remove).fails_with_code(7, &["cannot tell whether a feed needs", "stop node 3"]);
+    groups.cluster(2).kill(3);
+    wait().until(async || run(groups.node(2), remove).code, |code| *code == Some(0)).await;
+}
