@@ -85,7 +85,7 @@ pub(super) async fn delete_if(
         return Box::pin(remove_version(call, key, id, &conditions, audit)).await;
     }
     check_is_null(version)?;
-    if MissingKeys::new(call).contains(&key).await {
+    if NeedlessDeletes::new(call).contains(&key).await {
         return Ok(DeletedObject::default());
     }
     if !conditions.is_empty() && versioning::recent(call, &key).await?.is_some() {
@@ -106,13 +106,13 @@ pub(super) async fn delete_if(
 
 /// Finds the deletes that need no write, and so have no event. Two stores that mirror each other would otherwise pass such a
 /// delete back and forth for ever. In doubt, the write decides, also about the rights of a caller without a user.
-pub(super) struct MissingKeys<'a> {
+pub(super) struct NeedlessDeletes<'a> {
     call: &'a S3Call,
     /// True once a lookup has timed out. A group that is down must not cost a request its deadline twice.
     has_given_up: AtomicBool,
 }
 
-impl<'a> MissingKeys<'a> {
+impl<'a> NeedlessDeletes<'a> {
     const LOOKUP_TIME_MAX: Duration = Duration::from_secs(2);
 
     pub(super) fn new(call: &'a S3Call) -> Self {

@@ -13,7 +13,7 @@ use super::audit::S3Audit;
 use super::buckets::require_bucket;
 use super::call::S3Call;
 use super::conditions::WriteConditions;
-use super::delete::{MissingKeys, delete_if};
+use super::delete::{NeedlessDeletes, delete_if};
 use super::error::{S3Code, S3Error};
 use super::request::{parse_number, parse_version};
 use super::versioning;
@@ -200,9 +200,9 @@ async fn delete_share(
     let keys: Vec<_> = plain.iter().map(|object| call.request.key_of(&object.name)).collect();
     let common_write = async {
         call.api.resources.groups.with_body(&call.client, &any_key, body_bytes).await?;
-        let missing = &MissingKeys::new(call);
+        let needless = &NeedlessDeletes::new(call);
         let existing =
-            stream::iter(keys).map(|key| async move { (!missing.contains(&key).await).then_some(key) });
+            stream::iter(keys).map(|key| async move { (!needless.contains(&key).await).then_some(key) });
         let keys: Vec<_> = existing.buffered(LOOKUPS_AT_ONCE).filter_map(std::future::ready).collect().await;
         if !keys.is_empty() {
             call.client.delete_keys(stream::iter(keys).map(Ok)).await?;

@@ -298,6 +298,7 @@ async fn https_needs_a_trusted_certificate() {
 
 /// Catches: an idle feed whose stored position is older than each new node; a removal that takes the changes of a feed along.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "waits for the reports of idle feeds: `.ci/long` runs it"]
 async fn feeds_have_no_gap_after_each_node_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let receiver = EventReceiver::start(accept);
