@@ -205,7 +205,7 @@ impl AnyCall for KvRequest {
 }
 
 /// The node has no webhooks, so it calls no address.
-fn feed_request(p: &mut ArgumentPools) -> KvRequest {
+pub fn feed_request(p: &mut ArgumentPools) -> KvRequest {
     let text = |p: &mut ArgumentPools, usual: &str| {
         p.rarely(10, |p| String::from_utf8_lossy(&p.key()).into()).unwrap_or_else(|| usual.to_owned())
     };
@@ -213,7 +213,12 @@ fn feed_request(p: &mut ArgumentPools) -> KvRequest {
     let position = format!("{}{}", p.revision(), text(p, ""));
     match p.below(12) {
         0..4 => {
-            let query = p.pick(&[FeedQuery::All, FeedQuery::Named(name), FeedQuery::OfBucket("k".into())]);
+            let query = p.pick(&[
+                FeedQuery::All,
+                FeedQuery::Renewing,
+                FeedQuery::Named(name),
+                FeedQuery::OfBucket("k".into()),
+            ]);
             KvRequest::Feeds { query }
         }
         4..6 => {

@@ -233,9 +233,21 @@ async fn calm_run(search: &SharedSearch, launch: Launch) {
     node.client().add("runs", 1).await.unwrap();
     remove_absent_members(&node).await;
     complete_uploads(search, &node).await;
+    set_notifications(search, &node).await;
     collect_garbage(search, &node).await;
     let is_clean = true;
     stop(node, is_clean);
+}
+
+/// Only S3 users, and writers without a token, can set the rules of a webhook.
+async fn set_notifications(search: &SharedSearch, node: &Node) {
+    node.client().admin().set_anonymous(Some(kv_client::UserRole::Write)).await.unwrap();
+    let channel = open(&TcpDialer, &node.listen, Service::KV, None).await;
+    let is_missing =
+        || search.lock().tally.missing().iter().any(|kind| kind == "KvRequest::SetNotifications");
+    for _ in (0..FURTHER_CALLS_MAX).take_while(|_| is_missing()) {
+        call(search, &channel, |pools, _| calls::feed_request(pools)).await.unwrap();
+    }
 }
 
 /// Makes GC collect files. A generated `GcRun` rarely does: automatic GC is faster, and backups and absent members keep files.

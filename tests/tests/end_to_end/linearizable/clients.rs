@@ -197,6 +197,8 @@ impl Worker {
             (Protocol::Native, _) => self.write(key, call).await.map_err(CallError::from),
         };
         match outcome {
+            // A delete that has written nothing must be a correct read of a missing key.
+            Ok(outcome @ Outcome::Found(None)) => self.record(key, called, Call::Get, outcome),
             Ok(outcome) => self.record(key, called, call, outcome),
             Err(error) if call != Call::Get && error.may_have_happened => {
                 self.record(key, called, call, Outcome::Unknown);

@@ -47,6 +47,7 @@ pub async fn call(node: &str, key: &str, call: Call, deadline: Duration) -> Resu
             value: number(&answer.body),
             revision: revision(&answer).unwrap(),
         }))),
+        (204, Call::Delete) if revision(&answer).is_none() => Ok(Outcome::Found(None)),
         (200 | 204, _) => Ok(Outcome::Done(revision(&answer).unwrap())),
         (404, Call::Get) => Ok(Outcome::Found(None)),
         (404, Call::CompareAndSet { .. }) if answer.fields("Code") == ["NoSuchKey"] => {
