@@ -285,6 +285,8 @@ async fn follower_applies_a_touch_despite_damage_or_says_how_to_replace_it() {
     // After their restart, the others do not remember the result of this addition.
     block_in_place(|| cluster.terminate_one(ill));
     client.add("counter", 1).await.unwrap();
+    // A node that applied it only after its restart would remember it.
+    wait_applied(&cluster).await;
     damage_key(b"counter");
     block_in_place(|| {
         cluster.terminate();

@@ -1,9 +1,10 @@
-//! A feed, whose consumer is away during all other steps.
+//! A feed, whose consumer is away during all other steps, unless the removal of a node waits for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use kv_client::Error;
+use kv_tests::Process;
 use tokio::time::timeout;
 
 use crate::product::doors::PATIENCE;
@@ -106,6 +107,12 @@ pub fn check_feed(site: &mut Site) -> Option<()> {
     }
     site.model.feed = Some(feed);
     Some(())
+}
+
+/// Lets the consumer catch up, and keeps it running, as the removal of a node asks for. No key may change meanwhile.
+pub fn start_consumer(site: &mut Site) -> Option<Process> {
+    check_feed(site)?;
+    Some(site.spawn(&format!("feed run {} -- true", site.model.feed.as_ref()?.name)))
 }
 
 pub fn remove(world: &mut World, _: &mut Step) -> Option<()> {

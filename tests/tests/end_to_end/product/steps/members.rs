@@ -5,6 +5,7 @@ use kv_tests::ranges::is_idle;
 use kv_tests::wait;
 
 use super::damage::purge_log;
+use super::feeds::start_consumer;
 use crate::product::machines::Machine;
 use crate::product::rules::ensure_parts_once;
 use crate::product::script::Step;
@@ -52,9 +53,14 @@ pub fn join(world: &mut World, step: &mut Step) -> Option<()> {
     });
     ensure_parts_once("the transfer", site.written_bytes(site.machines.groups[0].last()?), long_bytes);
     site.wait_until_healthy();
-    site.must(&format!("cluster remove-node {}", site.machines.groups[0][0].id));
+    let removal = format!("cluster remove-node {}", site.machines.groups[0][0].id);
+    let waits = site.kvadmin(&format!("{removal} --dry-run")).stderr.contains("may still need the changes");
+    let consumer = waits.then(|| start_consumer(site)).flatten();
+    site.must(&removal);
+    drop(consumer);
     site.machines.groups[0].remove(0).kill();
-    site.lost_directories += 1;
+    // The removal has left the changes of the feed on another node. A later loss of that node takes them.
+    site.lost_directories += usize::from(site.machines.groups[0].len() > 1);
     site.start_machines();
     site.wait_until_healthy();
     site.check_everything();
