@@ -30,7 +30,7 @@ const LANES: u64 = 8;
 /// Maximum number of changes that were read, but not confirmed.
 const OPEN_MAX: usize = 64;
 /// Number of them for which a feed needs no place from the budget of its webhook.
-const OPEN_OWN: usize = 8;
+const OPEN_OWN: usize = 4;
 /// Maximum number of changes that were fetched, but not read. All feeds may have so many while their receivers are down.
 const PAGE_CHANGES_MAX: u32 = 100;
 /// Pause after the first failure. It doubles with each further one.
