@@ -33,7 +33,7 @@ async fn replace_reaches_only_its_own_files_in_a_cluster_with_tls() {
         .unwrap();
     let names = Vec::from_iter((0..10).map(|at| format!("{at}.txt")));
     let batch = names.iter().fold(Batch::new(), |batch, name| batch.put(format!("shop/r1/{name}"), "old"));
-    client.commit(batch.put("shop/r2/0.txt", "old")).await.unwrap();
+    client.commit(batch.put("shop/r2/0.txt", "older")).await.unwrap();
     let node = nodes.pop().unwrap();
     let mut visit = Visit { browser, node, admin: node_token(), ann: String::new(), dir };
     visit.browser.call("Security.setIgnoreCertificateErrors", json!({ "ignore": true }));
@@ -55,6 +55,8 @@ async fn replace_reaches_only_its_own_files_in_a_cluster_with_tls() {
     assert_eq!(client.get("shop/r1/0.txt").await.unwrap().unwrap().bytes, "old");
     visit.choose("Keep them");
     visit.browser.wait_until("!document.body.innerText.includes('Replace')");
+    // The redraw would drop the selection of the replaced value.
+    visit.browser.wait_until("document.querySelector('tbody tr').cells[1].textContent === '3 B'");
     visit.select("shop/r2/0.txt");
     visit.choose("Download");
     assert_eq!(visit.saved("0.txt"), b"new");
