@@ -32,7 +32,7 @@ const OPEN_MAX: usize = 64;
 /// Number of them for which a feed needs no place from the budget of its webhook.
 const OPEN_OWN: usize = 4;
 /// Maximum number of changes that were fetched, but not read. All feeds may have so many while their receivers are down.
-const PAGE_CHANGES_MAX: u32 = 100;
+const PAGE_CHANGES_MAX: u32 = 50;
 /// Pause after the first failure. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
