@@ -3,10 +3,12 @@
 //!
 //! This is a crate of its own, so that debug builds can optimise it.
 
+mod scalar;
+mod steps;
 #[cfg(target_arch = "x86_64")]
 mod x86;
 
-use md5::block_api::compress;
+use std::array::from_fn;
 
 /// Length of a block in bytes.
 const BLOCK_BYTES: usize = 64;
@@ -32,7 +34,7 @@ impl Md5Stream {
     /// Hashes the next bytes of this stream alone.
     pub fn update(&mut self, bytes: &[u8]) {
         let blocks = self.take_ends(bytes);
-        compress(&mut self.state, blocks);
+        compress_some(&mut [Lane { state: &mut self.state, blocks }]);
     }
 
     /// Returns the digest.
@@ -55,7 +57,7 @@ impl Md5Stream {
             let (start, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - self.partial.len()));
             self.partial.extend_from_slice(start);
             let Ok(block) = Block::try_from(&*self.partial) else { return &[] };
-            compress(&mut self.state, &[block]);
+            [self.state] = scalar::compress([self.state], [&[block]]);
             self.partial.clear();
             bytes = rest;
         }
@@ -65,14 +67,14 @@ impl Md5Stream {
     }
 }
 
-/// Returns the number of streams that [`update_together`] hashes in the time of one, on this processor.
+/// Returns the number of streams that [`update_together`] hashes in little more than the time of one, on this processor.
 #[must_use]
 pub fn lanes() -> usize {
     #[cfg(target_arch = "x86_64")]
     if x86::has_lanes() {
-        return x86::LANES;
+        return 2 * x86::LANES;
     }
-    1
+    2
 }
 
 /// Hashes the next bytes of each stream. Fastest if they have equal lengths.
@@ -82,13 +84,9 @@ pub fn update_together<'a>(streams: impl IntoIterator<Item = (&'a mut Md5Stream,
         let blocks = stream.take_ends(bytes);
         waiting.push(Lane { state: &mut stream.state, blocks });
     }
-    #[cfg(target_arch = "x86_64")]
-    while x86::has_lanes() && waiting.len() > 1 {
-        compress_first_lanes(&mut waiting);
+    while !waiting.is_empty() {
+        compress_some(&mut waiting);
         waiting.retain(|lane| !lane.blocks.is_empty());
-    }
-    for Lane { state, blocks } in waiting {
-        compress(state, blocks);
     }
 }
 
@@ -98,20 +96,36 @@ struct Lane<'a> {
     blocks: &'a [Block],
 }
 
-/// Hashes as many streams as fit into the lanes, until one of them has no blocks left.
-#[cfg(target_arch = "x86_64")]
-#[expect(clippy::indexing_slicing, reason = "there are streams, each with at least `count` blocks")]
-fn compress_first_lanes(waiting: &mut [Lane<'_>]) {
-    use std::array::from_fn;
+/// Hashes the first streams with the function that suits their number.
+fn compress_some(waiting: &mut [Lane<'_>]) {
+    match waiting.len().min(lanes()) {
+        #[cfg(target_arch = "x86_64")]
+        ..=2 if x86::beats_scalar() => compress_first(waiting, x86::compress::<1, 8>),
+        1 => compress_first(waiting, scalar::compress::<1>),
+        #[cfg(target_arch = "x86_64")]
+        3..=8 => compress_first(waiting, x86::compress::<1, 8>),
+        #[cfg(target_arch = "x86_64")]
+        9.. => compress_first(waiting, x86::compress::<2, 16>),
+        _ => compress_first(waiting, scalar::compress::<2>),
+    }
+}
 
-    let used = waiting.len().min(x86::LANES);
+/// Returns the states of several streams after equally many blocks.
+type Compression<const STREAMS: usize> = fn([[u32; 4]; STREAMS], [&[Block]; STREAMS]) -> [[u32; 4]; STREAMS];
+
+/// Hashes up to `STREAMS` streams, until one of them has no blocks left.
+#[expect(clippy::indexing_slicing, reason = "there are streams, each with at least `count` blocks")]
+fn compress_first<const STREAMS: usize>(waiting: &mut [Lane<'_>], compress: Compression<STREAMS>) {
+    let used = waiting.len().min(STREAMS);
     let lanes = &mut waiting[..used];
     let count = lanes.iter().map(|lane| lane.blocks.len()).min().unwrap_or(0);
     // Lanes without a stream repeat another one.
-    let before = from_fn(|word| from_fn(|lane| lanes[lane % used].state[word]));
-    let after = x86::compress_lanes(before, from_fn(|lane| &lanes[lane % used].blocks[..count]));
-    for (number, lane) in lanes.iter_mut().enumerate() {
-        *lane.state = after.map(|word| word[number]);
+    let after = compress(
+        from_fn(|lane| *lanes[lane % used].state),
+        from_fn(|lane| &lanes[lane % used].blocks[..count]),
+    );
+    for (lane, state) in lanes.iter_mut().zip(after) {
+        *lane.state = state;
         lane.blocks = &lane.blocks[count..];
     }
 }
