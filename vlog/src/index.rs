@@ -369,11 +369,15 @@ pub(crate) struct TailCache {
     entries: VecDeque<Arc<CachedEntry>>,
     bytes: usize,
     bytes_max: usize,
+    /// Index below which the owner of the log needs no entry in memory.
+    unneeded_next: u64,
+    /// Position of each [`TailHold`](crate::TailHold).
+    holds: Vec<u64>,
 }
 
 impl TailCache {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: VecDeque::new(), bytes: 0, bytes_max }
+        Self { entries: VecDeque::new(), bytes: 0, bytes_max, unneeded_next: 0, holds: Vec::new() }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -400,8 +404,25 @@ impl TailCache {
         }
     }
 
-    /// Removes the entries below `next`, which must be durable.
-    pub(crate) fn remove_before(&mut self, next: u64) {
+    /// Removes the entries below `next` once they are durable, and no reader holds them.
+    pub(crate) fn uncache(&mut self, next: u64, durable_next: u64) {
+        self.unneeded_next = self.unneeded_next.max(next);
+        self.remove_unneeded(durable_next);
+    }
+
+    pub(crate) fn hold(&mut self, next: u64) {
+        self.holds.push(next);
+    }
+
+    pub(crate) fn release(&mut self, next: u64, durable_next: u64) {
+        if let Some(at) = self.holds.iter().position(|held| *held == next) {
+            self.holds.swap_remove(at);
+        }
+        self.remove_unneeded(durable_next);
+    }
+
+    fn remove_unneeded(&mut self, durable_next: u64) {
+        let next = self.holds.iter().copied().fold(self.unneeded_next.min(durable_next), u64::min);
         while self.entries.front().is_some_and(|front| front.entry.at.index < next) {
             self.pop_front();
         }

@@ -43,6 +43,7 @@ mod read;
 mod recover;
 mod salvage;
 mod scan;
+mod tail_hold;
 mod value;
 mod write;
 
@@ -87,4 +88,5 @@ pub use salvage::values::{SalvageError, SalvageReader};
 pub use salvage::{SalvageFile, Salvaged, SalvagedValueInfo, SegmentStamp};
 pub use scan::verify::{Verified, verify_segment, walk_segment, walk_segment_in_short_reads};
 pub use scan::{Record, ScanEnd, ScannedGroup, SegmentScanner};
+pub use tail_hold::TailHold;
 pub use value::{Codec, Expiry, LogTime, StoredValue, UnknownCodec};

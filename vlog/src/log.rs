@@ -317,11 +317,12 @@ impl Vlog {
         inner.committed_next = inner.committed_next.max(next);
     }
 
-    /// Frees the memory of the durable entries below `next`. They are then read from the disk.
+    /// Frees the memory of the durable entries below `next`, as soon as no [`TailHold`](crate::TailHold) has them. They are
+    /// then read from the disk.
     pub fn uncache(&self, next: u64) {
         let mut inner = self.shared.inner.lock();
-        let next = next.min(inner.durable_next);
-        inner.tail.remove_before(next);
+        let durable_next = inner.durable_next;
+        inner.tail.uncache(next, durable_next);
     }
 
     /// Purges the entries up to and including `at`. If `at` is beyond the last entry, the next entry follows

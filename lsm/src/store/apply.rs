@@ -19,8 +19,8 @@ use crate::error::StoreError;
 use crate::keeping::EntryResult;
 use crate::key::{InternalValue, Seq};
 
-/// Length from which an entry leaves the memory when it is applied, as one with a part of a long value does. They would fill
-/// it for nothing.
+/// Length from which an entry leaves the memory when it is applied and sent to all followers, as one with a part of a long
+/// value does. They would fill it for nothing.
 const UNCACHED_BYTES_MIN: u64 = 4 << 20;
 
 /// Treatment of an entry that needs a flush or a compaction for which the disk has no space.

@@ -8,6 +8,7 @@ mod floor;
 mod forged;
 mod recycle;
 mod stats;
+mod tail_hold;
 mod values;
 mod writer;
 

@@ -15,7 +15,7 @@ use kv_lsm::keeping::EntryResult;
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
 use kv_vfs::planted_bug;
-use kv_vlog::{Entry, Op, Payload, Position, Vlog, VlogError};
+use kv_vlog::{Entry, Op, Payload, Position, TailHold, Vlog, VlogError};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::{
     EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftStateMachine, Snapshot,
@@ -73,12 +73,14 @@ pub(crate) struct LogStore {
     committed_at_start: u64,
     /// Fetches damaged entries from other members.
     healer: Healer,
+    /// Entries that the stream of this reader has yet to send. Each follower has a reader of its own.
+    unsent: Option<Arc<TailHold>>,
 }
 
 impl LogStore {
     pub(crate) fn new(store: Arc<Store>, healer: Healer) -> Self {
         let committed_at_start = store.log().committed_next();
-        Self { store, pending_purge: PendingPurge::default(), committed_at_start, healer }
+        Self { store, pending_purge: PendingPurge::default(), committed_at_start, healer, unsent: None }
     }
 
     /// Returns the last entry that openraft has purged. The store may still have it.
@@ -190,7 +192,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 Ok(Vec::new())
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(self.healer.give_up(error)),
-            read => read,
+            read => read.inspect(|entries| {
+                self.unsent = Some(Arc::new(TailHold::new(self.log(), start + entries.len() as u64)));
+            }),
         }
     }
 

@@ -26,6 +26,8 @@ use std::sync::Arc;
 use kv_api::transport::TcpDialer;
 use kv_lsm::{Environment, Options, Store, StoreIdentity};
 use kv_vfs::{Clock, MemVfs, Reserve, SystemClock, ThreadExecutor};
+use kv_vlog::{Entry, Payload, Position};
+use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::start::NodeConfig;
@@ -96,6 +98,27 @@ pub(crate) fn store_on(disk: &MemVfs) -> Arc<Store> {
         executor: Arc::new(ThreadExecutor),
     };
     Store::open(&environment, dir(), Options::default(), Some(IDENTITY)).unwrap()
+}
+
+/// Catches: a leader that reads parts from its disk for the slower follower, or keeps them after a stream has ended.
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_stay_in_memory_until_each_stream_has_read_them() {
+    let store = StoppedOnDrop(new_store());
+    let log = store.0.log();
+    let blank = |index| Entry { at: Position { term: 1, index }, time: 0, payload: Payload::Blank };
+    log.append((0..4).map(blank).collect(), Box::new(drop)).unwrap();
+    log.wait_durable().unwrap();
+    let first_cached = || (0..4).find(|index| log.cached_entries(*index..4, u64::MAX, true).is_some());
+    let mut storage = LogStore::new(store.0.clone(), Healer::new().0);
+    let (mut slow, mut fast) = (storage.get_log_reader().await, storage.get_log_reader().await);
+    slow.limited_get_log_entries(0, 1).await.unwrap();
+    fast.limited_get_log_entries(0, 4).await.unwrap();
+    log.uncache(4);
+    assert_eq!(first_cached(), Some(1));
+    slow.limited_get_log_entries(1, 3).await.unwrap();
+    assert_eq!(first_cached(), Some(3));
+    drop(slow);
+    assert_eq!(first_cached(), None);
 }
 
 struct Builder;
