@@ -98,7 +98,8 @@ pub struct Options {
     /// full, writes wait, too. Default 2.
     pub memtables_waiting_max: usize,
     /// Smallest and largest size of a segment, in bytes. Between these limits, the size is 1/32 of the stored
-    /// data, or 1/16 of the free disk space if that is less. Default 8 MiB to 128 MiB.
+    /// data, or 1/16 of the free disk space if that is less. A burst of writes raises it to at most 32 MiB.
+    /// Default 8 MiB to 128 MiB.
     pub segment_bytes: std::ops::RangeInclusive<u64>,
     /// Limit for recycled segment files, in bytes. It is higher if 1/16 of the stored data is more, or if most
     /// writes are small and synced one by one. Syncs of a recycled file are faster than those of a new file.
@@ -421,7 +422,14 @@ impl Options {
     /// Returns the size at which a segment is full. Segments are smaller when disk space is low: they become
     /// garbage as a whole sooner, and GC needs less space to collect them.
     pub(crate) fn segment_bytes_for(&self, live_bytes: u64, available_bytes: u64) -> u64 {
-        let fitting = (live_bytes / 32).min(available_bytes / 16);
+        self.segment_bytes_from(0, live_bytes, available_bytes)
+    }
+
+    /// [`segment_bytes_for`](Self::segment_bytes_for) with at least `wanted_bytes`, as far as the disk and the settings allow.
+    pub(crate) fn segment_bytes_from(&self, wanted_bytes: u64, live_bytes: u64, available_bytes: u64) -> u64 {
+        // A nearly full disk needs short segments, also during a burst.
+        let wanted_bytes = wanted_bytes.min(available_bytes / 128);
+        let fitting = (live_bytes / 32).max(wanted_bytes).min(available_bytes / 16);
         fitting.clamp(*self.segment_bytes.start(), *self.segment_bytes.end())
     }
 }

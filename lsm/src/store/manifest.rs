@@ -20,6 +20,7 @@ use kv_vlog::{
 };
 use parking_lot::{Mutex, MutexGuard};
 
+use super::bursts::WriteBurst;
 use super::manifest_history::HistoryInbox;
 use super::totals::SegmentTotals;
 use crate::error::StoreError;
@@ -42,6 +43,7 @@ pub(crate) struct SharedManifest {
     totals: Mutex<SegmentTotals>,
     /// Lock order: after `manifest`.
     pub(super) history: HistoryInbox,
+    burst: Mutex<WriteBurst>,
 }
 
 /// Contents of the manifest for a checkpoint.
@@ -85,6 +87,7 @@ impl SharedManifest {
             parts: PartCounter::default(),
             totals: Mutex::default(),
             history: HistoryInbox::default(),
+            burst: Mutex::default(),
         }
     }
 
@@ -230,12 +233,18 @@ impl SharedManifest {
 
     /// Returns a new segment file for a store that has, or soon will have, at least `live_bytes_min` bytes of values.
     pub(crate) fn next_file_for(&self, live_bytes_min: u64) -> NextFile {
-        let file = self.allocate_file_number();
-        let path = self.dir.join(names::segment_name(file));
-        // If the free space cannot be read, assume that there is enough.
-        let available = self.vfs.space(&self.dir).map_or(u64::MAX, |space| space.available);
         let live_bytes = self.live_bytes().max(live_bytes_min);
-        NextFile { file, path, bytes: self.options.segment_bytes_for(live_bytes, available) }
+        self.new_file(self.options.segment_bytes_for(live_bytes, self.available_bytes()))
+    }
+
+    fn new_file(&self, bytes: u64) -> NextFile {
+        let file = self.allocate_file_number();
+        NextFile { file, path: self.dir.join(names::segment_name(file)), bytes }
+    }
+
+    /// Returns the free disk space. If it cannot be read, assumes that there is enough.
+    fn available_bytes(&self) -> u64 {
+        self.vfs.space(&self.dir).map_or(u64::MAX, |space| space.available)
     }
 
     /// Bytes of values that tables point to.
@@ -293,7 +302,9 @@ impl SharedManifest {
 
 impl SegmentCatalog for SharedManifest {
     fn next_file(&self) -> NextFile {
-        self.next_file_for(0)
+        let (live_bytes, available) = (self.live_bytes(), self.available_bytes());
+        let choose = |for_rate| self.options.segment_bytes_from(for_rate, live_bytes, available);
+        self.new_file(self.burst.lock().next_bytes(self.clock.monotonic(), choose))
     }
 
     fn record(&self, sealed: Option<SealedSegment>, opened: Option<OpenedSegment>) -> io::Result<u64> {

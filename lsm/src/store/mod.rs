@@ -10,6 +10,7 @@
 //! their task.
 
 mod apply;
+mod bursts;
 mod changes;
 mod checkpoint;
 pub(crate) mod clock;
