@@ -13,36 +13,45 @@ use parking_lot::Mutex;
 
 /// Capacities of the buffers that are reused, in bytes. The allocator itself reuses shorter ones.
 const REUSED_BYTES: RangeInclusive<usize> = 64 << 10..=17 << 20;
-/// Maximum capacity of all unused buffers of a process, in bytes.
-const UNUSED_BYTES_MAX: usize = 34 << 20;
+/// Maximum capacity of all unused buffers of an idle process, in bytes.
+const IDLE_BYTES_MAX: usize = 34 << 20;
+/// Maximum of the bytes that a busy process keeps beyond that: as many as its buffers in use have.
+const BUSY_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of unused buffers of a process.
 const UNUSED_MAX: usize = 128;
 
-static UNUSED: Mutex<UnusedBuffers> = Mutex::new(UnusedBuffers { buffers: VecDeque::new(), bytes: 0 });
+static UNUSED: Mutex<UnusedBuffers> =
+    Mutex::new(UnusedBuffers { buffers: VecDeque::new(), bytes: 0, used_bytes: 0 });
 
 /// Empty buffers. The one that was used last is at the back.
 #[derive(Default)]
 struct UnusedBuffers {
     buffers: VecDeque<Vec<u8>>,
     bytes: usize,
+    /// Requested length of the buffers in use.
+    used_bytes: usize,
 }
 
 impl UnusedBuffers {
-    /// Takes a buffer that fits. Prefers the one that was used last, which is most likely in the processor's cache.
+    /// Counts a buffer as used, and takes one that fits. Prefers the one that was used last, which is most likely in the
+    /// processor's cache.
     fn take(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        self.used_bytes += bytes;
         let at = self.buffers.iter().rposition(|buffer| fits(buffer.capacity(), bytes))?;
         let found = self.buffers.remove(at)?;
         self.bytes -= found.capacity();
         Some(found)
     }
 
-    /// Adds a buffer. Returns those that exceed the limits.
-    fn add(&mut self, mut buffer: Vec<u8>) -> Vec<Vec<u8>> {
+    /// Adds a buffer that was requested for `used_bytes`. Returns those that exceed the limits.
+    fn add(&mut self, mut buffer: Vec<u8>, used_bytes: usize) -> Vec<Vec<u8>> {
         buffer.clear();
+        self.used_bytes -= used_bytes;
+        let bytes_max = IDLE_BYTES_MAX + self.used_bytes.min(BUSY_BYTES_MAX);
         self.bytes += buffer.capacity();
         self.buffers.push_back(buffer);
         let mut excess = Vec::new();
-        while (self.buffers.len() > UNUSED_MAX || self.bytes > UNUSED_BYTES_MAX)
+        while (self.buffers.len() > UNUSED_MAX || self.bytes > bytes_max)
             && let Some(oldest) = self.buffers.pop_front()
         {
             self.bytes -= oldest.capacity();
@@ -68,7 +77,8 @@ pub fn unused_bytes() -> usize {
 #[derive(Debug, Default)]
 pub struct PooledBuffer {
     bytes: Vec<u8>,
-    is_reused: bool,
+    /// Length for which the pool was asked; `None` for a buffer outside of it.
+    pooled_bytes: Option<usize>,
 }
 
 impl PooledBuffer {
@@ -81,12 +91,12 @@ impl PooledBuffer {
         let unused = UNUSED.lock().take(bytes);
         // Rounded up by at most a sixteenth, so that it also fits the same value with a longer key.
         let capacity = bytes.next_multiple_of(bytes.next_power_of_two() / 32);
-        Self { bytes: unused.unwrap_or_else(|| Vec::with_capacity(capacity)), is_reused: true }
+        Self { bytes: unused.unwrap_or_else(|| Vec::with_capacity(capacity)), pooled_bytes: Some(bytes) }
     }
 
     /// Returns a buffer outside of the pool. Unlike a used one, it occupies memory only as far as it is filled.
     pub(super) fn untouched(bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), is_reused: false }
+        Self { bytes: Vec::with_capacity(bytes), pooled_bytes: None }
     }
 
     /// Moves the content to a buffer for `bytes`, unless this one is as large.
@@ -108,7 +118,11 @@ impl PooledBuffer {
         if !fits(self.capacity(), self.len()) {
             self = self.copy(self.len());
         }
-        if self.is_reused { Bytes::from_owner(self) } else { std::mem::take(&mut self.bytes).into() }
+        if self.pooled_bytes.is_some() {
+            Bytes::from_owner(self)
+        } else {
+            std::mem::take(&mut self.bytes).into()
+        }
     }
 }
 
@@ -134,8 +148,8 @@ impl AsRef<[u8]> for PooledBuffer {
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        if self.is_reused {
-            let excess = UNUSED.lock().add(std::mem::take(&mut self.bytes));
+        if let Some(bytes) = self.pooled_bytes {
+            let excess = UNUSED.lock().add(std::mem::take(&mut self.bytes), bytes);
             // Freed after the lock is released.
             drop(excess);
         }
@@ -146,16 +160,29 @@ impl Drop for PooledBuffer {
 mod tests {
     use super::*;
 
-    /// Catches: a buffer that comes back with old content; a pool without a bound.
+    /// Catches: a buffer that comes back with old content, or is much too long.
     #[test]
-    fn unused_buffers_are_empty_and_bounded() {
+    fn unused_buffer_is_empty_and_fits() {
         let mut unused = UnusedBuffers::default();
-        assert!(unused.add(vec![7; 80_000]).is_empty());
+        assert!(unused.add(vec![7; 80_000], 0).is_empty());
         assert_eq!([80_001, 70_000].map(|bytes| unused.take(bytes)), [None, None]);
         assert_eq!((unused.take(75_000), unused.bytes), (Some(Vec::new()), 0));
-        for (bytes, kept) in [(64 << 10, UNUSED_MAX), (1 << 20, UNUSED_BYTES_MAX >> 20)] {
-            (0..=UNUSED_MAX).for_each(|_| drop(unused.add(Vec::with_capacity(bytes))));
-            assert_eq!((unused.buffers.len(), unused.bytes), (kept, kept * bytes));
+    }
+
+    /// Catches: a pool without a bound; an idle process that keeps the buffers of a burst.
+    #[test]
+    fn unused_buffers_are_bounded_and_fewer_after_a_burst() {
+        let busy_bytes_max = IDLE_BYTES_MAX + BUSY_BYTES_MAX;
+        for (bytes, expected) in
+            [(64 << 10, [UNUSED_MAX << 16; 2]), (1 << 20, [busy_bytes_max, IDLE_BYTES_MAX])]
+        {
+            let mut unused = UnusedBuffers::default();
+            (0..2 * UNUSED_MAX).for_each(|_| assert_eq!(unused.take(bytes), None));
+            let kept = [(); 2].map(|()| {
+                (0..UNUSED_MAX).for_each(|_| drop(unused.add(Vec::with_capacity(bytes), bytes)));
+                unused.bytes
+            });
+            assert_eq!(kept, expected);
         }
     }
 
