@@ -30,7 +30,8 @@ pub(crate) struct GatewayResources {
 impl GatewayResources {
     pub(crate) fn new(options: &GatewayOptions, host: Arc<dyn GatewayHost>, clients: Clients) -> Self {
         let bytes = u32::try_from(options.in_flight_bytes_max).unwrap_or(u32::MAX);
-        let bodies = ByteBudget::new(bytes / 2);
+        // By default, 16 uploads have a whole part each, and some of them the next one.
+        let bodies = ByteBudget::new(bytes.saturating_add(bytes / 2));
         Self {
             groups: GroupCheck::new(host.clone(), bodies.account()),
             writer: BodyWriter::new(options, host.clone()),

@@ -222,7 +222,7 @@ section! {
     connections_max: u32 = 1_024, SettingKind::count(1, 1 << 20);
     /// Memory for client requests in progress. Replies get the same amount again. One connection uses at most
     /// a quarter of each amount, unless it has a single larger request or reply.
-    /// HTTP and S3 together get both amounts once more.
+    /// HTTP and S3 together get three times the amount.
     in_flight_bytes_max: u64 = 64 * MIB, SettingKind::bytes(1, TIB);
 }
 
@@ -293,7 +293,7 @@ section! {
     memtable_flush_entries: u64 = 1_000_000, SettingKind::count(1, 1_000_000_000);
     /// Amount of new log that starts a flush. Limits how much log a restart reads.
     log_flush_bytes: u64 = 128 * MIB, SettingKind::bytes(4 * KIB, TIB);
-    /// Minimum size of a segment file. The size grows with the live data, up to `segment_bytes_max`.
+    /// Minimum size of a segment file. The size grows with the live data and in bursts, up to `segment_bytes_max`.
     segment_bytes_min: u64 = 8 * MIB, SettingKind::bytes(64 * KIB, 2 * GIB);
     /// Maximum size of a segment file. A single larger entry gets a larger file.
     segment_bytes_max: u64 = 128 * MIB, SettingKind::bytes(64 * KIB, 2 * GIB);

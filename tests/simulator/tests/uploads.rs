@@ -101,6 +101,20 @@ fn no_other_writer_takes_an_exclusive_upload_over() {
     });
 }
 
+/// Catches: headers that may be as long as the reads of a body.
+#[test]
+fn headers_are_limited_also_after_a_long_body() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let mut caller = node.http(1).connect().await;
+        caller.exchange("PUT /long", &[], &noise(1, 2 * MIB)).await.ok();
+        for (bytes, status) in [(70_000, 200), (90_000, 431)] {
+            let answer = caller.exchange("HEAD /long", &[("x-padding", &"a".repeat(bytes))], &[]).await;
+            assert_eq!(answer.status, status);
+        }
+    });
+}
+
 /// Catches: slow uploads that keep the memory from others, or are cut for it; bytes that are lost where a part ends early.
 #[test]
 fn stalled_uploads_neither_hold_up_others_nor_are_cut() {

@@ -145,7 +145,8 @@ impl PartLengths {
         let (least, most) = if self.is_even {
             (usual, usual)
         } else if has_spare_numbers {
-            (CHUNK_BYTES.min(usual), usual)
+            // After a short part, the next one ends where a usual one would. So equal values have mostly equal parts.
+            (CHUNK_BYTES.min(usual), (usual - self.bytes % usual).max(CHUNK_BYTES.min(usual)))
         } else {
             let numbers = u64::from(LEASE_PART.saturating_sub(self.count).max(1));
             let bytes = usual.max(self.rounded(total.saturating_sub(self.bytes).div_ceil(numbers)));
@@ -251,6 +252,17 @@ mod tests {
             cut(vec![Ok("abcd"), Err("disk on fire")]).await,
             Err(Error::Content("disk on fire".into()))
         );
+    }
+
+    #[test]
+    fn part_after_a_short_one_ends_where_a_usual_one_would() {
+        let mut lengths =
+            PartLengths { content_bytes: None, bytes_max: 64 << 20, is_even: false, count: 0, bytes: 0 };
+        let longest_after = [1 << 20, 3 << 20].map(|bytes| {
+            lengths.add(bytes);
+            *lengths.next().end()
+        });
+        assert_eq!(longest_after, [3 << 20, 4 << 20]);
     }
 
     /// Catches: a long value that runs out of numbers, because its first parts were short; a part that ends within a chunk.

@@ -1,12 +1,12 @@
-//! Computes the MD5 of the bodies that are ready at the same time on one thread, in the lanes of its vector registers.
+//! Computes the MD5 of several bodies on one thread, in the lanes of its vector registers.
 //!
-//! A thread takes further bodies into its free lanes after each slice. Another thread starts only if all lanes are taken.
-//! Behind a busy disk, many uploads become ready one by one, and each would be hashed alone. So only then the first thread
-//! waits for company. If none comes, the other uploads are slow, and the next bodies do not wait.
+//! Eight lanes take as long as one, so a *job* (a part of a body) waits for company until it is *due*. A thread runs while it
+//! has enough jobs or a due one, and takes further jobs after each slice. Another thread starts only if all lanes are taken.
+//!
+//! A job is due at once, unless many uploads wait long for the log: then the wait costs them little.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -14,35 +14,24 @@ use kv_api::blocking::run_blocking;
 use kv_api::erased::spawn;
 use kv_md5::{Md5Stream, lanes, update_together};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
-use tokio::time::timeout;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 
 /// Bytes of each body that a thread hashes before it looks for further ones. That takes about 0.1 ms.
 const SLICE_BYTES: usize = 32 << 10;
-/// Number of uploads from which the first thread waits for company.
-const BUSY_UPLOADS: usize = 8;
-/// Number of jobs that end this wait.
-const COMPANY_JOBS: usize = 4;
-/// Maximum time of this wait for each MiB of the first job. A disk that writes 250 MB/s lets three others pass in 13 ms.
-const WAIT_PER_MIB: Duration = Duration::from_millis(15);
-/// Number of waits that are skipped after one in which no body has come.
-const SKIPPED_WAITS: usize = 15;
+/// Number of uploads from which a job may wait for company.
+const BUSY_UPLOADS: usize = 4;
+/// Number of jobs that is always enough company.
+const COMPANY_MAX: usize = 8;
+/// Approximate time in which a lane hashes a MiB.
+const HASH_TIME_PER_MIB: Duration = Duration::from_millis(2);
+/// Maximum wait for company, for each MiB of a job.
+const WAIT_PER_MIB_MAX: Duration = Duration::from_millis(50);
 
-/// The threads for MD5, and the bodies that wait for a lane.
+/// The threads for MD5, and the jobs that wait for a lane.
 pub(super) struct Md5Lanes {
     threads_max: usize,
     queue: Mutex<LaneQueue>,
-    uploads: AtomicUsize,
-    has_company: Notify,
-}
-
-/// Counts a request with long content until it is answered.
-pub(super) struct CountedUpload(Arc<Md5Lanes>);
-
-impl Drop for CountedUpload {
-    fn drop(&mut self) {
-        self.0.uploads.fetch_sub(1, Relaxed);
-    }
 }
 
 #[derive(Default)]
@@ -51,82 +40,115 @@ struct LaneQueue {
     /// Number of jobs, whether they wait or have a lane.
     jobs: usize,
     threads: usize,
-    /// Number of waits for company that are still to be skipped.
-    skipped_waits: usize,
-}
-
-impl LaneQueue {
-    fn begins_wait(&mut self) -> bool {
-        let is_skipped = self.skipped_waits > 0;
-        self.skipped_waits = self.skipped_waits.saturating_sub(1);
-        !is_skipped && self.jobs < COMPANY_JOBS.min(lanes())
-    }
+    /// Number of requests with long content that are not answered yet.
+    uploads: usize,
+    /// Moving average of the time from the handover of a part until it is stored.
+    store_time: Duration,
 }
 
 struct Md5Job {
     stream: Md5Stream,
     rest: Bytes,
+    due: Instant,
     _reservation: Arc<dyn Send + Sync>,
     done: oneshot::Sender<Md5Stream>,
 }
 
+/// Counts a request with long content until it is answered.
+pub(super) struct CountedUpload(Arc<Md5Lanes>);
+
+impl CountedUpload {
+    /// Call this when a part is passed on to be stored, and drop the result when it is stored.
+    pub(super) fn time_store(&self) -> StoreTimer {
+        StoreTimer { lanes: self.0.clone(), began: Instant::now() }
+    }
+}
+
+impl Drop for CountedUpload {
+    fn drop(&mut self) {
+        self.0.queue.lock().uploads -= 1;
+    }
+}
+
+/// See [`CountedUpload::time_store`].
+pub(super) struct StoreTimer {
+    lanes: Arc<Md5Lanes>,
+    began: Instant,
+}
+
+impl Drop for StoreTimer {
+    fn drop(&mut self) {
+        let store_time = &mut self.lanes.queue.lock().store_time;
+        *store_time = (*store_time * 3 + self.began.elapsed()) / 4;
+    }
+}
+
+impl LaneQueue {
+    /// Returns the time for which a job of this length may wait for company. It is hashed well before a write would end.
+    fn patience(&self, bytes: usize) -> Duration {
+        if self.uploads < BUSY_UPLOADS {
+            return Duration::ZERO;
+        }
+        let mib = bytes as f64 / f64::from(1 << 20);
+        (self.store_time / 2)
+            .saturating_sub(HASH_TIME_PER_MIB.mul_f64(mib))
+            .min(WAIT_PER_MIB_MAX.mul_f64(mib))
+    }
+
+    /// Returns true if these jobs are worth the time of a thread. Some uploads must remain to keep the disk busy.
+    fn is_worthwhile<'a>(&self, mut jobs: impl ExactSizeIterator<Item = &'a Md5Job>) -> bool {
+        let (company, now) =
+            ((2 * self.uploads).div_ceil(3).clamp(1, COMPANY_MAX.min(lanes())), Instant::now());
+        jobs.len() >= company || jobs.any(|job| job.due <= now)
+    }
+}
+
 impl Md5Lanes {
     pub(super) fn new(threads_max: usize) -> Arc<Self> {
-        Arc::new(Self {
-            threads_max,
-            queue: Mutex::default(),
-            uploads: AtomicUsize::new(0),
-            has_company: Notify::new(),
-        })
+        Arc::new(Self { threads_max, queue: Mutex::default() })
     }
 
     pub(super) fn count_upload(self: &Arc<Self>) -> CountedUpload {
-        self.uploads.fetch_add(1, Relaxed);
+        self.queue.lock().uploads += 1;
         CountedUpload(self.clone())
     }
 
     /// Returns the stream after this content, and keeps `reservation` until then. `None`: the thread has panicked.
+    /// Must not be cancelled, because it starts the thread when its job is due.
     pub(super) async fn hash(
         self: &Arc<Self>,
         stream: Md5Stream,
         content: Bytes,
         reservation: Arc<dyn Send + Sync>,
     ) -> Option<Md5Stream> {
-        let (done, hashed) = oneshot::channel();
-        let patience = WAIT_PER_MIB.mul_f64(content.len() as f64 / f64::from(1 << 20));
-        if self.add(Md5Job { stream, rest: content, _reservation: reservation, done }) {
-            let own = self.clone();
-            // In a task of its own, because the thread goes on for other bodies.
-            spawn(async move {
-                own.wait_for_company(patience).await;
-                run_blocking(move || own.work()).await
-            });
+        let (done, mut hashed) = oneshot::channel();
+        let (patience, due) = {
+            let mut queue = self.queue.lock();
+            let patience = queue.patience(content.len());
+            let due = Instant::now() + patience;
+            queue.waiting.push_back(Md5Job { stream, rest: content, due, _reservation: reservation, done });
+            queue.jobs += 1;
+            (patience, due)
+        };
+        self.start_thread_if_needed();
+        if !patience.is_zero() {
+            match timeout_at(due, &mut hashed).await {
+                Ok(stream) => return stream.ok(),
+                Err(_) => self.start_thread_if_needed(),
+            }
         }
         hashed.await.ok()
     }
 
-    async fn wait_for_company(&self, patience: Duration) {
-        let has_company = self.has_company.notified();
-        if self.uploads.load(Relaxed) >= BUSY_UPLOADS && self.queue.lock().begins_wait() {
-            _ = timeout(patience, has_company).await;
-            let mut queue = self.queue.lock();
-            if queue.jobs == 1 {
-                queue.skipped_waits = SKIPPED_WAITS;
-            }
-        }
-    }
-
-    /// Returns true if the caller must start a thread.
-    fn add(&self, job: Md5Job) -> bool {
+    fn start_thread_if_needed(self: &Arc<Self>) {
         let mut queue = self.queue.lock();
-        queue.waiting.push_back(job);
-        queue.jobs += 1;
-        if queue.jobs == COMPANY_JOBS {
-            self.has_company.notify_waiters();
+        let lacks_lanes = queue.jobs > queue.threads * lanes() && queue.threads < self.threads_max;
+        if lacks_lanes && queue.is_worthwhile(queue.waiting.iter()) {
+            queue.threads += 1;
+            let own = self.clone();
+            // In a task of its own, because the thread goes on for other bodies.
+            spawn(run_blocking(move || own.work()));
         }
-        let needs_thread = queue.jobs > queue.threads * lanes() && queue.threads < self.threads_max;
-        queue.threads += usize::from(needs_thread);
-        needs_thread
     }
 
     fn work(&self) {
@@ -147,28 +169,36 @@ impl Md5Lanes {
         }
     }
 
-    /// Fills the free lanes of a thread. Returns false if it must end.
+    /// Fills the free lanes of a thread. Returns false if it must end; its jobs then wait again.
     fn refill(&self, running: &mut Vec<Md5Job>, ended_jobs: usize) -> bool {
         let mut queue = self.queue.lock();
         queue.jobs -= ended_jobs;
         let taken = queue.waiting.len().min(lanes() - running.len());
         running.extend(queue.waiting.drain(..taken));
-        queue.threads -= usize::from(running.is_empty());
-        !running.is_empty()
+        let has_work = queue.is_worthwhile(running.iter());
+        if !has_work {
+            queue.waiting.extend(running.drain(..));
+            queue.threads -= 1;
+        }
+        has_work
     }
 }
 
 #[cfg(test)]
 mod tests {
     use futures::future::join_all;
+    use tokio::time::advance;
 
     use super::*;
 
-    /// Catches: a body that gets the digest of another, or waits for a thread that has just ended.
-    #[tokio::test]
+    /// Catches: a body that gets the digest of another, or waits for a thread that has just ended; a job that loses its
+    /// progress when it waits again.
+    #[tokio::test(flavor = "multi_thread")]
     async fn each_of_many_bodies_gets_its_own_digest() {
         let shared = Md5Lanes::new(2);
+        shared.queue.lock().store_time = Duration::from_secs(1);
         let body = async |number: usize| {
+            let _counted = shared.count_upload();
             let content = Bytes::from(vec![number as u8; number * 9_001]);
             let mut alone = Md5Stream::default();
             let mut in_lanes = Md5Stream::default();
@@ -182,23 +212,23 @@ mod tests {
         assert_eq!(shared.queue.lock().jobs, 0);
     }
 
-    /// Catches: a wait on a quiet node, or although there is company; a fast upload that waits each time for slow ones.
+    /// Catches: a wait on a quiet node, behind a fast log, or although there is company; a wait without a limit.
     #[tokio::test(start_paused = true)]
-    async fn only_a_lone_body_among_many_uploads_waits() {
+    async fn body_waits_for_company_only_among_many_uploads_behind_a_slow_log() {
         let shared = Md5Lanes::new(1);
         let time_of = async |bodies| {
-            let begun = tokio::time::Instant::now();
-            join_all(
-                (0..bodies).map(|_| shared.hash(Md5Stream::default(), vec![0; 1 << 20].into(), Arc::new(()))),
-            )
-            .await;
+            let begun = Instant::now();
+            let hash = |_| shared.hash(Md5Stream::default(), vec![0; 1 << 20].into(), Arc::new(()));
+            join_all((0..bodies).map(hash)).await;
             begun.elapsed()
         };
+        let mut uploads = Vec::from_iter((0..BUSY_UPLOADS).map(|_| shared.count_upload()));
         assert_eq!(time_of(1).await, Duration::ZERO);
-        let _uploads = Vec::from_iter((0..BUSY_UPLOADS).map(|_| shared.count_upload()));
-        assert_eq!(time_of(COMPANY_JOBS).await, Duration::ZERO);
-        for number in 0..=SKIPPED_WAITS + 1 {
-            assert_eq!(time_of(1).await >= WAIT_PER_MIB, lanes() > 1 && number % (SKIPPED_WAITS + 1) == 0);
-        }
+        let timer = uploads[0].time_store();
+        advance(Duration::from_secs(10)).await;
+        drop(timer);
+        assert_eq!([time_of(1).await, time_of(3).await], [WAIT_PER_MIB_MAX, Duration::ZERO]);
+        uploads.pop();
+        assert_eq!(time_of(1).await, Duration::ZERO);
     }
 }

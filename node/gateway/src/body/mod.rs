@@ -6,7 +6,7 @@
 //!
 //! | situation | the body of a value |
 //! |---|---|
-//! | memory is scarce | has one part at a time, of at most [`SCARCE_PART_BYTES`] |
+//! | memory is scarce | has one part at a time; the rest stays in its socket |
 //! | memory is scarce, and a part takes more than [`FILL_TIME`] | ends the part with its last whole chunk |
 //! | no memory for [`PART_WAIT_MAX`] | ends the part, whose buffer is full |
 //! | the value has too few numbers left for parts of one chunk | waits for the memory of its shortest part, and must keep a minimum speed |
@@ -54,8 +54,6 @@ use self::md5_lanes::{CountedUpload, Md5Lanes};
 use crate::s3::form_data::{FieldReader, FileDecoder, FormError, FormFields};
 use crate::s3::signature::ChunkSigner;
 
-/// Maximum length of a part while memory is scarce.
-const SCARCE_PART_BYTES: usize = 1 << 20;
 /// Time for which a part may keep scarce memory while it waits for the client.
 const FILL_TIME: Duration = Duration::from_secs(1);
 /// Maximum time for which a part waits for a larger buffer.
@@ -255,15 +253,11 @@ impl RequestBody {
 
     /// Returns the next part of a value: see [`kv_client::PartReader`].
     pub(crate) async fn read_part(&mut self, bytes: RangeInclusive<usize>) -> Result<ValuePart, BodyError> {
-        let (least, mut most) = bytes.into_inner();
+        let (least, most) = bytes.into_inner();
         let parts = self.receiver().parts.clone();
         // A part of a fixed length may complete an earlier one, so it must not wait for that.
         if least < most && self.memory.is_scarce() {
             drop(parts.write().await);
-            // A value that fits into one write should not need three.
-            if self.length.is_none_or(|length| length >= most as u64) {
-                most = most.min(SCARCE_PART_BYTES.max(least));
-            }
         }
         let (bytes, permit) = if least < most && least <= CHUNK_BYTES {
             self.read_chunks(most).await?
@@ -277,7 +271,12 @@ impl RequestBody {
         }
         let reservation = Arc::new(reservation);
         self.hash(&bytes, reservation.clone(), is_last).await?;
-        Ok(ValuePart { bytes, is_last, reservation: Box::new(reservation) })
+        let counted = self.hashing.as_ref().and_then(|hashing| hashing.counted.as_ref());
+        Ok(ValuePart {
+            bytes,
+            is_last,
+            reservation: Box::new((reservation, counted.map(CountedUpload::time_store))),
+        })
     }
 
     /// Begins to hash the next content of an S3 request, and keeps `reservation` until that is done. If `is_last`, waits for
@@ -569,6 +568,21 @@ mod tests {
         assert_eq!(stalling(MIB, &memory).read(100_000).await.unwrap().len(), 100_000);
         let part = stalling(MIB, &memory).read_part(CHUNK_BYTES..=4 * MIB).await.unwrap();
         assert_eq!(part.bytes.len(), CHUNK_BYTES);
+    }
+
+    /// Catches: short parts, each with its own log entry, as soon as a few uploads run; an upload that takes a second part of
+    /// scarce memory.
+    #[tokio::test(start_paused = true)]
+    async fn fast_body_gets_one_whole_part_of_scarce_memory() {
+        let memory = BodyMemory::new(ByteBudget::new(32 << 20));
+        let _of_others = memory.budget.take(17 << 20).await;
+        let mut body = stalling(9 * MIB, &memory);
+        let first = body.read_part(CHUNK_BYTES..=4 * MIB).await.unwrap();
+        assert_eq!(first.bytes.len(), 4 * MIB);
+        let mut second = Box::pin(body.read_part(CHUNK_BYTES..=4 * MIB));
+        assert!(timeout(FILL_TIME, &mut second).await.is_err());
+        drop(first);
+        assert_eq!(second.await.unwrap().bytes.len(), 4 * MIB);
     }
 
     /// Catches: memory that is reserved before its bytes arrive, or that a stalled body keeps while it is scarce.

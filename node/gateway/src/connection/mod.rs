@@ -37,6 +37,8 @@ const LOG: &str = "kvnode::gateway";
 
 /// Maximum size of request line and headers together, in bytes.
 const HEAD_BYTES_MAX: usize = 80 << 10;
+/// Maximum length of one read, in bytes. Only a fast body makes the buffer of its connection so long.
+const READ_BYTES_MAX: usize = 256 << 10;
 /// Time after which a connection without a complete request is closed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(75);
 /// Time for the request in progress when its connection must end.
@@ -66,7 +68,8 @@ pub(crate) async fn answer(gateway: Arc<Gateway>, Connection { io, stop, slot, p
         slot,
     };
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX).max_buf_size(HEAD_BYTES_MAX);
+    builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME_MAX);
+    builder.max_header_size(HEAD_BYTES_MAX).max_buf_size(READ_BYTES_MAX);
     // hyper would drop a request at the first sign of a close. `AttendedIo` decides that.
     builder.half_close(true);
     // hyper's cached date does not follow a clock that is set back.
