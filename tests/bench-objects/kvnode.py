@@ -57,8 +57,8 @@ class Kvnode(System):
         return int(float(found[1]))
 
     def gc_written_bytes(self) -> int:
-        """Returns the bytes that GC has written on the first node since its start."""
-        return self.metric("kvnode_gc_written_bytes_total")
+        """Returns the bytes that GC has written since the start of the only node. /metrics would be up to 5 s late."""
+        return int(json.loads(self.call(*self.kvadmin("stats")))["gc"]["written_bytes"])
 
     def list_request(self, name: str) -> tuple[str, str]:
         return f"/{name}/", "list"
