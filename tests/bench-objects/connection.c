@@ -52,6 +52,8 @@ void connection_send(struct connection *c, const void *bytes, size_t n, int flag
     for (size_t at = 0; at < n;) {
         const char *rest = (const char *)bytes + at;
         ssize_t sent = c->tls ? SSL_write(c->tls, rest, n - at) : send(c->fd, rest, n - at, flags);
+        // After SIGSTOP and SIGCONT, a call with a timeout is not restarted.
+        if (sent < 0 && errno == EINTR) continue;
         if (sent <= 0) fail("send", strerror(errno));
         at += sent;
     }
@@ -72,7 +74,7 @@ size_t connection_receive(struct connection *c, void *into, size_t n, int flags)
     if (c->tls)
         got = SSL_read(c->tls, into ? into : dropped, min(n, sizeof dropped));
     else
-        got = recv(c->fd, into, n, into ? flags : MSG_TRUNC);
+        while ((got = recv(c->fd, into, n, into ? flags : MSG_TRUNC)) < 0 && errno == EINTR) continue;
     if (got <= 0) fail("receive", got ? strerror(errno) : "the connection has ended");
     return got;
 }

@@ -4,6 +4,7 @@ import statistics
 from collections.abc import Callable
 from typing import NamedTuple
 
+from loads import LOADS
 from stages import STAGE_TITLES
 from system import GIB, LIST_KEYS, MIB, Row
 from table import size_text
@@ -27,6 +28,10 @@ class Work(NamedTuple):
         if self.load in STAGE_TITLES:
             # --stream-mib changes the length of the stream.
             return STAGE_TITLES[self.load].replace(size_text(GIB), size_text(self.size))
+        if part := LOADS[self.load].part:
+            return f"PUT {size_text(self.size)} in signed parts of {size_text(part)}"
+        if LOADS[self.load].is_signed:
+            return f"PUT {size_text(self.size)}, signed body"
         return f"{self.op.upper()} {size_text(self.size)}" + (", 1 client" if self.clients == 1 else "")
 
     def unit(self) -> str:

@@ -68,6 +68,7 @@ class KvnodeS3(Kvnode):
     notes = dict.fromkeys((1, 3), "as kvnode, but S3 with SigV4; MD5 for the ETag")
     prefix, marker = System.prefix, System.marker
     list_request = System.list_request
+    takes_sdk_loads = True
 
     def start(self) -> None:
         super().start()

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from kvnode import Kvnode, KvnodeNative, KvnodeS3
-from peers import Garage, GarageNoSync, Minio, MinioNoMd5, Nginx, Seaweed
+from peers import Garage, GarageNoSync, Minio, MinioNoMd5, Nginx, Seaweed, SeaweedS3
 from system import Failure, Folders, Row, System, T
 
 SYSTEMS: dict[str, type[System]] = {
@@ -16,6 +16,7 @@ SYSTEMS: dict[str, type[System]] = {
     "minio": Minio,
     "garage": Garage,
     "seaweedfs": Seaweed,
+    "seaweedfs-s3": SeaweedS3,
     "nginx": Nginx,
     "minio-no-md5": MinioNoMd5,
     "garage-no-sync": GarageNoSync,
@@ -43,7 +44,8 @@ def contenders(names: Iterable[str], folders: Folders, options: Namespace) -> li
 
 def stage_systems(names: list[str]) -> list[str]:
     """Returns the systems that run the stages. These use only S3 for kvnode, and nginx is no store."""
-    stores = ("kvnode-s3" if issubclass(SYSTEMS[name], Kvnode) else name for name in names if name != "nginx")
+    names = [name for name in names if name != "nginx" and SYSTEMS[name].takes_plain_loads]
+    stores = ("kvnode-s3" if issubclass(SYSTEMS[name], Kvnode) else name for name in names)
     return list(dict.fromkeys(stores))
 
 

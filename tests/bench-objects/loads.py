@@ -2,10 +2,12 @@
 
 from argparse import Namespace
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
+from digests import digests_of
 from meter import measure
-from system import GIB, KIB, LIST_KEYS, MIB, Requests, Row, System
+from system import GIB, KIB, LIST_KEYS, MIB, Failure, Requests, Row, System
 
 READ_KEYS_MAX = 4096
 READ_BYTES_MAX = 256 * MIB
@@ -14,8 +16,19 @@ READ_BYTES_MAX = 256 * MIB
 class Load(NamedTuple):
     size: int
     clients: int
-    # The most that the PUT writes to three nodes; one node takes twice as much. So a run needs at most 10 GiB.
+    # The most that the PUT writes to three nodes; one node takes twice as much. So a run needs at most 16 GiB.
     bytes_max: int
+    # Set for a PUT as the AWS SDKs send it.
+    is_signed: bool = False
+    # Length of the parts of a multipart upload. The clients then send parts.
+    part: int | None = None
+
+    def suits(self, kind: type[System]) -> bool:
+        return kind.takes_sdk_loads if self.is_signed else kind.takes_plain_loads
+
+    def ops_max(self, nodes: int, scale: float) -> int:
+        ops = int(self.bytes_max * scale * (2 if nodes == 1 else 1)) // self.size
+        return max(1 if self.part else self.clients, ops)
 
 
 LOADS = {
@@ -26,12 +39,30 @@ LOADS = {
     "1m": Load(MIB, 16, 512 * MIB),
     "16m": Load(16 * MIB, 16, 768 * MIB),
     "stream": Load(GIB, 1, 0),
+    "signed-1m": Load(MIB, 16, 512 * MIB, is_signed=True),
+    "signed-16m": Load(16 * MIB, 16, 768 * MIB, is_signed=True),
+    # The defaults of boto3 and of the AWS CLI.
+    "multipart": Load(128 * MIB, 10, 768 * MIB, is_signed=True, part=8 * MIB),
 }
+
+
+def run_signed(system: System, name: str, options: Namespace) -> Row:
+    load = LOADS[name]
+    ops_max = load.ops_max(system.nodes, options.scale)
+    puts = Requests("put", name, load.size, load.clients, options.seconds, ops_max, part=load.part)
+    put = measure(system, replace(puts, digests=digests_of(system, puts)))
+    if system.generate(Requests("verify", name, load.size, 4, ops_max=put["ops"]))["ops"] != put["ops"]:
+        raise Failure("the objects were not read in time; lower --scale")
+    return put
 
 
 def run_load(system: System, name: str, options: Namespace) -> Iterator[Row]:
     """Yields the results of one load."""
-    size, clients, bytes_max = LOADS[name]
+    load = LOADS[name]
+    size, clients = load.size, load.clients
+    if load.is_signed:
+        yield run_signed(system, name, options)
+        return
     if name == "list":
         if system.marker is not None:
             # This load comes first, so its PUTs also warm up the system.
@@ -43,7 +74,7 @@ def run_load(system: System, name: str, options: Namespace) -> Iterator[Row]:
         size = options.stream_mib * MIB
     system.prepare(name, size)
     keys_max = max(1, min(READ_KEYS_MAX, READ_BYTES_MAX // size))
-    ops_max = max(clients, int(bytes_max * options.scale * (2 if system.nodes == 1 else 1)) // size)
+    ops_max = load.ops_max(system.nodes, options.scale)
     if system.measures_puts:
         put = measure(system, Requests("put", name, size, clients, options.seconds, ops_max))
         yield put

@@ -36,7 +36,7 @@ def loads_named(word: str) -> list[str]:
         return list(LOADS)
     if word in ALL_LOADS:
         return [word]
-    return [load for load in STAGE_TITLES if load.startswith(f"{word}-")] or [word]
+    return [load for load in ALL_LOADS if load.startswith(f"{word}-")] or [word]
 
 
 def parse_loads(text: str) -> list[str]:
@@ -51,7 +51,7 @@ def parse_options() -> argparse.Namespace:
     add("--peers", type=Path, help="folder with minio, garage and weed; default: PATH")
     add("--systems", type=some_of(SYSTEMS), help=f"of {','.join(SYSTEMS)}; default: all but the last two")
     add("--nodes", type=some_of(("1", "3")), default="1,3", help="default: %(default)s")
-    groups = "a group is `memory`, or the start of names: disk, disk-1m, mixed, tls"
+    groups = "a group is `memory`, or the start of names: signed, disk, disk-1m, mixed, tls"
     add("--loads", type=parse_loads, help=f"of {', '.join(ALL_LOADS)}; {groups}; default: all. 64k-1 has one client")
     add("--rounds", type=int, help="default: 2")
     add("--seconds", type=float, default=1, help="length of each load; default: %(default)s")
@@ -66,8 +66,8 @@ def parse_options() -> argparse.Namespace:
     options.loads = options.loads or (["64k", "1m"] if options.syncs else ALL_LOADS)
     traced = ["kvnode", "minio", "garage", "seaweedfs"]
     options.systems = options.systems or (traced if options.syncs else list(SYSTEMS)[:-2])
-    if options.syncs and not LOADS.keys() >= set(options.loads):
-        parser.error("--syncs takes only loads of the group `memory`")
+    if options.syncs and any(load not in LOADS or LOADS[load].is_signed for load in options.loads):
+        parser.error("--syncs takes only loads of the group `memory` whose bodies are not signed")
     if "1" not in options.nodes and LOADS.keys().isdisjoint(options.loads):
         parser.error("these loads run only on one node")
     return options

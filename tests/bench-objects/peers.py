@@ -52,13 +52,31 @@ def sha256(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-class Minio(System):
+class Peer(System):
+    """A store of another project."""
+
+    def put_bucket(self, query: str, body: str, port: int | None = None) -> None:
+        sign, port = self.signing(), port or self.ports[0]
+        headers = {"host": f"{HOST}:{port}", "x-amz-content-sha256": sha256(body), "x-amz-date": sign["date"]}
+        names, scope = ";".join(headers), f"{sign['date'][:8]}/{sign['region']}/s3/aws4_request"
+        lines = [f"{name}:{value}" for name, value in headers.items()]
+        canonical = "\n".join(["PUT", "/bench", query, *lines, "", names, sha256(body)])
+        text = "\n".join(["AWS4-HMAC-SHA256", sign["date"], scope, sha256(canonical)])
+        signature = hmac.digest(bytes.fromhex(sign["signing_key"]), text.encode(), "sha256").hex()
+        credential = f"Credential={sign['access']}/{scope}"
+        headers["authorization"] = f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={signature}"
+        send(port, "PUT", f"/bench?{query}" if query else "/bench", body, headers, self.tls)
+
+
+class Minio(Peer):
     notes = {
-        1: "S3, anonymous; one drive; MD5 for the ETag; syncs the files, but not the folder after their rename",
-        3: "S3, anonymous; one drive for each node, erasure code 2+1: 1.5 copies, survives the loss of one node",
+        1: "S3, anonymous unless the body is signed; one drive; MD5 for the ETag; syncs the files, but not the folder "
+        "after their rename",
+        3: "as with one node; one drive for each node, erasure code 2+1: 1.5 copies, survives the loss of one node",
     }
     flags: tuple[str, ...] = ()
     writes_direct = True
+    takes_sdk_loads = True
 
     def start(self) -> None:
         self.ports, password = [self.port() for _ in range(self.nodes)], secrets.token_hex(16)
@@ -100,14 +118,14 @@ class Minio(System):
         for port in self.ports:
             until("policy", self.put_bucket, "policy=", policy, port)
         self.configure_bucket()
-        self.key = None
+        self.is_public = True
 
     def drive_folders(self, port: int) -> list[Path]:
         """Returns the drives of the node with this port."""
         return [self.path(port)]
 
     def configure_bucket(self) -> None:
-        """Runs once the bucket exists, while requests are still signed."""
+        """Runs once the bucket exists."""
 
     def first_put(self, port: int) -> None:
         # A node reports health before it has found all drives. It would write fewer shards, and miss those of others.
@@ -116,30 +134,19 @@ class Minio(System):
         if not all((drive / "bench" / name).exists() for node in self.ports for drive in self.drive_folders(node)):
             raise Failure("a drive is offline")
 
-    def put_bucket(self, query: str, body: str, port: int | None = None) -> None:
-        sign, port = self.signing(), port or self.ports[0]
-        headers = {"host": f"{HOST}:{port}", "x-amz-content-sha256": sha256(body), "x-amz-date": sign["date"]}
-        names, scope = ";".join(headers), f"{sign['date'][:8]}/{sign['region']}/s3/aws4_request"
-        lines = [f"{name}:{value}" for name, value in headers.items()]
-        canonical = "\n".join(["PUT", "/bench", query, *lines, "", names, sha256(body)])
-        text = "\n".join(["AWS4-HMAC-SHA256", sign["date"], scope, sha256(canonical)])
-        signature = hmac.digest(bytes.fromhex(sign["signing_key"]), text.encode(), "sha256").hex()
-        credential = f"Credential={sign['access']}/{scope}"
-        headers["authorization"] = f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={signature}"
-        send(port, "PUT", f"/bench?{query}" if query else "/bench", body, headers, self.tls)
-
 
 class MinioNoMd5(Minio):
     notes = dict.fromkeys((1, 3), "as minio, but with --no-compat: no MD5")
     flags = ("--no-compat",)
 
 
-class Garage(System):
+class Garage(Peer):
     notes = {
         1: "S3, SigV4; LMDB; no compression; metadata_fsync and data_fsync, which are off by default",
         3: "as with one node; replication_factor 3, consistent mode: the answer waits for two copies",
     }
     syncs = "true"
+    takes_sdk_loads = True
 
     def start(self) -> None:
         garage, secret = program("garage", self.folders.peers), secrets.token_hex(32)
@@ -188,7 +195,7 @@ class GarageNoSync(Garage):
     syncs = "false"
 
 
-class Seaweed(System):
+class Seaweed(Peer):
     notes = {
         1: "HTTP of the filer with fsync=true, which syncs the value, but neither index nor name",
         3: "one master, one filer, three volume servers, replication 002. Only the first copy is synced; "
@@ -196,7 +203,9 @@ class Seaweed(System):
     }
     # In version 4.18, the S3 gateway never asks for a sync. The filer does, and is also one step shorter.
     put_query = "fsync=true"
-    marker = '"FullPath"'
+    marker: str | None = '"FullPath"'
+    # Of the volumes that hold the values.
+    collection = ""
 
     def start_early(self) -> None:
         # A new master delays PUTs for 15 s.
@@ -218,6 +227,7 @@ class Seaweed(System):
             "-filer",
             f"-filer.port={filer}",
             "-filer.localSocket=filer.sock",
+            *self.configure_gateway(),
         )
         until("master", socket.create_connection, (HOST, master + SECOND_PORT_DISTANCE)).close()
         for number in range(1, self.nodes):
@@ -225,11 +235,16 @@ class Seaweed(System):
             self.spawn(*weed, "volume", *common, *volume)
         self.master_port = master
 
+    def configure_gateway(self) -> list[str]:
+        """Returns further flags of `weed server`."""
+        return []
+
     def start(self) -> None:
         if not self.processes:
             self.start_early()
         # As many volumes as the master creates on its own.
-        until("volumes", send, self.master_port, "GET", f"/vol/grow?count={7 if self.nodes == 1 else 3}")
+        count = 7 if self.nodes == 1 else 3
+        until("volumes", send, self.master_port, "GET", f"/vol/grow?count={count}&collection={self.collection}")
 
     def close(self) -> None:
         # `weed server` also listens on Unix sockets outside its folder, and leaves them behind.
@@ -248,6 +263,31 @@ class Seaweed(System):
 
     def list_request(self, name: str) -> tuple[str, str]:
         return f"/bench/{name}/", f"limit={LIST_KEYS}"
+
+
+class SeaweedS3(Seaweed):
+    notes = dict.fromkeys((1, 3), "as seaweedfs, but through its S3 gateway, with SigV4. It syncs nothing")
+    put_query = System.put_query
+    collection = "bench"
+    takes_plain_loads = False
+    takes_sdk_loads = True
+
+    def configure_gateway(self) -> list[str]:
+        self.ports, self.key = [self.port()], ("bench", secrets.token_hex(16), "us-east-1")
+        credentials = [{"accessKey": self.key[0], "secretKey": self.key[1]}]
+        identity = {"name": "bench", "credentials": credentials, "actions": ["Admin"]}
+        self.path("s3.json").write_text(json.dumps({"identities": [identity]}))
+        return [
+            "-s3",
+            f"-s3.port={self.ports[0]}",
+            "-s3.port.iceberg=0",
+            "-s3.config=s3.json",
+            "-s3.localSocket=s3.sock",
+        ]
+
+    def start(self) -> None:
+        super().start()
+        until("bucket", self.put_bucket, "", "")
 
 
 class Nginx(System):

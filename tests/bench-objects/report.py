@@ -131,7 +131,8 @@ def show(rows: list[Row]) -> None:
     print_notes(rows)
     from_memory = {work: systems for work, systems in results.items() if work.load in LOADS}
     print_ratios(from_memory, "kvnode-s3", "S3")
-    print_ratios(from_memory, "kvnode", "HTTP")
+    plain = {work: systems for work, systems in from_memory.items() if not LOADS[work.load].is_signed}
+    print_ratios(plain, "kvnode", "HTTP")
     print_multiples(from_memory, "kvnode-s3", "kvnode")
     print_multiples(from_memory, "kvnode", "kvnode-native")
     print_stages(results)

@@ -28,7 +28,7 @@ def run_system(system: System, loads: list[str], options: Namespace, deadline: f
     try:
         system.open()
         yield {"note": system.notes[system.nodes]}
-        for load in loads:
+        for load in (load for load in loads if LOADS[load].suits(type(system))):
             try:
                 for row in [LATE] if time.monotonic() > deadline else work(system, load, options):
                     yield {"load": load, **row}
@@ -50,7 +50,7 @@ def compile_program(folder: Path, name: str, *modules: str) -> None:
 def run_folders(options: Namespace) -> Iterator[Folders]:
     """Makes the folder of a run, with the programs in C."""
     with tempfile.TemporaryDirectory(prefix="objects-") as root:
-        compile_program(Path(root), "load", "connection", "population")
+        compile_program(Path(root), "load", "connection", "population", "signature", "upload")
         compile_program(Path(root), "disk")
         yield Folders(Path(root), options.programs, options.peers)
 
@@ -59,7 +59,11 @@ def run_round(
     lineup: list[Contender], nodes: int, loads: list[str], options: Namespace, deadline: float
 ) -> Iterator[Row]:
     """Yields the results of one round of the loads from memory. Each system starts empty."""
-    systems = {name: kind(nodes, folders) for name, kind, folders in lineup if nodes in kind.notes}
+    systems = {
+        name: kind(nodes, folders)
+        for name, kind, folders in lineup
+        if nodes in kind.notes and any(LOADS[load].suits(kind) for load in loads)
+    }
     try:
         start_early(systems.values())
         for name, system in systems.items():

@@ -72,6 +72,9 @@ class Requests:
     range: int | None = None
     population: Path | None = None
     reconnects: bool = False
+    digests: Path | None = None
+    part: int | None = None
+    rate: int | None = None
 
 
 def program(name: str, folder: Path | None = None) -> Path:
@@ -139,6 +142,9 @@ class System:
     # Text that each item of a list has once. None: the system has no lists.
     marker: str | None = "<Key>"
     measures_puts = True
+    # Loads in which it takes part: those that any HTTP server can answer, and those of the AWS SDKs.
+    takes_plain_loads = True
+    takes_sdk_loads = False
     writes_direct = False
     # Further environment variables of its servers.
     settings: ClassVar[dict[str, str]] = {}
@@ -151,6 +157,8 @@ class System:
         self.ports: list[int] = []
         # Access key, secret and region, if requests are signed.
         self.key: tuple[str, str, str] | None = None
+        # If set, only requests with `digests` are signed.
+        self.is_public = False
         # Set if the servers speak TLS.
         self.tls: ssl.SSLContext | None = None
         # No proxy and no credentials of the caller reach a server.
@@ -272,17 +280,23 @@ class System:
         """Returns path and query."""
         return "/bench", f"list-type=2&max-keys={LIST_KEYS}&prefix={name}%2F"
 
-    def generate(self, requests: Requests, watch: Callable[[], None] = unwatched) -> Row:
-        """Sends the requests, and returns the figures of the client."""
+    def load_command(self, requests: Requests) -> list[str]:
+        """Returns the command line of load.c."""
         path, query = f"{self.prefix}{requests.name}/", self.put_query if requests.op in ("put", "mixed") else ""
         if requests.op == "list":
             path, query = self.list_request(requests.name)
         ports = ",".join(map(str, [requests.port] if requests.port else self.ports))
         options = {name: value for name, value in vars(requests).items() if name not in ("name", "port")}
         options |= {"reconnects": int(requests.reconnects), "tls": int(self.tls is not None)}
-        options |= {"path": path, "query": query, "ports": ports, "marker": self.marker} | self.signing()
+        options |= {"path": path, "query": query, "ports": ports, "marker": self.marker}
+        if requests.digests or not self.is_public:
+            options |= self.signing()
         arguments = [f"{name}={value}" for name, value in options.items() if value is not None]
-        return dict(json.loads(self.call(self.folders.root / "load", *arguments, watch=watch)))
+        return [str(self.folders.root / "load"), *arguments]
+
+    def generate(self, requests: Requests, watch: Callable[[], None] = unwatched) -> Row:
+        """Sends the requests, and returns the figures of the client."""
+        return dict(json.loads(self.call(*self.load_command(requests), watch=watch)))
 
     def prepare(self, name: str, size: int) -> None:
         """Runs before each load."""

@@ -82,10 +82,7 @@ class MinioContender(Contender, Minio):
     def start(self) -> None:
         super().start()
         # Requests are signed, as with the other systems. A starting node can also miss the policy for anonymous ones.
-        self.key = self._root_key
-
-    def configure_bucket(self) -> None:
-        self._root_key = self.key
+        self.is_public = False
 
     def drive_folders(self, port: int) -> list[Path]:
         return [drive.path for drive in self.disks[self.ports.index(port)]]
