@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rocksdb::{BlockBasedOptions, Cache, DB, Direction, IteratorMode, Options, WriteOptions};
+use rocksdb::{BlockBasedOptions, Cache, DB, Options, WriteOptions};
 
 use super::{CACHE_BYTES, Engine, MEMTABLE_BYTES, SEPARATED_BYTES_MIN};
 
@@ -47,13 +47,18 @@ impl Engine for Rocks {
     }
 
     fn scan(&self, from: &[u8], count: usize) -> anyhow::Result<usize> {
-        let found = self.0.iterator(IteratorMode::From(from, Direction::Forward)).take(count);
+        // The other iterator of the crate would copy each key and value.
+        let mut iter = self.0.raw_iterator();
         let mut seen = 0;
-        for item in found {
-            let (_key, value) = item?;
+        iter.seek(from);
+        while seen < count
+            && let Some(value) = iter.value()
+        {
             // No value is empty.
             seen += usize::from(!value.is_empty());
+            iter.next();
         }
+        iter.status()?;
         Ok(seen)
     }
 
@@ -63,4 +68,13 @@ impl Engine for Rocks {
         self.0.cancel_all_background_work(wait);
         Ok(())
     }
+}
+
+/// Stands in for a function that RocksDB 7.8 lacks. The crate's `Options` refer to it, but call it only if they have a
+/// write buffer manager, and these have none.
+#[cfg(system_rocksdb)]
+// SAFETY: The signature is that of RocksDB's C API. A newer shared library may have the same symbol, which is never called.
+#[unsafe(no_mangle)]
+extern "C" fn rocksdb_write_buffer_manager_destroy(_manager: *mut std::ffi::c_void) {
+    unreachable!("the benchmark creates no write buffer manager");
 }
