@@ -22,6 +22,7 @@ use crate::format::{
 };
 use crate::log::Vlog;
 use crate::options::{SegmentDescriptor, SegmentKind};
+use crate::read::direct_window::{DISTANCE_MAX, DirectWindow};
 use crate::read::recycler::FileRecycler;
 use crate::read::segment_file::SegmentFile;
 use crate::read::segment_files::{SegmentFiles, SegmentLocation};
@@ -32,11 +33,8 @@ use crate::write::queue::LogShared;
 const WINDOW_BYTES: u64 = 64 << 10;
 /// Length of one read, in bytes, if the requested values are far apart. Most headers and keys fit in it.
 const HEAD_BYTES: u64 = 512;
-/// Length in bytes from which a read of several whole values takes no further one.
+/// Length in bytes from which a buffered read of several whole values takes no further one.
 const SPAN_BYTES: u32 = 4 << 20;
-/// Maximum distance between the starts of two values that one read gets, in bytes. A hard disk reads so much in the time
-/// of a seek.
-const DISTANCE_MAX: u32 = 1 << 20;
 
 /// Header of a value record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,12 +52,25 @@ pub struct ValueReader {
     segment: u64,
     file: Arc<SegmentFile>,
     shared: Arc<LogShared>,
-    /// Bytes of the last read, and their offset in the file.
+    /// Bytes of the last buffered read, and their offset in the file.
     window: Bytes,
     window_at: u64,
+    /// Set while [`ValueReader::value_before`] bypasses the page cache.
+    direct: Option<DirectWindow>,
 }
 
 impl ValueReader {
+    fn new(segment: u64, file: Arc<SegmentFile>, shared: Arc<LogShared>) -> Self {
+        Self { segment, file, shared, window: Bytes::new(), window_at: 0, direct: None }
+    }
+
+    /// Makes [`ValueReader::value_before`] bypass the page cache, up to the last value or the first failure. A record then
+    /// holds a huge page of a small pool, so the caller should drop it before it asks for the next one.
+    #[doc(hidden)]
+    pub fn bypass_cache(&mut self) {
+        self.direct = Some(DirectWindow::default());
+    }
+
     /// Returns the length of the file in bytes, including the footer.
     pub fn file_bytes(&self) -> Result<u64, VlogError> {
         self.file.file_bytes()
@@ -120,10 +131,16 @@ impl ValueReader {
     pub fn value_before(
         &mut self,
         offset: u32,
-        later: impl Iterator<Item = u32>,
+        later: impl Iterator<Item = u32> + Clone,
     ) -> Result<ValueRecord, VlogError> {
         let mut later = later.peekable();
         let is_last = later.peek().is_none();
+        if let Some(mut direct) = self.direct.take()
+            && let Some(bytes) = direct.record(&self.file, offset, later.clone())
+        {
+            self.direct = (!is_last).then_some(direct);
+            return self.file.parse_record(&bytes, offset);
+        }
         if self.record_in_window(offset).is_none() {
             let mut end = offset;
             while end - offset < SPAN_BYTES
@@ -426,8 +443,7 @@ impl Vlog {
     /// Returns a reader for the values of a complete segment. Fails if GC has moved them to another file.
     pub fn value_reader(&self, segment: u64) -> Result<ValueReader, VlogError> {
         let file = self.shared.files.get_required(segment)?;
-        let shared = self.shared.clone();
-        Ok(ValueReader { segment, file, shared, window: Bytes::new(), window_at: 0 })
+        Ok(ValueReader::new(segment, file, self.shared.clone()))
     }
 
     /// Returns the header of the record that a pointer names, wherever GC has moved it. Ignores the length in the pointer.
@@ -442,8 +458,7 @@ impl Vlog {
     pub fn reader_of(&self, pointer: Pointer) -> Result<(ValueReader, u32), VlogError> {
         let (file, at) = self.shared.files.locate(pointer)?;
         let segment = file.identity().segment;
-        let shared = self.shared.clone();
-        Ok((ValueReader { segment, file, shared, window: Bytes::new(), window_at: 0 }, at.offset))
+        Ok((ValueReader::new(segment, file, self.shared.clone()), at.offset))
     }
 
     /// Returns a number for a new value segment. The number is never used again. If the manifest never names

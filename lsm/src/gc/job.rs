@@ -154,7 +154,10 @@ impl GcJob {
         drop(view);
         let mut victims = Vec::new();
         for FileContents { owner, file, segments } in contents {
-            let reader = shared.log.value_reader(owner)?;
+            let mut reader = shared.log.value_reader(owner)?;
+            if shared.tree.options.direct_reads && !shared.cold.files.is_cold(file) {
+                reader.bypass_cache();
+            }
             let bytes = reader.file_bytes()?;
             victims.push(Victim { file, bytes, segments, reader });
         }

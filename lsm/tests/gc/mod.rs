@@ -12,6 +12,7 @@
 mod collect;
 mod compaction;
 mod crash;
+mod direct;
 mod explained;
 mod faults;
 mod fire;

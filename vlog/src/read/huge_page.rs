@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use kv_vfs::AlignedBuf;
 use parking_lot::Mutex;
 
-const PAGE_BYTES: usize = 2 << 20;
+pub(super) const PAGE_BYTES: usize = 2 << 20;
 /// Lengths of the reads that get a page. A shorter one would leave too much of it unused.
 const READ_BYTES: RangeInclusive<usize> = (512 << 10)..=PAGE_BYTES;
 /// Maximum number of pages of the process, used or not.

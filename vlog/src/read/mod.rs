@@ -2,6 +2,7 @@
 
 pub(crate) mod buffer;
 pub(crate) mod chunked;
+pub(crate) mod direct_window;
 pub(crate) mod held;
 pub(crate) mod huge_page;
 pub(crate) mod lost;

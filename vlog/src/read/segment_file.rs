@@ -151,14 +151,26 @@ impl SegmentFile {
     /// Reads bytes of the written groups past the page cache. `None` if the file allows no such read, or it fails: a
     /// buffered read then succeeds, or reports the error.
     pub(super) fn read_direct(&self, range: &Range<u64>) -> Option<Bytes> {
+        self.read_direct_after(&[], range)
+    }
+
+    /// [`SegmentFile::read_direct`] if the first blocks of the range are `known`. `None` if they leave nothing to read.
+    pub(super) fn read_direct_after(&self, known: &[u8], range: &Range<u64>) -> Option<Bytes> {
+        let skipped = range.start as usize % BLOCK;
+        let end = skipped + range.end.checked_sub(range.start)? as usize;
+        if known.len() >= end {
+            return None;
+        }
         let file =
             self.file.get_direct().ok().filter(|file| file.is_direct() && range.end <= self.written())?;
         self.identify().ok()?;
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let skipped = range.start as usize % BLOCK;
-        let end = skipped + (range.end - range.start) as usize;
-        let fill =
-            |out: &mut [u8]| file.read_at(out, range.start - skipped as u64).is_ok_and(|read| read >= end);
+        let fill = |out: &mut [u8]| {
+            let (first, rest) = out.split_at_mut(known.len());
+            first.copy_from_slice(known);
+            let offset = range.start - skipped as u64 + known.len() as u64;
+            file.read_at(rest, offset).is_ok_and(|read| known.len() + read >= end)
+        };
         let len = end.next_multiple_of(BLOCK);
         let blocks = if let Some(mut page) = HugePage::new(len) {
             fill(page.as_mut_slice()).then(|| Bytes::from_owner(page))
