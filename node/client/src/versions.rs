@@ -55,6 +55,13 @@ impl BrowseVersions {
         list
     }
 
+    /// Lists only the keys in this interval.
+    pub fn within(mut self, span: KeySpan) -> Self {
+        self.request.list.from = span.from;
+        self.request.to = span.to;
+        self
+    }
+
     /// See [`Browse::delimiter`](crate::Browse::delimiter).
     pub fn delimiter<F>(mut self, delimiter: impl IntoBytes<F>) -> Self {
         self.request.list.delimiter = delimiter.into_bytes();

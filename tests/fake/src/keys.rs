@@ -168,9 +168,9 @@ impl FakeKeys {
         ScanPage { items, next }
     }
 
-    /// Returns all entries in one page.
+    /// Only the limit of the request ends a page.
     fn list(&self, request: &ListRequest) -> ListedPage {
-        let keys = self.map.iter().filter(|(key, _)| key.starts_with(&request.prefix));
+        let keys = self.map.range(request.from.clone()..).filter(|(key, _)| key.starts_with(&request.prefix));
         let entries = keys.map(|(key, (value, revision))| ListedKey {
             key: request.folder_of(key).map_or_else(|| key.clone(), Bytes::copy_from_slice),
             is_folder: request.folder_of(key).is_some(),
@@ -182,8 +182,10 @@ impl FakeKeys {
         });
         let mut entries: Vec<_> = entries.collect();
         entries.dedup_by_key(|entry| entry.key.clone());
-        entries.truncate(if request.limit == 0 { usize::MAX } else { request.limit as usize });
-        ListedPage { entries, next: None }
+        let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
+        let next = entries.get(limit).map(|entry| entry.key.clone());
+        entries.truncate(limit);
+        ListedPage { entries, next }
     }
 
     /// Lists each value as the null version of its key.

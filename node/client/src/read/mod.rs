@@ -2,7 +2,8 @@
 
 mod reader;
 
-use kv_api::kv::{ByteRange, Revision};
+use bytes::Bytes;
+use kv_api::kv::{ByteRange, Revision, ShortRead};
 
 use crate::{
     Client, Error, IntoBytes, Value,
@@ -59,6 +60,16 @@ impl Client {
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>, Error> {
         self.reader().read_many(keys.into_iter().map(K::into_bytes).collect()).await
+    }
+
+    /// [`multi_get`](Client::multi_get) for only those values that nodes send together, so its memory is bounded. For an
+    /// [object](crate::object), it returns the header.
+    ///
+    /// # Errors
+    /// See [`Client::multi_get`].
+    #[doc(hidden)]
+    pub async fn get_short(&self, keys: &[Bytes]) -> Result<Vec<ShortRead>, Error> {
+        self.reader().read_all_short(keys).await
     }
 
     /// Reads a part of a value, cut at the end of the value. Returns `None` if the key does not exist.

@@ -51,15 +51,19 @@ impl<'a> KeyReader<'a> {
     #[inline(never)]
     pub(crate) fn read_many(self, keys: Vec<Bytes>) -> BoxFuture<'a, Result<Vec<Option<Value>>, Error>> {
         Box::pin(async move {
-            let groups: Vec<_> = keys.chunks(MULTI_GET_MAX).map(<[_]>::to_vec).collect();
-            let answers = stream::iter(groups)
-                .map(|keys| self.read_short(keys))
-                .buffered(REQUESTS_MAX)
-                .try_concat()
-                .await?;
+            let answers = self.read_all_short(&keys).await?;
             let values = keys.into_iter().zip(answers).map(|(key, answer)| self.complete(key, answer));
             stream::iter(values).buffered(REQUESTS_MAX).try_collect().await
         })
+    }
+
+    /// Returns an answer for each of any number of keys.
+    #[inline(never)]
+    pub(crate) fn read_all_short(self, keys: &[Bytes]) -> BoxFuture<'a, Result<Vec<ShortRead>, Error>> {
+        let groups: Vec<_> = keys.chunks(MULTI_GET_MAX).map(<[_]>::to_vec).collect();
+        Box::pin(
+            stream::iter(groups).map(move |keys| self.read_short(keys)).buffered(REQUESTS_MAX).try_concat(),
+        )
     }
 
     /// Returns the revision of a key; `None` if it does not exist.
