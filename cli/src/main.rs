@@ -24,6 +24,7 @@ mod local;
 mod node_token;
 mod offline;
 mod output;
+mod paged;
 mod progress;
 mod question;
 mod stopped;
@@ -110,6 +111,8 @@ fn run(cli: args::Cli) -> Result<Exit, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     runtime.spawn(end_on_signal());
     let result = runtime.block_on(commands::run(cli));
+    // After a failure, other threads may still write files.
+    local::delete_unfinished();
     // Does not wait for threads that are blocked by a slow disk or by standard input.
     runtime.shutdown_background();
     result

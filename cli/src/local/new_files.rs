@@ -7,11 +7,14 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use kv_vfs::denial::with_write_advice;
 use kv_vfs::{RealVfs, Vfs as _};
+
+/// True once [`delete_unfinished`] has run. A reader holds it until its new file is listed, so that no file escapes the deletion.
+static IS_ENDING: RwLock<bool> = RwLock::new(false);
 
 /// A file that appears under its name only when it is complete. Dropping it before [`Self::commit`] deletes
 /// the temporary file.
@@ -57,6 +60,10 @@ impl AtomicFile {
         };
         // Other users must not get the chance to open the successor of a secret file.
         let mode = replaced.as_ref().map_or(0o666, |replaced| replaced.mode() & 0o777);
+        let is_ending = IS_ENDING.read().unwrap_or_else(PoisonError::into_inner);
+        if *is_ending {
+            return Err(io::Error::other("the command is ending"));
+        }
         loop {
             let number = NUMBER.fetch_add(1, Ordering::Relaxed);
             let temporary = target.with_file_name(format!(".kvadmin-{}-{number}.tmp", std::process::id()));
@@ -275,6 +282,7 @@ pub(super) fn unfinished() -> MutexGuard<'static, BTreeSet<PathBuf>> {
 
 /// Deletes the temporary files and directories of this process. Call this before the process ends.
 pub fn delete_unfinished() {
+    *IS_ENDING.write().unwrap_or_else(PoisonError::into_inner) = true;
     for path in std::mem::take(&mut *unfinished()) {
         let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
     }

@@ -405,6 +405,17 @@ fn a_prefix_is_restored_to_the_running_cluster() {
     assert!(backups.run("restore").failure(2).contains("--data-dir"));
 }
 
+/// Catches: a batch without conditions; a refused batch whose other keys are left out.
+#[test]
+fn restore_keeps_a_value_that_is_written_after_its_comparison() {
+    let backups = Backups::new(1);
+    backups.node.state().racing_put = Some(("fruit/apple".into(), "red".into()));
+    let json = kvadmin(&backups.node, ["restore", &*backups.target(), "--prefix=fruit/", "-ojson"]).json(1);
+    assert_eq!([&json["written"], &json["different"]], [1, 1]);
+    assert_eq!(backups.node.value("fruit/apple").unwrap(), "red");
+    assert_eq!(backups.node.value("fruit/pear").unwrap(), "yellow".repeat(500));
+}
+
 /// Catches: the lease of a killed prune that holds up all backups until its date, which a wrong clock has set.
 #[test]
 fn a_lease_from_the_future_expires() {

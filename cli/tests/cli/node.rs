@@ -76,8 +76,10 @@ pub struct State {
     pub allowed_writes_max: Option<u64>,
     /// If true, the user loses the right to read together with the right to write.
     pub denies_reads: bool,
+    /// Key and value that another client writes directly before the next write.
+    pub racing_put: Option<(Bytes, Bytes)>,
     /// Number of writes so far.
-    writes: u64,
+    pub writes: u64,
     /// If true, the statistics contain the written bytes: twice as many on disk as from users.
     pub counts_written: bool,
 }

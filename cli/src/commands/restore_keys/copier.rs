@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
+use futures::stream::LocalBoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::buckets::{AclMark, ObjectLabels, etag_of, split_key};
 use kv_api::listing::ListedKey;
@@ -15,9 +16,9 @@ use kv_client::object::{HEADER_BYTES, Header, object_of_part, part_key, upload_o
 use kv_client::{
     Attributes, Batch, BucketCalls, Cause, Client, Error, Expect, PutOptions, Ttl, VersionCalls,
 };
-use kv_lsm::keeping::{KeepRules, VersionScan, VersionStamp, VersionStep};
+use kv_lsm::keeping::{KEPT_KEY_BYTES_MAX, KeepRules, VersionScan, VersionStamp, VersionStep};
 use kv_lsm::{Found, IterOptions, LogTime, ScanRange, Snapshot, StoreError};
-use tokio::sync::{OnceCell, mpsc};
+use tokio::sync::OnceCell;
 
 use super::summary::Done;
 use crate::backup::losses::BackupLosses;
@@ -26,13 +27,12 @@ use crate::exit::{Exit, Failure};
 use crate::key_failures::KeyFailures;
 use crate::local::blocking;
 use crate::offline::failure;
+use crate::paged::{self, SHORT_BYTES_MAX};
 use crate::progress::message;
 use crate::tree::{Budget, STREAM_BYTES};
 use crate::versions::has_content;
 use crate::{keys, store_clock};
 
-/// Maximum number of keys that were found and wait for their turn.
-const KEYS_AHEAD: usize = 256;
 /// Number of bytes that are read from the backup at a time.
 const PIECE_BYTES: u64 = 4 << 20;
 /// Maximum number of attempts for a key that other clients change at the same time.
@@ -51,6 +51,15 @@ enum Compared {
     Lost,
     /// A client has changed it during the comparison.
     Changing,
+}
+
+/// A wanted key of the backup.
+pub(super) struct BackupKey {
+    pub key: Bytes,
+    /// True if it has a current value that is not doubtful.
+    pub has_value: bool,
+    /// Stored attributes of that value, if its page can restore it: it is short, has no ACL, and needs no versions.
+    pub short_attributes: Option<Bytes>,
 }
 
 /// First bytes of a value in a backup.
@@ -101,34 +110,36 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    /// Returns the wanted keys of the backup, each with true if it has a current value that is not doubtful. Omits parts of
-    /// long values, and keys of the system. Dropping the stream ends the search.
-    pub(super) fn keys(self: &Arc<Self>) -> impl Stream<Item = Result<(Bytes, bool), Failure>> + use<> {
-        let (sender, mut receiver) = mpsc::channel(KEYS_AHEAD);
+    /// Returns the wanted keys of the backup. Omits parts of long values, and keys of the system. Dropping the stream ends the
+    /// search.
+    pub(super) fn keys(self: &Arc<Self>) -> LocalBoxStream<'static, Result<BackupKey, Failure>> {
         let copier = self.clone();
-        crate::local::spawn_blocking(Box::new(move || {
-            if let Err(error) = copier.visit_keys(|found| sender.blocking_send(Ok(found)).is_ok()) {
-                // Without a receiver, the command has failed already.
-                _ = sender.blocking_send(Err(failure(error)));
-            }
-        }));
-        stream::poll_fn(move |context| receiver.poll_recv(context))
+        paged::found_by(move |each| copier.visit_keys(each).map_err(failure))
     }
 
-    fn visit_keys(&self, mut each: impl FnMut((Bytes, bool)) -> bool) -> Result<(), StoreError> {
+    fn visit_keys(&self, each: &mut dyn FnMut(BackupKey) -> bool) -> Result<(), StoreError> {
         let mut budget = u64::MAX;
         for KeySpan { from, to } in self.wanted.spans().iter().cloned() {
             let mut scan = VersionScan::new(&self.contents, ScanRange { from, to }, None)?;
             while let VersionStep::Version(latest) = scan.next_within(&mut budget)? {
-                let key = latest.key;
+                let (key, item) = (latest.key, latest.item);
                 scan.seek(&[&key[..], b"\0"].concat())?;
-                let has_value = latest.item.key == key && !self.losses.withholds(&key);
-                if !self.is_part(&key) && !each((key, has_value)) {
+                let has_value = item.key == key && !self.losses.withholds(&key);
+                let is_short =
+                    has_value && item.slot.value_bytes() <= SHORT_BYTES_MAX && !self.has_versions(&key);
+                let short_attributes =
+                    is_short.then(|| item.attributes()).filter(|it| AclMark::of(it).is_none());
+                if !self.is_part(&key) && !each(BackupKey { key, has_value, short_attributes }) {
                     return Ok(());
                 }
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the key is restored with its versions.
+    pub(super) fn has_versions(&self, key: &[u8]) -> bool {
+        self.rules.rule_of(key).is_some() && key.len() <= KEPT_KEY_BYTES_MAX
     }
 
     /// Returns true if the key is a part of an object. If its header is damaged, the copy of that key reports it.
@@ -159,8 +170,8 @@ impl Copier {
     }
 
     /// Returns the rest of the time to live; `None` if the value has expired.
-    pub(super) fn ttl_of(&self, head: &BackupHead) -> Option<Ttl> {
-        head.found
+    pub(super) fn ttl_of(&self, found: &Found) -> Option<Ttl> {
+        found
             .expires
             .time()
             .map_or(Some(Ttl::Never), |expires| lifetime(expires, self.clock_ahead, now()).map(Ttl::After))
@@ -175,7 +186,7 @@ impl Copier {
     ) -> LocalBoxFuture<'a, Result<(Done, u64), Failure>> {
         Box::pin(async move {
             let (head, bytes) = self.head(key).await?;
-            let Some(ttl) = self.ttl_of(&head) else { return Ok((Done::Expired, 0)) };
+            let Some(ttl) = self.ttl_of(&head.found) else { return Ok((Done::Expired, 0)) };
             let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
             let acl = AclMark::of(&head.attributes).filter(|_| !stays_private);
             let put = |done, expect| {
@@ -448,12 +459,12 @@ impl Copier {
     }
 }
 
-fn decoded(attributes: &[u8]) -> Attributes {
+pub(super) fn decoded(attributes: &[u8]) -> Attributes {
     Attributes::decode(attributes).unwrap_or_default()
 }
 
 /// Returns stored attributes for a write with this stored ACL. The times of an earlier write or restore do not hold for it.
-fn for_new_write(attributes: &Bytes, acl: Option<AclMark>) -> Bytes {
+pub(super) fn for_new_write(attributes: &Bytes, acl: Option<AclMark>) -> Bytes {
     let changed = |acl: Option<AclMark>| {
         let change = |labels| ObjectLabels { log_time: None, restored_at: None, acl, ..labels };
         ObjectLabels::changed_in(attributes, &change)

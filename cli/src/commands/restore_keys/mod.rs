@@ -5,25 +5,27 @@
 
 mod copier;
 mod merge;
+mod pages;
 mod summary;
 mod unmended;
 mod versions;
+mod work;
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::{KeySpan, SpanSet};
-use kv_lsm::keeping::{KEPT_KEY_BYTES_MAX, KeepRules};
+use kv_lsm::keeping::KeepRules;
 use kv_lsm::restore::RestoreOptions;
 use kv_lsm::{Environment, Ownership, ScanRange};
 use kv_vfs::RealVfs;
 use tokio::sync::OnceCell;
 
 use self::copier::Copier;
-use self::summary::{Done, Summary, print};
-use self::versions::{VersionCopy, check_buckets};
+use self::summary::{Summary, print};
+use self::versions::check_buckets;
+use self::work::copy_all;
 use super::restore::{check_space, chosen, fill_without_segments, finish, group_in};
 use super::restore_loss::LossRepair;
 use crate::args::{Key, Restore};
@@ -34,13 +36,13 @@ use crate::backup::target::Target;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{UnfinishedDirectory, blocking};
+use crate::offline;
 use crate::offline::{environment, failure};
 use crate::progress::{ProgressLine, TOTAL_FOLLOWS, Unit, message};
 use crate::stored::kept::key_text;
 use crate::tree::{BYTES_MAX, Budget};
-use crate::{keys, offline};
 
-/// Maximum number of keys that are written at the same time.
+/// Maximum number of single keys that are copied at the same time, and of the batches of one page.
 const PARALLEL: usize = 16;
 /// Advice for a temporary directory that is too small.
 const ADVICE: &str = "name another directory with --temp-dir";
@@ -191,52 +193,4 @@ fn keys_of_cluster(ownership: Option<&Ownership>) -> SpanSet {
         .iter()
         .map(|range| KeySpan { from: range.from.clone(), to: range.to.clone() })
         .collect()
-}
-
-async fn copy_all(
-    copier: &Arc<Copier>,
-    summary: Summary,
-    progress: &ProgressLine,
-) -> Result<Summary, Failure> {
-    let found = copier.keys().map(|found| async {
-        let (key, has_value) = found?;
-        let mut versions = VersionCopy::new(copier, &key);
-        let copying = async {
-            if copier.rules.rule_of(&key).is_some() && key.len() <= KEPT_KEY_BYTES_MAX {
-                versions.run().await?;
-            }
-            progress.advance(versions.counts.bytes);
-            if !has_value || versions.current.is_some() || versions.has_current_failed {
-                return Ok(versions.current);
-            }
-            let (done, bytes) = match copier.copy(&key, versions.is_current_private).await {
-                Err(_) if copier.is_damaged(&key).await => {
-                    message(&format!("{}: the value is damaged in the backup", keys::format(&key)));
-                    (Done::Damaged, 0)
-                }
-                copied => copied?,
-            };
-            progress.advance(bytes);
-            Ok::<_, Failure>(Some((done, bytes)))
-        };
-        let restores_tags = copier.overwrite && !copier.only_mends;
-        let with_tags = async {
-            match copying.await? {
-                Some((Done::Unchanged, _)) if restores_tags && copier.restore_tags(&key).await? => {
-                    Ok(Some((Done::Replaced, 0)))
-                }
-                current => Ok::<_, Failure>(current),
-            }
-        };
-        let current = match with_tags.await.inspect(|_| copier.failures().add_success()) {
-            Ok(current) => current,
-            Err(failure) => copier.go_on_after(&keys::format(&key), failure).map(|()| None)?,
-        };
-        Ok::<_, Failure>((versions.counts, current))
-    });
-    let add = async |mut sum: Summary, (versions, current)| {
-        sum.add(versions, current);
-        Ok(sum)
-    };
-    found.buffer_unordered(PARALLEL).try_fold(summary, add).await
 }

@@ -368,7 +368,7 @@ impl<'a> VersionCopy<'a> {
                 found => Some(found?),
             };
             let Some((head, bytes)) = found else { return Ok(self.note_damage(version)) };
-            let Some(ttl) = copier.ttl_of(&head) else { return Ok(None) };
+            let Some(ttl) = copier.ttl_of(&head.found) else { return Ok(None) };
             // The ETag of a native value must not depend on a new id, and the next run must recognise the version.
             let label = |labels: ObjectLabels| {
                 let etag_revision = labels.etag_revision.or(Some(version.facts.id));

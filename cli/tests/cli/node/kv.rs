@@ -104,6 +104,9 @@ impl State {
         }
         self.limits.check_atomic_write(&request.write)?;
         self.requests += 1;
+        if let Some((key, value)) = self.racing_put.take() {
+            self.keys.put(key, value);
+        }
         let Some(KvResponse::WriteOnce(reply)) =
             self.keys.answer(KvRequest::WriteOnce { request: request.clone() })
         else {

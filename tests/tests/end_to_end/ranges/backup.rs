@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::ranges::{GroupId, KeySpan};
-use kv_client::{Cause, Scan};
+use kv_client::{Batch, Cause, Scan};
 use kv_tests::{NO_NODE, Node, Signal, kvadmin};
 
 use super::Groups;
@@ -83,6 +83,47 @@ async fn restored_store_has_each_value_and_revision() {
     run(original, "cluster health").expect_code(0);
     let of_older_program = groups.client().admin().begin_backup().await;
     assert_eq!(of_older_program.unwrap_err().cause(), Some(Cause::Moved));
+}
+
+/// Catches: a log entry for each key, also in a lost range; a batch across units or groups; attributes or a time to live that
+/// a batch drops, or gives to a neighbour.
+#[tokio::test(flavor = "multi_thread")]
+async fn short_values_return_in_batches_of_their_units() {
+    let mut groups = Groups::start(2, 1).await;
+    groups.allow("u/", 1).await;
+    let url = groups.dir.path().join("backups").display().to_string();
+    for unit in ["a", "b", "c"] {
+        let put = |batch: Batch, number| batch.put(format!("u/{unit}/{number:03}"), noise(number, 100));
+        groups.operator.commit((0..200).fold(Batch::new(), put)).await.unwrap();
+    }
+    json(groups.node(1), "put u/a/100 text --content-type text/plain --ttl 1h");
+    groups.move_to(KeySpan::prefix(b"u/b/"), 2).await;
+    json(groups.node(1), &format!("backup create {url}"));
+    let values =
+        |all: Vec<(Bytes, u64, _)>| Vec::from_iter(all.into_iter().map(|(key, _, value)| (key, value)));
+    let before = values(contents(groups.node(1)).await);
+    // The operations of one log entry share the upper bits of their revisions.
+    let assert_restored = async |node: &Node, written: u64| {
+        assert_eq!(json(node, &format!("restore {url} --prefix u/"))["written"], written);
+        let after = contents(node).await;
+        let entries = after.chunk_by(|one, next| one.1 >> 16 == next.1 >> 16).count();
+        assert!(entries < 10, "{entries} entries");
+        assert!(values(after) == before);
+    };
+
+    json(groups.node(1), "delete --prefix u/ --yes");
+    assert_restored(groups.node(1), 600).await;
+    for (key, is_described) in [("u/a/100", true), ("u/a/101", false)] {
+        let info = groups.client().info(key).await.unwrap().unwrap();
+        assert_eq!([info.expires_at.is_some(), info.attributes.content_type().is_some()], [is_described; 2]);
+    }
+    assert_eq!(json(groups.node(1), &format!("restore {url} --prefix u/"))["unchanged"], 600);
+
+    groups.move_to(KeySpan::prefix(b"u/c/"), 2).await;
+    groups.cluster(2).kill_all();
+    let second = restored(&groups, &url, 2);
+    run(groups.node(1), &format!("group attach 2={}", second.listen)).fails_with_code(1, &["--accept-loss"]);
+    assert_restored(groups.node(1), 200).await;
 }
 
 /// Catches: an old copy that displaces keys which have moved away; keys that are lost without the operator's consent.
