@@ -1,12 +1,15 @@
 //! `export`: write keys as files of a directory tree.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::overview::short_size;
 use kv_client::{Item, Scan};
@@ -15,8 +18,10 @@ use serde::Serialize;
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
 use crate::local::{self, AtomicFile, TargetDirectory};
+use crate::paged::states::{KeyState, KeyStates};
+use crate::paged::{self, PagedWork, SHORT_BYTES_MAX};
 use crate::progress::{ProgressLine, Unit, mb_per_second, message};
-use crate::tree::download::Downloader;
+use crate::tree::download::{Downloader, write_short};
 use crate::tree::unkept::UnkeptProperties;
 use crate::tree::{self, Ancestors, BYTES_MAX, Budget};
 use crate::{args, keys, offline, views};
@@ -65,13 +70,15 @@ pub async fn run(args: args::Export, context: &mut Context) -> Result<Exit, Fail
         ));
     }
     let progress = Arc::new(ProgressLine::start(context.progress(), "export", Unit::Bytes, None));
-    let budget = Budget::new(usize::from(args.concurrency), BYTES_MAX);
-    let downloader = Downloader { client, budget, keeps_times: args.times, progress: Arc::clone(&progress) };
+    let concurrency = usize::from(args.concurrency);
+    let budget = Budget::new(concurrency, BYTES_MAX);
+    let downloader = Downloader { client, budget, keeps_times: args.times, progress };
 
     let started = Instant::now();
-    let mut summary = Summary::default();
-    let export = Export { root: root.clone(), prefix: args.prefix.0.into(), downloader, progress };
-    let done = export.run(&mut summary).await;
+    let export =
+        Export { root: root.clone(), prefix: args.prefix.0.into(), downloader, summary: RefCell::default() };
+    let done = export.run(concurrency).await;
+    let mut summary = export.summary.take();
     // Ends the progress line before messages are printed.
     drop(export);
     if let Err(failure) = done {
@@ -128,47 +135,93 @@ async fn prepare(root: &Path, yes: bool) -> Result<(), Failure> {
 enum Done {
     /// Length of the file, and what it lacks.
     Written(u64, UnkeptProperties),
+    Directory,
     /// The key was deleted after it was listed.
     Gone,
     Damaged,
     Failed,
 }
 
+/// A key that is exported.
+struct Entry {
+    key: Bytes,
+    /// Length of its value when it was listed.
+    listed_bytes: u64,
+    /// Path below the target.
+    path: PathBuf,
+    /// True if the key marks a directory.
+    is_directory: bool,
+}
+
 struct Export {
     root: PathBuf,
     prefix: Bytes,
     downloader: Downloader,
-    progress: Arc<ProgressLine>,
+    summary: RefCell<Summary>,
+}
+
+impl PagedWork for Export {
+    type Item = Entry;
+    type Left = Entry;
+
+    fn together(&self, page: Vec<Entry>) -> LocalBoxFuture<'_, Result<Vec<Entry>, Failure>> {
+        Box::pin(async move {
+            let short =
+                page.iter().filter(|entry| !entry.is_directory && entry.listed_bytes <= SHORT_BYTES_MAX);
+            let keys = BTreeSet::from_iter(short.map(|entry| entry.key.clone()));
+            let states = paged::if_answered(KeyStates::read_existing(&self.downloader.client, &keys).await)
+                .map_err(|failure| failure.of(keys::format(keys.first().unwrap_or(&self.prefix))))?;
+            let states = states.unwrap_or_else(|| KeyStates::unknown(&keys));
+            let (root, keeps_times) = (self.root.clone(), self.downloader.keeps_times);
+            let results = local::blocking(move || Ok(write_page(&root, page, states, keeps_times))).await?;
+            let mut left = Vec::new();
+            let mut written_bytes = 0;
+            for (entry, result) in results {
+                match result {
+                    Ok(Some(done)) => {
+                        if let Done::Written(bytes, _) = &done {
+                            written_bytes += bytes;
+                        }
+                        self.count(&done);
+                    }
+                    Ok(None) => left.push(entry),
+                    Err(error) => self.fail(&entry.key, &error.into()),
+                }
+            }
+            self.downloader.progress.advance(written_bytes);
+            Ok(left)
+        })
+    }
+
+    fn alone(&self, entry: Entry) -> LocalBoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            match self.download(&entry).await {
+                Ok(done) => self.count(&done),
+                Err(failure) if failure.exit == Exit::Unreachable => {
+                    return Err(failure.of(keys::format(&entry.key)));
+                }
+                // The other keys would fail, too.
+                Err(failure) if failure.exit == Exit::Refused => return Err(failure),
+                Err(failure) => self.fail(&entry.key, &failure),
+            }
+            Ok(())
+        })
+    }
 }
 
 impl Export {
     /// Exports all keys. Stops early only if no node answers, if the user loses the right to read, or if the
     /// keys cannot be listed.
-    async fn run(&self, summary: &mut Summary) -> Result<(), Failure> {
-        let concurrency = self.downloader.budget.requests_max();
-        let mut keys = std::pin::pin!(self.downloader.client.list(Scan::prefix(&self.prefix).keys_only()));
-        let mut has_more = true;
-        let mut under_way = FuturesUnordered::new();
-        let mut layout = Layout::default();
-        loop {
-            tokio::select! {
-                Some(done) = under_way.next() => summary.add(&done?),
-                item = keys.try_next(), if has_more && under_way.len() < concurrency => match item? {
-                    Some(item) => {
-                        if let Some(file) = self.prepare_file(&item, &mut layout, summary).await {
-                            under_way.push(self.write(item, file));
-                        }
-                    }
-                    None => has_more = false,
-                },
-                else => return Ok(()),
-            }
-        }
+    async fn run(&self, concurrency: usize) -> Result<(), Failure> {
+        let mut ancestors = Ancestors::default();
+        let items =
+            self.downloader.client.list(Scan::prefix(&self.prefix).keys_only()).map_err(Failure::from);
+        let entries = items.try_filter_map(move |item| ready(Ok(self.entry_of(item, &mut ancestors))));
+        paged::work_through(self, entries.boxed_local(), concurrency).await
     }
 
-    /// Creates the directory for the file of a key, and returns the path of the file; `None` if the key is
-    /// not exported, or stands for a directory.
-    async fn prepare_file(&self, item: &Item, layout: &mut Layout, summary: &mut Summary) -> Option<PathBuf> {
+    /// Returns `None` if the key is not exported, and says why. `ancestors` has the names before it.
+    fn entry_of(&self, item: Item, ancestors: &mut Ancestors) -> Option<Entry> {
         let name = item.key.strip_prefix(&self.prefix[..])?;
         if kv_client::object::object_of_part(&item.key).is_some() {
             // An interrupted write of an earlier version leaves such keys. The export is complete without them.
@@ -179,84 +232,72 @@ impl Export {
             return None;
         }
         let directory = tree::marked_directory(&item.key, name, item.value_bytes);
-        let relative = match directory.map_or_else(|| tree::relative_path(name), Ok) {
-            Ok(relative) => relative,
+        let path = match directory.map_or_else(|| tree::relative_path(name), Ok) {
+            Ok(relative) => relative.to_owned(),
             Err(why) => {
                 self.note(&item.key, &format!("skipped: {why}"));
-                summary.skipped.unsafe_keys += 1;
+                self.summary.borrow_mut().skipped.unsafe_keys += 1;
                 return None;
             }
         };
-        if let Some(file) = layout.ancestors.add(name) {
+        if let Some(file) = ancestors.add(name) {
             let file = keys::format(&tree::file_key(&self.prefix, &file));
             self.note(&item.key, &format!("skipped: its directory has the name of the file for key {file}"));
-            summary.skipped.below_files += 1;
+            self.summary.borrow_mut().skipped.below_files += 1;
             return None;
         }
-        if let Err(error) = self.make_directory(directory.or(relative.parent())?, layout).await {
-            self.note(&item.key, &error.to_string());
-            summary.failed += 1;
-            return None;
-        }
-        summary.directories += u64::from(directory.is_some());
-        directory.is_none().then(|| self.root.join(relative))
+        let is_directory = directory.is_some();
+        Some(Entry { key: item.key, listed_bytes: item.value_bytes, path, is_directory })
     }
 
-    /// Creates a directory. Skips this for the directory of the last key: keys arrive in order, so many
-    /// neighbours share a directory.
-    async fn make_directory(&self, relative: &Path, layout: &mut Layout) -> std::io::Result<()> {
-        if relative == layout.last_directory {
-            return Ok(());
-        }
-        let (root, directory) = (self.root.clone(), relative.to_owned());
-        local::blocking(move || local::make_directories(&root, &directory)).await?;
-        layout.last_directory = relative.to_owned();
-        Ok(())
-    }
-
-    #[inline(never)]
-    fn write(&self, item: Item, file: PathBuf) -> LocalBoxFuture<'_, Result<Done, Failure>> {
-        Box::pin(async move {
-            let written = self.try_write(&item, file).await;
-            match written {
-                Ok(Some((bytes, unkept))) => {
-                    self.progress.count_file();
-                    Ok(Done::Written(bytes, unkept))
-                }
-                Ok(None) => Ok(Done::Gone),
-                Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(keys::format(&item.key))),
-                // The other keys would fail, too.
-                Err(failure) if failure.exit == Exit::Refused => Err(failure),
-                Err(failure) => {
-                    self.note(&item.key, &failure.to_string());
-                    Ok(if failure.exit == Exit::Corruption { Done::Damaged } else { Done::Failed })
-                }
-            }
-        })
-    }
-
-    /// Returns `None` if the key was deleted after it was listed.
-    async fn try_write(
-        &self,
-        item: &Item,
-        file: PathBuf,
-    ) -> Result<Option<(u64, UnkeptProperties)>, Failure> {
+    async fn download(&self, entry: &Entry) -> Result<Done, Failure> {
+        let file = self.root.join(&entry.path);
         let sink = local::blocking(move || AtomicFile::at(file)).await?;
-        self.downloader.fetch(item.key.clone(), item.value_bytes, sink).await
+        let written = self.downloader.fetch(entry.key.clone(), entry.listed_bytes, sink).await?;
+        Ok(written.map_or(Done::Gone, |(bytes, unkept)| Done::Written(bytes, unkept)))
+    }
+
+    fn count(&self, done: &Done) {
+        if matches!(done, Done::Written(..)) {
+            self.downloader.progress.count_file();
+        }
+        self.summary.borrow_mut().add(done);
+    }
+
+    fn fail(&self, key: &[u8], failure: &Failure) {
+        self.note(key, &failure.to_string());
+        self.count(&if failure.exit == Exit::Corruption { Done::Damaged } else { Done::Failed });
     }
 
     fn note(&self, key: &[u8], what: &str) {
-        self.progress.note(&format!("{}: {what}", keys::format(key)));
+        self.downloader.progress.note(&format!("{}: {what}", keys::format(key)));
     }
 }
 
-/// Files and directories created so far.
-#[derive(Default)]
-struct Layout {
-    /// Finds keys that need a directory with the name of another key's file.
-    ancestors: Ancestors,
-    /// Directory of the last key; it exists.
-    last_directory: PathBuf,
+/// Creates the directories of a page, and the files whose values were read. The result is `None` for the other files. Blocks.
+fn write_page(
+    root: &Path,
+    page: Vec<Entry>,
+    mut states: KeyStates,
+    keeps_times: bool,
+) -> Vec<(Entry, io::Result<Option<Done>>)> {
+    // Keys arrive in order, so many neighbours share a directory.
+    let mut last_directory = PathBuf::new();
+    let mut write = |entry: &Entry| {
+        let directory = if entry.is_directory { Some(&*entry.path) } else { entry.path.parent() };
+        if let Some(directory) = directory.filter(|directory| **directory != *last_directory) {
+            local::make_directories(root, directory)?;
+            directory.clone_into(&mut last_directory);
+        }
+        if entry.is_directory {
+            return Ok(Some(Done::Directory));
+        }
+        let KeyState::Short(stored, value) = states.take(&entry.key) else { return Ok(None) };
+        let unkept = write_short(root.join(&entry.path), stored, &value, keeps_times)?;
+        Ok(Some(Done::Written(value.len() as u64, unkept)))
+    };
+    let results = Vec::from_iter(page.iter().map(&mut write));
+    page.into_iter().zip(results).collect()
 }
 
 impl Summary {
@@ -267,6 +308,7 @@ impl Summary {
                 self.files += 1;
                 self.bytes += bytes;
             }
+            Done::Directory => self.directories += 1,
             Done::Gone => {}
             Done::Damaged => self.damaged += 1,
             Done::Failed => self.failed += 1,

@@ -1,5 +1,6 @@
 //! `import`: stores the files of a directory tree, each under its path.
 
+use std::cell::RefCell;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,29 +8,32 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kv_api::overview::short_size;
 use serde::Serialize;
-use tokio::sync::mpsc;
 
 use crate::context::Context;
 use crate::exit::{Exit, Failure};
+use crate::paged::{self, PagedWork};
 use crate::progress::{ProgressLine, Style, TOTAL_FOLLOWS, Unit, mb_per_second, message};
 use crate::question::confirm;
+use crate::tree::short_files::ShortFiles;
+use crate::tree::unchanged::PropertyCheck;
 use crate::tree::unkept::UnkeptProperties;
-use crate::tree::upload::{FoundFile, Skip, Stored, Uploader, Walk};
+use crate::tree::upload::{Stored, TreeFile, Uploader};
+use crate::tree::walk::{FoundFile, Skip, Walk};
 use crate::tree::{self, BYTES_MAX, Budget};
 use crate::{args, keys, local, views};
-
-/// Maximum number of files that the walk has found and that wait for their upload.
-const WALK_AHEAD: usize = 256;
 
 /// Result of the command.
 #[derive(Debug, Default, Serialize)]
 struct Summary {
+    /// Files that the cluster has now, also the unchanged ones.
     files: u64,
     bytes: u64,
     files_in_parts: u64,
+    /// Files that were not written, because their keys had them already.
+    unchanged: u64,
+    unchanged_bytes: u64,
     seconds: f64,
     mb_per_second: f64,
     skipped: Skipped,
@@ -74,26 +78,35 @@ pub async fn run(args: args::Import, context: &mut Context) -> Result<Exit, Fail
     // Sends the first request with the short default deadline, so that a wrong address fails soon.
     let limits = context.client()?.limits().await?;
     let client = context.patient_client()?;
-    let has_no_old_parts = keys::none_with_prefix(&client, &prefix).await?;
+    // Checks the right to read before the first message about a file.
+    keys::none_with_prefix(&client, &prefix).await?;
     let style = context.progress();
     let progress = Arc::new(ProgressLine::start(style, "import", Unit::Bytes, TOTAL_FOLLOWS));
     if style == Style::Bar {
         count_ahead(root.clone(), &progress);
     }
-    let budget = Budget::new(usize::from(args.concurrency), BYTES_MAX);
-    let part_bytes = kv_client::PutOptions::PART_BYTES.min(limits.value_bytes_max.into());
+    let concurrency = usize::from(args.concurrency);
     let uploader = Uploader {
         client,
-        part_bytes,
-        budget,
-        has_no_old_parts,
+        root: root.clone(),
+        part_bytes: kv_client::PutOptions::PART_BYTES.min(limits.value_bytes_max.into()),
+        budget: Budget::new(concurrency, BYTES_MAX),
+        properties: PropertyCheck::new(context.client()?, prefix.clone()),
         keeps_times: args.times,
-        progress: Arc::clone(&progress),
+        progress,
     };
 
     let started = Instant::now();
-    let mut summary = Summary::default();
-    let done = Import { root, prefix, uploader, progress }.run(&mut summary).await;
+    let short_files = ShortFiles::new(&uploader, limits);
+    let import = Import { prefix, uploader: &uploader, short_files, summary: RefCell::default() };
+    let found = paged::found_by(move |each| {
+        Walk::new(&root).all(each);
+        Ok(())
+    });
+    let done = paged::work_through(&import, found, concurrency).await;
+    let mut summary = import.summary.into_inner();
+    // Ends the progress line before messages are printed.
+    drop(uploader);
     summary.seconds = started.elapsed().as_secs_f64();
     summary.mb_per_second = mb_per_second(summary.bytes, summary.seconds);
     if let Err(failure) = done {
@@ -139,93 +152,67 @@ fn count_ahead(root: PathBuf, progress: &Arc<ProgressLine>) {
     }));
 }
 
-/// Result for one directory entry.
-enum Done {
-    Stored(Stored, UnkeptProperties),
-    Skipped(Skip),
-    Failed,
-}
-
-struct Import {
-    root: PathBuf,
+/// The import of all files. It stops early only if no node answers, or the user lacks a right.
+struct Import<'a> {
     prefix: Bytes,
-    uploader: Uploader,
-    progress: Arc<ProgressLine>,
+    uploader: &'a Uploader,
+    short_files: ShortFiles<'a>,
+    summary: RefCell<Summary>,
 }
 
-impl Import {
-    /// Imports all files. Stops early only if no node answers, the user lacks a right, or the cluster cannot store times.
-    async fn run(&self, summary: &mut Summary) -> Result<(), Failure> {
-        let concurrency = self.uploader.budget.requests_max();
-        let results = walk(self.root.clone()).map(|found| self.import(found)).buffer_unordered(concurrency);
-        let mut results = std::pin::pin!(results);
-        while let Some(done) = results.try_next().await? {
-            summary.add(&done);
-        }
-        Ok(())
-    }
+impl PagedWork for Import<'_> {
+    type Item = FoundFile;
+    type Left = TreeFile;
 
-    #[inline(never)]
-    fn import(&self, found: FoundFile) -> LocalBoxFuture<'_, Result<Done, Failure>> {
+    fn together(&self, page: Vec<FoundFile>) -> LocalBoxFuture<'_, Result<Vec<TreeFile>, Failure>> {
         Box::pin(async move {
-            match found {
-                FoundFile::File(path) => self.store(path).await,
-                FoundFile::Skipped(path, why) => {
-                    self.progress.note(&format!("{}: skipped: {why}", name(&path)));
-                    Ok(Done::Skipped(why))
-                }
-                FoundFile::Failed(path, error) => {
-                    self.progress.note(&format!("{}: {error}", name(&path)));
-                    Ok(Done::Failed)
-                }
-            }
+            let files = Vec::from_iter(page.into_iter().filter_map(|found| self.file_of(found)));
+            let first = files.first().map(|file| name(&file.path)).unwrap_or_default();
+            let stored = self.short_files.store(files, &|stored| self.count(stored)).await;
+            stored.map_err(|failure| failure.of(first))
         })
     }
 
-    /// Returns the properties that a key loses if a file replaces its value.
-    async fn replaced(&self, key: &Bytes) -> Result<UnkeptProperties, Failure> {
-        // The prefix had no keys.
-        if self.uploader.has_no_old_parts {
-            return Ok(UnkeptProperties::default());
-        }
-        match self.uploader.client.stored_info(key.clone()).await.map_err(Failure::from) {
-            Ok(Some(stored)) => Ok(UnkeptProperties::of(&stored, self.uploader.keeps_times)),
-            Err(failure) if failure.exit == Exit::Unreachable => Err(failure),
-            // The file may replace a damaged value. The write meets any other error itself.
-            Ok(None) | Err(_) => Ok(UnkeptProperties::default()),
-        }
-    }
-
-    async fn store(&self, path: PathBuf) -> Result<Done, Failure> {
-        let key = Bytes::from(tree::file_key(&self.prefix, &path));
-        let unkept = self.replaced(&key).await.map_err(|failure| failure.of(name(&path)))?;
-        match self.uploader.store(self.root.join(&path), key).await {
-            Ok(stored) => {
-                self.progress.count_file();
-                Ok(Done::Stored(stored, unkept))
+    fn alone(&self, file: TreeFile) -> LocalBoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            match self.uploader.store(&file).await {
+                Ok(stored) => self.count(stored),
+                Err(failure) if failure.exit == Exit::Unreachable => return Err(failure.of(name(&file.path))),
+                // The other files would fail, too.
+                Err(failure) if failure.exit == Exit::Refused => return Err(failure),
+                Err(failure) => self.fail(&file.path, &failure),
             }
-            Err(failure) if failure.exit == Exit::Unreachable => Err(failure.of(name(&path))),
-            // The other files would fail, too.
-            Err(failure) if failure.exit == Exit::Refused => Err(failure),
-            Err(failure) => {
-                self.progress.note(&failure.of(name(&path)).to_string());
-                Ok(Done::Failed)
-            }
-        }
+            Ok(())
+        })
     }
 }
 
-/// Walks the tree on a separate thread. Dropping the stream ends the walk.
-fn walk(root: PathBuf) -> impl Stream<Item = FoundFile> {
-    let (sender, mut receiver) = mpsc::channel(WALK_AHEAD);
-    local::spawn_blocking(Box::new(move || {
-        for found in Walk::new(&root) {
-            if sender.blocking_send(found).is_err() {
-                return;
+impl Import<'_> {
+    /// Returns a regular file with its key. Names and counts any other entry.
+    fn file_of(&self, found: FoundFile) -> Option<TreeFile> {
+        match found {
+            FoundFile::File(path) => {
+                let key = tree::file_key(&self.prefix, &path).into();
+                return Some(TreeFile { path, key, is_new: false });
             }
+            FoundFile::Skipped(path, why) => {
+                self.uploader.progress.note(&format!("{}: skipped: {why}", name(&path)));
+                self.summary.borrow_mut().skipped.add(why);
+            }
+            FoundFile::Failed(path, error) => self.fail(&path, &error),
         }
-    }));
-    stream::poll_fn(move |context| receiver.poll_recv(context))
+        None
+    }
+
+    fn count(&self, stored: Stored) {
+        self.uploader.progress.count_file();
+        self.summary.borrow_mut().add(stored);
+    }
+
+    fn fail(&self, path: &Path, why: &dyn std::fmt::Display) {
+        self.uploader.progress.note(&format!("{}: {why}", name(path)));
+        self.summary.borrow_mut().failed += 1;
+    }
 }
 
 /// Returns a path as text for messages; the root itself is `.`.
@@ -235,25 +222,33 @@ fn name(path: &Path) -> String {
 }
 
 impl Summary {
-    fn add(&mut self, done: &Done) {
-        match done {
-            Done::Stored(stored, unkept) => {
-                self.not_kept.add(unkept.clone());
-                self.files += 1;
-                self.bytes += stored.bytes;
-                self.files_in_parts += u64::from(stored.in_parts);
-            }
-            Done::Skipped(Skip::SymbolicLink) => self.skipped.symbolic_links += 1,
-            Done::Skipped(Skip::EmptyDirectory) => self.skipped.empty_directories += 1,
-            Done::Skipped(Skip::Special) => self.skipped.special_files += 1,
-            Done::Skipped(Skip::Temporary) => self.skipped.unfinished_files += 1,
-            Done::Failed => self.failed += 1,
+    fn add(&mut self, Stored { bytes, in_parts, replaced }: Stored) {
+        self.files += 1;
+        self.bytes += bytes;
+        self.files_in_parts += u64::from(in_parts);
+        if let Some(unkept) = replaced {
+            self.not_kept.add(unkept);
+        } else {
+            self.unchanged += 1;
+            self.unchanged_bytes += bytes;
+        }
+    }
+}
+
+impl Skipped {
+    fn add(&mut self, why: Skip) {
+        match why {
+            Skip::SymbolicLink => self.symbolic_links += 1,
+            Skip::EmptyDirectory => self.empty_directories += 1,
+            Skip::Special => self.special_files += 1,
+            Skip::Temporary => self.unfinished_files += 1,
         }
     }
 }
 
 fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
-    let Summary { files, bytes, files_in_parts, seconds, mb_per_second, skipped, failed, .. } = summary;
+    let Summary { files, bytes, files_in_parts, unchanged, seconds, mb_per_second, skipped, failed, .. } =
+        summary;
     let Skipped { symbolic_links, empty_directories, special_files, unfinished_files } = skipped;
     let unfinished = match unfinished_files {
         0 => String::new(),
@@ -262,7 +257,7 @@ fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
     let (files, size) = (views::count(*files, "file"), short_size(*bytes));
     let text = format!(
         "imported {files} ({files_in_parts} in parts), {size} in {seconds:.2} s, {mb_per_second:.2} MB/s\n\
-         skipped {symbolic_links} symbolic links, {empty_directories} empty directories, \
+         skipped {unchanged} unchanged files, {symbolic_links} symbolic links, {empty_directories} empty directories, \
          {special_files} special files{unfinished}; {failed} failed"
     );
     context.out.result(summary, &text)

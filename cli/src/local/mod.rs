@@ -243,15 +243,7 @@ impl Source {
     /// # Errors
     /// The file cannot be opened, or is not a regular file.
     pub fn open(path: &Path) -> io::Result<Self> {
-        use rustix::fs::OFlags;
-        let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-        let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
-        let metadata = file.metadata()?;
-        if !metadata.is_file() {
-            return Err(io::Error::other("not a regular file"));
-        }
-        let mut source =
-            Self { file, length: metadata.len(), modified: metadata.modified().ok(), content: None };
+        let mut source = Self::open_unread(path)?;
         if source.length <= PSEUDO_BYTES_MAX {
             let mut content = Vec::new();
             (&source.file).take(CONTENT_BYTES_MAX + 1).read_to_end(&mut content)?;
@@ -269,6 +261,29 @@ impl Source {
             }
         }
         Ok(source)
+    }
+
+    fn open_unread(path: &Path) -> io::Result<Self> {
+        use rustix::fs::OFlags;
+        let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
+        let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
+        let metadata = file.metadata()?;
+        if !metadata.is_file() {
+            return Err(io::Error::other("not a regular file"));
+        }
+        Ok(Self { file, length: metadata.len(), modified: metadata.modified().ok(), content: None })
+    }
+
+    /// Returns content and modification time of a file with at most `bytes_max` bytes, after one read. Returns `None` in all other
+    /// cases, also after an error: [`Source::open`] handles and explains them.
+    pub fn read_short(path: &Path, bytes_max: u64) -> Option<(Bytes, Option<SystemTime>)> {
+        let source = Self::open_unread(path).ok().filter(|source| source.length <= bytes_max)?;
+        // The additional byte shows that the reported length is wrong.
+        let mut content = vec![0; source.length as usize + 1];
+        let length = (&source.file).read(&mut content).ok()?;
+        content.truncate(length);
+        (length as u64 == source.length && source.check_unchanged().is_ok())
+            .then(|| (content.into(), source.modified))
     }
 
     /// Returns the length in bytes that the file had when it was opened.

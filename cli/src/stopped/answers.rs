@@ -7,8 +7,9 @@ use bytes::Bytes;
 use kv_api::admin::{AdminRequest, AdminResponse, ClusterStatus};
 use kv_api::downloads::{OpenReply, OpenRequest};
 use kv_api::kv::{
-    ByteRange, Cursor, GetReply, GetRequest, Item, KvRequest, KvResponse, ScanPage, ScanRequest,
+    ByteRange, Cursor, GetReply, GetRequest, Item, KvRequest, KvResponse, ScanPage, ScanRequest, ShortRead,
 };
+use kv_api::limits::MULTI_GET_MAX;
 use kv_api::listing::{ListRequest, ListedKey, ListedPage, PAGE_ENTRIES_MAX};
 use kv_api::overview::{PrefixUsage, UsageSums};
 use kv_api::ranges::{KeySpan, RecordedGroup, SpanSet};
@@ -23,6 +24,7 @@ use kv_lsm::{ScanItem, ScanOrder, ScanRange, StoreError, VersionUse};
 
 use super::omissions::Omissions;
 use crate::keys;
+use crate::paged::SHORT_BYTES_MAX;
 use crate::stored::kept::facts_of;
 use crate::stored::reserved::meaning;
 
@@ -86,10 +88,13 @@ impl StoppedKeys {
         Some(match request {
             KvRequest::Get { request } => KvResponse::Get(self.get(&request).map_err(wire)),
             KvRequest::MultiGet { request } => {
-                KvResponse::MultiGet(Ok(vec![kv_api::kv::ShortRead::NotRead; request.gets.len()]))
+                KvResponse::MultiGet(Ok(vec![ShortRead::NotRead; request.gets.len()]))
             }
             KvRequest::GetMany { request } => {
-                KvResponse::GetMany(Ok(vec![kv_api::kv::ShortRead::NotRead; request.gets.len()]))
+                let gets = request.gets.iter().take(MULTI_GET_MAX);
+                KvResponse::GetMany(Ok(gets
+                    .map(|get| self.get_short(get).unwrap_or(ShortRead::NotRead))
+                    .collect()))
             }
             KvRequest::Read { request } => KvResponse::Read(self.open(&request).map_err(wire)),
             KvRequest::OpenVersion { request, choice: VersionChoice::Id(id) } => {
@@ -226,6 +231,12 @@ impl StoppedKeys {
     fn get(&self, request: &GetRequest) -> Result<Option<GetReply>, StoreError> {
         let reply = |item: ScanItem| self.reply(&item, request.offsets_in(item.slot.value_bytes()));
         self.find(request)?.map(reply).transpose()
+    }
+
+    /// Returns `None` unless the value is short and intact. The client then asks for it alone, and gets the reason.
+    fn get_short(&self, request: &GetRequest) -> Option<ShortRead> {
+        let item = self.find(request).ok()?.filter(|item| item.slot.value_bytes() <= SHORT_BYTES_MAX)?;
+        self.reply(&item, request.offsets_in(item.slot.value_bytes())).ok().map(ShortRead::Found)
     }
 
     fn open(&self, request: &OpenRequest) -> Result<Option<OpenReply>, StoreError> {

@@ -1,9 +1,12 @@
 //! Writes values to files.
 
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
+use kv_api::listing::ListedKey;
 use kv_client::{Cause, Client, Error};
 
 use super::unkept::UnkeptProperties;
@@ -63,6 +66,26 @@ impl Downloader {
         }
         Err(Failure::error("it changes while it is read; export it again when it is no longer written"))
     }
+}
+
+/// Writes a value that is in memory to a file, and returns what the file lacks. Blocks.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn write_short(
+    path: PathBuf,
+    stored: ListedKey,
+    value: &[u8],
+    keeps_times: bool,
+) -> io::Result<UnkeptProperties> {
+    let unkept = UnkeptProperties::of(&stored, keeps_times);
+    let sink = AtomicFile::at(path)?;
+    sink.write(value, 0)?;
+    if let Some(time) = keeps_times.then(|| mtime::of(&stored.into())).flatten() {
+        sink.set_modified(time)?;
+    }
+    sink.commit()?;
+    Ok(unkept)
 }
 
 /// Returns true if a read has failed because the value was replaced, and no node keeps the earlier one.

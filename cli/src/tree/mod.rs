@@ -6,8 +6,11 @@
 mod content_type;
 pub mod download;
 mod mtime;
+pub mod short_files;
+pub mod unchanged;
 pub mod unkept;
 pub mod upload;
+pub mod walk;
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -113,7 +116,6 @@ impl Ancestors {
 /// A value that is larger than the byte limit needs the whole limit: it is transferred without other values.
 pub struct Budget {
     requests: Semaphore,
-    requests_max: usize,
     bytes: Semaphore,
     bytes_max: u32,
 }
@@ -134,17 +136,7 @@ impl Budget {
     /// Creates a budget. A `requests_max` of 0 counts as 1.
     pub fn new(requests_max: usize, bytes_max: u32) -> Self {
         let requests_max = requests_max.clamp(1, Semaphore::MAX_PERMITS);
-        Self {
-            requests: Semaphore::new(requests_max),
-            requests_max,
-            bytes: Semaphore::new(bytes_max as usize),
-            bytes_max,
-        }
-    }
-
-    /// Maximum number of requests in flight.
-    pub fn requests_max(&self) -> usize {
-        self.requests_max
+        Self { requests: Semaphore::new(requests_max), bytes: Semaphore::new(bytes_max as usize), bytes_max }
     }
 
     /// Waits until a request with this number of bytes may start. Never returns `None`, because the

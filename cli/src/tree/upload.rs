@@ -1,40 +1,56 @@
-//! Finds the files of a directory tree, and stores each as a value.
+//! Stores one file of any length as a value, unless its key has it already.
 
-use std::ffi::OsString;
-use std::io;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::LocalBoxFuture;
-use kv_client::{Batch, Client, ContentHeader, Error, PutOptions};
+use kv_api::listing::ListedKey;
+use kv_client::{Attributes, Batch, Client, ContentHeader, Error, PutOptions};
 
+use super::unchanged::PropertyCheck;
+use super::unkept::UnkeptProperties;
 use super::{Budget, STREAM_BYTES, content_type, mtime};
-use crate::exit::Failure;
-use crate::local::{self, FileKind, PIECE_BYTES, Source};
+use crate::exit::{Exit, Failure};
+use crate::local::{self, PIECE_BYTES, Source};
 use crate::progress::ProgressLine;
+use crate::versions::has_content;
+
+/// A file to import.
+pub struct TreeFile {
+    /// Path below the root of the tree.
+    pub path: PathBuf,
+    /// Its key.
+    pub key: Bytes,
+    /// True if the key was missing just now. Then there is nothing to compare, and no object whose parts must be deleted.
+    pub is_new: bool,
+}
 
 /// Result for a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Stored {
     /// Length of the file.
     pub bytes: u64,
-    /// True if the file is stored in parts.
+    /// True if a file of this length is stored in parts.
     pub in_parts: bool,
+    /// Properties that the key has lost; `None` if it was not written, because it had the file already.
+    pub replaced: Option<UnkeptProperties>,
 }
 
 /// Stores files, several at a time.
 pub struct Uploader {
     /// Client of the target cluster. It repeats unconditional writes with unknown outcome.
     pub client: Client,
+    /// The directory that is imported.
+    pub root: PathBuf,
     /// Length in bytes from which on a value has parts.
     pub part_bytes: u64,
     /// Limit of requests in flight.
     pub budget: Budget,
-    /// True if no key had the prefix when the import began. Then there are no objects whose parts must be deleted.
-    pub has_no_old_parts: bool,
+    /// Decides if a key with the bytes of its file needs a write.
+    pub properties: PropertyCheck,
     /// True if the modification times of the files are stored.
     pub keeps_times: bool,
     /// Counts the bytes stored.
@@ -42,41 +58,95 @@ pub struct Uploader {
 }
 
 impl Uploader {
-    /// Stores a file under a key.
+    /// Stores a file.
     ///
     /// # Errors
     /// The file cannot be read, or changes meanwhile; or the cluster refuses the write.
     #[inline(never)]
-    pub fn store(&self, path: PathBuf, key: Bytes) -> LocalBoxFuture<'_, Result<Stored, Failure>> {
-        Box::pin(self.store_file(path, key))
+    pub fn store<'a>(&'a self, file: &'a TreeFile) -> LocalBoxFuture<'a, Result<Stored, Failure>> {
+        Box::pin(async move {
+            let present = if file.is_new { None } else { self.describe(&file.key).await? };
+            let path = self.root.join(&file.path);
+            let source = Arc::new(local::blocking(move || Source::open(&path)).await?);
+            let bytes = source.length();
+            let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
+            let attributes = self.attributes(&file.path, source.modified());
+            if let Some(present) = &present
+                && self.has_file(present, &source, &attributes).await?
+            {
+                self.progress.advance(bytes);
+                return Ok(self.unchanged(bytes));
+            }
+            self.write(file, &source, &attributes).await?;
+            Ok(self.written(bytes, present.as_ref()))
+        })
     }
 
-    async fn store_file(&self, path: PathBuf, key: Bytes) -> Result<Stored, Failure> {
-        let content_type = content_type::of(&path);
-        let source = Arc::new(local::blocking(move || Source::open(&path)).await?);
-        let (bytes, in_parts) = (source.length(), source.length() >= self.part_bytes);
-        let _share = self.budget.take(bytes.min(STREAM_BYTES)).await;
-        let content = source.pieces().inspect_ok(|piece| self.progress.advance(piece.len() as u64));
-        let time = source.modified().filter(|_| self.keeps_times);
-        let mut attributes = time.map(mtime::attributes).unwrap_or_default();
-        if let Some(content_type) = content_type {
-            attributes = attributes.with_header(ContentHeader::ContentType, content_type);
+    /// Returns the attributes for the value of a file.
+    pub fn attributes(&self, path: &Path, modified: Option<SystemTime>) -> Attributes {
+        let attributes = modified.filter(|_| self.keeps_times).map(mtime::attributes).unwrap_or_default();
+        match content_type::of(path) {
+            Some(content_type) => attributes.with_header(ContentHeader::ContentType, content_type),
+            None => attributes,
         }
-        if self.has_no_old_parts && !in_parts && bytes <= PIECE_BYTES {
+    }
+
+    /// Returns the result for a file that its key had already.
+    pub fn unchanged(&self, bytes: u64) -> Stored {
+        Stored { bytes, in_parts: bytes >= self.part_bytes, replaced: None }
+    }
+
+    /// Returns the result for a file that was written. `before`: the value that it has replaced.
+    pub fn written(&self, bytes: u64, before: Option<&ListedKey>) -> Stored {
+        let replaced = before.map(|before| UnkeptProperties::of(before, self.keeps_times));
+        Stored { replaced: Some(replaced.unwrap_or_default()), ..self.unchanged(bytes) }
+    }
+
+    async fn describe(&self, key: &Bytes) -> Result<Option<ListedKey>, Failure> {
+        match self.client.stored_info(key.clone()).await.map_err(Failure::from) {
+            Err(failure) if failure.exit == Exit::Unreachable => Err(failure),
+            // The file may replace a damaged value. The write meets any other error itself.
+            described => Ok(described.ok().flatten()),
+        }
+    }
+
+    /// Returns true if a write would change nothing. A value that cannot be read, such as a damaged one, counts as different.
+    async fn has_file(
+        &self,
+        present: &ListedKey,
+        source: &Arc<Source>,
+        attributes: &Attributes,
+    ) -> Result<bool, Failure> {
+        if present.value_bytes != source.length() || !self.properties.holds(present, attributes).await {
+            return Ok(false);
+        }
+        match self.client.get_stream(present.key.clone()).await {
+            Ok(Some(value)) if value.revision == present.revision => {
+                Ok(has_content(value, source.pieces().map_err(Failure::from)).await?.unwrap_or(false))
+            }
+            _ => Ok(false),
+        }
+    }
+
+    async fn write(
+        &self,
+        file: &TreeFile,
+        source: &Arc<Source>,
+        attributes: &Attributes,
+    ) -> Result<(), Failure> {
+        let bytes = source.length();
+        if file.is_new && bytes < self.part_bytes && bytes <= PIECE_BYTES {
             // Saves the request that looks for old parts.
             let value = Box::pin(source.pieces()).try_next().await?.unwrap_or_default();
-            self.client.commit(Batch::new().put(key, value).attributes(&attributes)).await?;
+            self.client.commit(Batch::new().put(file.key.clone(), value).attributes(attributes)).await?;
             self.progress.advance(bytes);
-            return Ok(Stored { bytes, in_parts });
+            return Ok(());
         }
-        match self
-            .client
-            .put_described(key, content, PutOptions::new().length(bytes), attributes.encode())
-            .await
-        {
-            Ok(_) => Ok(Stored { bytes, in_parts }),
-            Err(error) => Err(upload_failure(error, Some(bytes))),
-        }
+        let content = source.pieces().inspect_ok(|piece| self.progress.advance(piece.len() as u64));
+        let options = PutOptions::new().length(bytes);
+        let written =
+            self.client.put_described(file.key.clone(), content, options, attributes.encode()).await;
+        written.map(drop).map_err(|error| upload_failure(error, Some(bytes)))
     }
 }
 
@@ -92,161 +162,4 @@ pub fn upload_failure(error: Error, length: Option<u64>) -> Failure {
         return failure;
     }
     failure.and("; if parts were stored, the same command continues with them; see `kvadmin uploads`")
-}
-
-/// Entry of the directory tree. Paths are relative to its root.
-#[derive(Debug)]
-pub enum FoundFile {
-    /// A regular file.
-    File(PathBuf),
-    /// An entry that cannot be stored.
-    Skipped(PathBuf, Skip),
-    /// A directory that cannot be read.
-    Failed(PathBuf, io::Error),
-}
-
-/// Reason why an entry is not stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Skip {
-    /// A symbolic link: its target may be outside the tree.
-    SymbolicLink,
-    /// An empty directory: only files have keys.
-    EmptyDirectory,
-    /// A pipe, socket or device: it has no content to store.
-    Special,
-    /// An unfinished file of a killed `get` or `export`.
-    Temporary,
-}
-
-impl std::fmt::Display for Skip {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::SymbolicLink => "symbolic link",
-            Self::EmptyDirectory => "empty directory",
-            Self::Special => "pipe, socket or device",
-            Self::Temporary => "unfinished file of a kvadmin that was killed; delete it",
-        })
-    }
-}
-
-/// Iterator over a directory tree. Keeps in memory the names of the current directory and of its parents.
-pub struct Walk {
-    root: PathBuf,
-    /// Open directories, the innermost last. Each has the names that are still to visit, the next one last.
-    directories: Vec<(PathBuf, Vec<(OsString, FileKind)>)>,
-    /// True until the root has been entered.
-    start: bool,
-}
-
-impl Walk {
-    /// Creates a walk of the tree below `root`.
-    pub fn new(root: &Path) -> Self {
-        Self { root: root.to_owned(), directories: Vec::new(), start: true }
-    }
-
-    /// Opens a directory. Returns an entry if the directory is empty or cannot be read.
-    fn enter(&mut self, relative: PathBuf) -> Option<FoundFile> {
-        // `join("")` would append a slash to the root.
-        let path =
-            if relative.as_os_str().is_empty() { self.root.clone() } else { self.root.join(&relative) };
-        match local::list(&path) {
-            Err(error) => Some(FoundFile::Failed(relative, error)),
-            Ok(entries) if entries.is_empty() => Some(FoundFile::Skipped(relative, Skip::EmptyDirectory)),
-            Ok(mut entries) => {
-                entries.sort_by_cached_key(|entry| std::cmp::Reverse(sort_name(entry)));
-                self.directories.push((relative, entries));
-                None
-            }
-        }
-    }
-}
-
-/// Returns the sort key of an entry. Keys are whole paths, so a directory sorts as its name with a slash.
-fn sort_name((name, kind): &(OsString, FileKind)) -> Vec<u8> {
-    let slash: &[u8] = if *kind == FileKind::Directory { b"/" } else { b"" };
-    [name.as_bytes(), slash].concat()
-}
-
-impl Iterator for Walk {
-    type Item = FoundFile;
-
-    fn next(&mut self) -> Option<FoundFile> {
-        if std::mem::take(&mut self.start)
-            && let Some(found) = self.enter(PathBuf::new())
-        {
-            return Some(found);
-        }
-        loop {
-            let (directory, names) = self.directories.last_mut()?;
-            let Some((name, kind)) = names.pop() else {
-                self.directories.pop();
-                continue;
-            };
-            let path = directory.join(name);
-            match kind {
-                FileKind::File if path.file_name().is_some_and(local::is_temporary) => {
-                    return Some(FoundFile::Skipped(path, Skip::Temporary));
-                }
-                FileKind::File => return Some(FoundFile::File(path)),
-                FileKind::SymbolicLink => return Some(FoundFile::Skipped(path, Skip::SymbolicLink)),
-                FileKind::Special => return Some(FoundFile::Skipped(path, Skip::Special)),
-                FileKind::Directory => {
-                    if let Some(found) = self.enter(path) {
-                        return Some(found);
-                    }
-                }
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn touch(root: &Path, path: &[u8]) {
-        let path = Path::new(std::ffi::OsStr::from_bytes(path));
-        local::make_directories(root, path.parent().expect("parent")).expect("directories");
-        let sink = local::AtomicFile::at(root.join(path)).expect("file");
-        sink.commit().expect("file");
-    }
-
-    #[test]
-    fn files_come_in_the_order_of_their_keys_and_skipped_entries_are_reported() {
-        let dir = tempfile::tempdir().expect("directory");
-        let mut expected: Vec<&[u8]> =
-            vec![b"a", b"a-b", b"b/c", b"b/c.d", b"b-", b"b0", b"d/e/f", b"n\nl", b"sp ace", b"\xff\xfe"];
-        for name in &expected {
-            touch(dir.path(), name);
-        }
-        expected.sort();
-        local::make_directories(dir.path(), Path::new("d/empty")).expect("directory");
-        std::os::unix::fs::symlink("a", dir.path().join("link")).expect("link");
-        let _socket = std::os::unix::net::UnixListener::bind(dir.path().join("socket")).expect("socket");
-
-        let (mut files, mut skipped) = (Vec::new(), Vec::new());
-        for found in Walk::new(dir.path()) {
-            match found {
-                FoundFile::File(path) => files.push(path.as_os_str().as_bytes().to_vec()),
-                FoundFile::Skipped(path, why) => skipped.push((path.display().to_string(), why)),
-                FoundFile::Failed(path, error) => panic!("{}: {error}", path.display()),
-            }
-        }
-        assert_eq!(files, expected);
-        let expected =
-            [("d/empty", Skip::EmptyDirectory), ("link", Skip::SymbolicLink), ("socket", Skip::Special)];
-        assert_eq!(skipped, expected.map(|(path, why)| (path.to_owned(), why)));
-    }
-
-    #[test]
-    fn a_root_that_is_empty_or_not_a_directory_is_reported() {
-        let dir = tempfile::tempdir().expect("directory");
-        let found: Vec<_> = Walk::new(dir.path()).collect();
-        assert!(
-            matches!(found.as_slice(), [FoundFile::Skipped(path, Skip::EmptyDirectory)] if path == Path::new(""))
-        );
-        touch(dir.path(), b"f");
-        let found: Vec<_> = Walk::new(&dir.path().join("f")).collect();
-        assert!(matches!(found.as_slice(), [FoundFile::Failed(..)]));
-    }
 }

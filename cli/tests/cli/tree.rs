@@ -162,6 +162,74 @@ fn files_without(root: &Path, names: &[&str]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     files
 }
 
+/// Catches: a request for each file.
+#[test]
+fn short_files_share_their_requests() {
+    let (node, dirs) = (Node::start(kv_api::Limits::default()), dirs());
+    for n in 0..600 {
+        write(&dirs.from, format!("{}/{n}.txt", n % 3).as_bytes(), &content(n % 100, n as u8));
+    }
+    assert_eq!(import(&node, &dirs.from, "p/").json(0)["unchanged"], 0);
+    assert_eq!(node.state().writes, 3);
+    assert_eq!(import(&node, &dirs.from, "p/").json(0)["unchanged"], 600);
+    assert_eq!(export(&node, &dirs.to, &["--prefix=p/"]).json(0)["files"], 600);
+    assert!(files(&dirs.to) == files(&dirs.from));
+    let (writes, requests) = {
+        let state = node.state();
+        (state.writes, state.requests)
+    };
+    assert!(writes == 3 && requests < 20, "{writes} writes, {requests} requests");
+}
+
+/// Catches: a comparison of length and time alone; one that ends before the last byte, or leaves out the attributes.
+#[test]
+fn second_import_writes_only_what_differs() {
+    let (node, dirs) = (Node::start(small_limits()), dirs());
+    let time = UNIX_EPOCH + Duration::from_secs(1_600_000_000);
+    let write_at = |name: &str, content: &[u8], time| {
+        write(&dirs.from, name.as_bytes(), content);
+        std::fs::File::open(dirs.from.join(name)).unwrap().set_modified(time).unwrap();
+    };
+    // Returns the number of writes, and of unchanged files and their bytes.
+    let import = || {
+        let before = node.state().writes;
+        let json = kvadmin(&node, ["import", "--times", "-ojson", dirs.from.to_str().unwrap()]).json(0);
+        assert_eq!(json["files"], 5);
+        (node.state().writes - before, json["unchanged"].clone(), json["unchanged_bytes"].clone())
+    };
+    let lengths = [("a", 40), ("b", 900), ("c", 16 << 10), ("d", (16 << 10) + 1)];
+    write_at("empty", b"", time);
+    for (name, bytes) in lengths {
+        write_at(name, &content(bytes, 1), time);
+    }
+    let total: usize = lengths.iter().map(|(_, bytes)| bytes).sum();
+    import();
+    assert_eq!(import(), (0, json!(5), json!(total)));
+    for (name, bytes) in lengths {
+        let mut changed = content(bytes, 1);
+        changed[bytes - 1] ^= 1;
+        for time in [time, time + Duration::from_nanos(1)] {
+            write_at(name, &changed, time);
+            assert_eq!(import(), (1, json!(4), json!(total - bytes)), "{name}");
+            assert_eq!(node.value(name).unwrap(), changed);
+        }
+    }
+}
+
+/// Catches: a key behind the end of a bounded list that passes for missing, so that its import is not compared.
+#[test]
+fn files_are_compared_among_many_other_keys() {
+    let (node, dirs) = (Node::start(kv_api::Limits::default()), dirs());
+    for name in [b"a", b"z"] {
+        write(&dirs.from, name, name);
+    }
+    import(&node, &dirs.from, "").json(0);
+    for count in [1021, 1022, 1023] {
+        (0..count).for_each(|n| node.put(format!("m{n}"), "other"));
+        assert_eq!(import(&node, &dirs.from, "").json(0)["unchanged"], 2, "{count}");
+    }
+}
+
 #[test]
 fn values_are_read_in_pieces() {
     let value = content((20 << 20) + 5, 3);

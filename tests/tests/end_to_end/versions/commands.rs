@@ -160,6 +160,38 @@ fn times_to_live_and_metadata_are_not_passed_over() {
     assert_eq!(shop.json(import)["not_kept"]["metadata"], 0);
 }
 
+/// Catches: a new version for each import; a time to live, a tag or a deletion that survives an import; a file that a lifecycle
+/// rule deletes, or whose lock ends, earlier than its last import has promised.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_leaves_a_key_only_if_a_write_would_change_nothing() {
+    let shop = Shop::without_versions();
+    for (name, bytes) in [("a", 10), ("b", 10), ("tmp/c", 10), ("long", LONG_BYTES)] {
+        files::write(&shop.dir.path().join("tree").join(name), &noise(1, bytes));
+    }
+    let unchanged = || shop.json("import {dir}/tree --prefix shop/")["unchanged"].take();
+    assert_eq!([unchanged(), unchanged()], [0, 4]);
+    shop.json("touch shop/a --ttl 1h");
+    shop.json("touch shop/long --ttl 1h");
+    let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
+    S3Client::new(&shop.node.listen).send("PUT /shop/b?tagging", &[], tags).await.ok();
+    assert_eq!([unchanged(), unchanged()], [1, 4]);
+
+    shop.json("bucket set shop --keep-versions forever");
+    let before = all_versions(&shop.node, "shop").await;
+    assert_eq!(unchanged(), 4);
+    assert_eq!(all_versions(&shop.node, "shop").await, before);
+    shop.json("delete shop/a");
+    assert_eq!([unchanged(), unchanged()], [3, 4]);
+
+    shop.json("bucket set shop --expire tmp/ --days 3 --yes");
+    assert_eq!(unchanged(), 3);
+    shop.json("bucket set shop --object-lock --yes");
+    let lock = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+                <Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+    S3Client::new(&shop.node.listen).send("PUT /shop?object-lock", &[], lock).await.ok();
+    assert_eq!(unchanged(), 0);
+}
+
 /// Catches: a record that is sought under its hidden key; a report that only has the bytes of that key.
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_tools_follow_an_old_version_to_its_bytes() {
