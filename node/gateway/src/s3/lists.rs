@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::pin::pin;
 
 use axum::response::Response;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::KeySpan;
-use kv_client::{Browse, BrowseVersions, ListBudget, Multipart, Scan, VersionCalls};
+use kv_client::{Browse, BrowseVersions, ListBudget, Multipart, Scan, VersionCalls, prefix_end};
 
 use super::buckets::require_bucket;
 use super::call::S3Call;
@@ -21,6 +20,9 @@ use super::request::{
 };
 use super::xml_writer::XmlWriter;
 use crate::connection::answer_memory::LIST_BYTES;
+
+/// Number of uploads in one folder after which their list begins anew behind it. That costs as much as a page of a node.
+const FOLDER_UPLOADS_MAX: usize = 100;
 
 /// Parameters that all lists have.
 pub(super) struct ListParameters<'a> {
@@ -168,32 +170,7 @@ pub(super) async fn list_multipart_uploads(call: &S3Call) -> Result<Response, S3
     let [key_marker, id_marker] =
         ["key-marker", "upload-id-marker"].map(|name| request.parameter(name).unwrap_or_default());
     require_bucket(call, &request.bucket).await?;
-    // The first entries by name and id, with the times of their beginnings. A folder has no id.
-    let mut first = BTreeMap::new();
-    let mut name_bytes = 0;
-    let mut uploads = pin!(Multipart::list(&call.client, Scan::prefix(request.key_of(list.prefix))));
-    while let Some(found) = uploads.try_next().await? {
-        let name = object_name(call, &found.upload.name.key).filter(|name| name.len() <= OBJECT_BYTES_MAX);
-        let Some((name, rest)) = name.and_then(|name| Some((name, name.strip_prefix(list.prefix)?))) else {
-            continue;
-        };
-        let (name, id) = match rest.split_once(list.delimiter).filter(|_| !list.delimiter.is_empty()) {
-            Some((folder, _)) => ([list.prefix, folder, list.delimiter].concat(), String::new()),
-            None => (name.to_owned(), upload_id(found.upload.name.number, found.token)),
-        };
-        if *name > *key_marker || name == key_marker && !id_marker.is_empty() && *id > *id_marker {
-            let bytes = name.len();
-            if first.insert((name, id), found.begun_at).is_none() {
-                name_bytes += bytes;
-            }
-            if first.len() > limit + 1
-                && let Some(((name, _), _)) = first.pop_last()
-            {
-                name_bytes -= name.len();
-            }
-        }
-        call.answer.cover(name_bytes)?;
-    }
+    let first = first_uploads(call, &list, (key_marker, id_marker), limit + 1).await?;
     let (mut xml, mut folders, mut last, mut count) =
         (XmlWriter::new("ListMultipartUploadsResult"), Vec::new(), None, 0);
     for ((name, id), begun_at) in first.iter().take(limit) {
@@ -217,4 +194,57 @@ pub(super) async fn list_multipart_uploads(call: &S3Call) -> Result<Response, S3
     xml.optional("NextUploadIdMarker", last.map(|(_, id)| id))
         .field("IsTruncated", limit > 0 && first.len() > count);
     xml.into_long_response(&call.answer)
+}
+
+/// Returns the first `count` entries after the markers by name and id, with the times of their beginnings. A folder has no id.
+async fn first_uploads(
+    call: &S3Call,
+    list: &ListParameters<'_>,
+    (key_marker, id_marker): (&str, &str),
+    count: usize,
+) -> Result<BTreeMap<(String, String), u64>, S3Error> {
+    let keys = KeySpan::prefix(&call.request.key_of(list.prefix));
+    let list_from = |from| match keys.overlap(&KeySpan { from, to: None }) {
+        Some(rest) => Multipart::list(&call.client, Scan::all().within(rest)).boxed(),
+        None => futures::stream::empty().boxed(),
+    };
+    let mut uploads = list_from(call.request.key_of(key_marker));
+    let mut first = BTreeMap::<(String, String), u64>::new();
+    let mut name_bytes = 0;
+    let mut folder = (String::new(), 0);
+    // Nodes send the uploads in the order of their keys, but those of one key not in the order of their ids.
+    while let Some(found) = uploads.try_next().await? {
+        let name = object_name(call, &found.upload.name.key).filter(|name| name.len() <= OBJECT_BYTES_MAX);
+        let Some((name, rest)) = name.and_then(|name| Some((name, name.strip_prefix(list.prefix)?))) else {
+            continue;
+        };
+        let (name, id) = match rest.split_once(list.delimiter).filter(|_| !list.delimiter.is_empty()) {
+            Some((folder, _)) => ([list.prefix, folder, list.delimiter].concat(), String::new()),
+            None => (name.to_owned(), upload_id(found.upload.name.number, found.token)),
+        };
+        if first.len() == count && first.last_key_value().is_some_and(|((last, _), _)| name > *last) {
+            break;
+        }
+        if id.is_empty() {
+            folder = (name.clone(), if folder.0 == name { folder.1 + 1 } else { 1 });
+            if folder.1 == FOLDER_UPLOADS_MAX
+                && let Some(end) = prefix_end(&call.request.key_of(&name))
+            {
+                uploads = list_from(end);
+            }
+        }
+        if *name > *key_marker || name == key_marker && !id_marker.is_empty() && *id > *id_marker {
+            let bytes = name.len();
+            if first.insert((name, id), found.begun_at).is_none() {
+                name_bytes += bytes;
+            }
+            if first.len() > count
+                && let Some(((name, _), _)) = first.pop_last()
+            {
+                name_bytes -= name.len();
+            }
+        }
+        call.answer.cover(name_bytes)?;
+    }
+    Ok(first)
 }

@@ -270,6 +270,51 @@ fn uploads_belong_to_their_bucket() {
     });
 }
 
+/// Catches: a page that reads all uploads of its bucket; an upload that is lost or repeated between pages, also among long keys
+/// and behind a large folder.
+#[test]
+fn uploads_are_listed_page_by_page() {
+    simulate(async |world| {
+        let (node, s3) = node_with_bucket(world.nodes(1)).await;
+        let long = "k".repeat(600);
+        let mut names = vec!["a".to_owned(); 110];
+        for (start, count) in [("b/", 210), ("c", 5), (&long, 120)] {
+            names.extend((0..count).map(|number| format!("{start}{number:03}")));
+        }
+        for name in &names {
+            begin(&s3, &format!("/shop/{name}")).await;
+        }
+        let mut listed = Vec::new();
+        let mut markers = String::new();
+        loop {
+            let page = s3.ask(&format!("GET /shop?uploads&max-uploads=70{markers}")).await.ok();
+            let keys = page.fields("Key").into_iter().map(String::from);
+            listed.extend(keys.zip(page.fields("UploadId").into_iter().map(String::from)));
+            if page.fields("IsTruncated") == ["false"] {
+                break;
+            }
+            let [key, id] =
+                ["NextKeyMarker", "NextUploadIdMarker"].map(|name| page.fields(name)[0].replace('/', "%2F"));
+            markers = format!("&key-marker={key}&upload-id-marker={id}");
+        }
+        assert!(listed.is_sorted_by(|one, next| one < next));
+        assert!(listed.iter().map(|(key, _)| key).eq(&names));
+
+        let page = s3.ask("GET /shop?uploads&delimiter=%2F&key-marker=a&max-uploads=3").await.ok();
+        assert_eq!(page.fields("Key"), ["c000", "c001"]);
+        assert!(page.fields("Prefix").contains(&"b/") && page.fields("IsTruncated") == ["true"]);
+
+        let calls = || {
+            node.metric_sum(1, |it| {
+                it.starts_with("kvnode_request_seconds_count") && it.contains("multiparts")
+            })
+        };
+        let before = calls();
+        let page = s3.ask("GET /shop?uploads&key-marker=b&max-uploads=2").await.ok();
+        assert_eq!((page.fields("Key"), calls() - before), (vec!["b/000", "b/001"], 1.0));
+    });
+}
+
 /// Catches: work for all buckets after a write to one of them.
 #[test]
 fn write_to_one_of_many_buckets_reads_no_other() {

@@ -4,17 +4,20 @@
 //! 200 bytes and the start of its key. The limits of the users bound their number.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::ranges::{KeySpan, SpanSet};
+use kv_api::uploads::UploadName;
 use kv_lsm::journal::{ChangedKeys, KeyJournal, KeysState};
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{LogTime, PART_PREFIX, UploadId};
 use parking_lot::Mutex;
 
+use super::number_of;
 use crate::service::call::ClientCall;
 use crate::upload_record::{RECORD, UploadRecord};
 
@@ -133,13 +136,47 @@ impl UploadIndex {
         keys.spans().iter().map(of_span).sum()
     }
 
-    /// Returns the uploads that may be for these keys, in the order of the store.
-    pub(super) fn candidates(&self, span: &KeySpan) -> BTreeSet<UploadId> {
+    /// Returns the uploads whose keys are not known.
+    pub(super) fn unreadable(&self) -> Vec<UploadId> {
         let known = self.known.lock();
-        let is_before_end = |key: &Bytes| span.to.as_ref().is_none_or(|to| key < to);
-        let within = known.starting_at(cut(&span.from)).take_while(|(key, ..)| is_before_end(key));
-        let unreadable = known.starting_at(Bytes::new()).take_while(|(key, ..)| key.is_empty());
-        within.chain(unreadable).map(|(_, id, _)| id).collect()
+        known.starting_at(Bytes::new()).take_while(|(key, ..)| key.is_empty()).map(|(_, id, _)| id).collect()
+    }
+
+    /// Returns the next upload whose key may be before `end`.
+    pub(super) fn next_after(&self, place: &IndexPlace, end: Option<&Bytes>) -> Option<IndexPlace> {
+        let known = self.known.lock();
+        let rest = known.by_key.range((Bound::Excluded((place.key.clone(), place.id)), Bound::Unbounded));
+        let (key, id) = rest.map(|(place, _)| place).find(|(key, _)| !key.is_empty())?.clone();
+        end.is_none_or(|end| key < end).then_some(IndexPlace { key, id })
+    }
+}
+
+/// Position in the index. Its order is that of keys and numbers, except among keys that were cut to the same start.
+pub(super) struct IndexPlace {
+    key: Bytes,
+    id: UploadId,
+}
+
+impl IndexPlace {
+    /// Returns a position before all uploads that follow `after`, and whose keys are not before `from`.
+    pub(super) fn start(from: &Bytes, after: Option<&UploadName>) -> Self {
+        match after.filter(|last| last.key >= from) {
+            Some(last) if last.key.len() < KEY_BYTES_MAX => {
+                Self { key: last.key.clone(), id: UploadId(last.id()) }
+            }
+            // No key has a hash of zeros.
+            last => Self { key: cut(last.map_or(from, |last| &last.key)), id: UploadId(Default::default()) },
+        }
+    }
+
+    pub(super) fn id(&self) -> UploadId {
+        self.id
+    }
+
+    /// Returns true if this upload, and all later ones in the index, follow the one with this name.
+    pub(super) fn is_behind(&self, name: &UploadName) -> bool {
+        let is_whole = self.key.len() < KEY_BYTES_MAX;
+        self.key > name.key || is_whole && self.key == name.key && number_of(self.id) > name.number
     }
 }
 

@@ -1,9 +1,10 @@
-//! Unfinished uploads: their records, and the calls that list and end them.
+//! Unfinished uploads: their records, and the calls that list their parts and end them.
 //!
 //! The keys of an upload are hidden. After its parts comes its *record*, which names key and user. The revision of the
 //! record is the token of the upload.
 
 mod index;
+mod listing;
 mod maintenance;
 mod quota;
 mod receipt_hashes;
@@ -16,13 +17,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::Revision;
-use kv_api::multipart::{OpenMultipart, is_multipart};
 use kv_api::ranges::KeySpan;
-use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName, UploadsRequest};
+use kv_api::uploads::{LISTED_MAX, PartSummary, UnfinishedUpload, UploadName};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
 use kv_vfs::is_bad_sector;
 use kv_vlog::{LogTime, Op, UploadId};
 
+pub(super) use listing::{list, list_multiparts, list_some};
 pub(crate) use maintenance::maintain_uploads;
 pub use quota::UploadLimits;
 pub(crate) use quota::upload_space;
@@ -35,8 +36,6 @@ use crate::upload_record::{RECORD, UploadRecord};
 
 /// Length of the parts after which a list of parts ends. Each part is read for it.
 const LISTED_PART_BYTES_MAX: u64 = 64 << 20;
-/// Length of the keys after which a list of uploads ends.
-const LISTED_KEY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of keys that one log entry deletes.
 const DELETES_MAX: usize = 4096;
 
@@ -115,102 +114,6 @@ fn each_upload(
         }
     }
     Ok(())
-}
-
-/// Returns the next uploads of a range of keys. Only the leader answers.
-pub(super) async fn list(
-    call: &ClientCall,
-    request: UploadsRequest,
-) -> Result<Vec<UnfinishedUpload>, KvError> {
-    let now = call.raft.log_time().await?;
-    let listed = list_some(call, request, now, |number| !is_multipart(number)).await?;
-    Ok(listed.into_iter().map(|found| found.upload).collect())
-}
-
-/// Returns the next multipart uploads of a range of keys.
-pub(super) async fn list_multiparts(
-    call: &ClientCall,
-    request: UploadsRequest,
-) -> Result<Vec<OpenMultipart>, KvError> {
-    call.raft.read_barrier().await?;
-    list_some(call, request, call.raft.log_clock(), is_multipart).await
-}
-
-/// Returns the next uploads whose numbers are wanted.
-pub(super) async fn list_some(
-    call: &ClientCall,
-    request: UploadsRequest,
-    now: LogTime,
-    is_wanted: fn(u64) -> bool,
-) -> Result<Vec<OpenMultipart>, KvError> {
-    let UploadsRequest { from, to, after } = request;
-    let span = KeySpan { from: from.clone(), to: to.clone() };
-    let first = after.and_then(|last| ScanRange::of_upload(UploadId(last.id())).to).unwrap_or_default();
-    let ttl = call.uploads.ttl().as_secs();
-    let read = move |store: &Arc<Store>, places: &[ScanRange], skips_damage: bool| {
-        let (mut listed, mut key_bytes) = (Vec::new(), 0);
-        let mut is_full = false;
-        let mut each = |found| {
-            let FoundUpload { upload, expires: [ends, newest], ttl_seconds, record: (token, begun_at) } =
-                found;
-            let key = &upload.name.key;
-            if is_wanted(upload.name.number)
-                && ends > now
-                && *key >= from
-                && to.as_ref().is_none_or(|to| key < to)
-            {
-                key_bytes += key.len();
-                // The setting may have changed before or after the newest key was written.
-                let ages =
-                    [ttl, ttl_seconds].map(|ttl| (u64::from(now) + ttl + 1).checked_sub(newest.into()));
-                let idle_seconds = ages.into_iter().flatten().min().unwrap_or_default().saturating_sub(1);
-                let upload = UnfinishedUpload { idle_seconds, ..upload };
-                listed.push(OpenMultipart { upload, token, begun_at: begun_at.unwrap_or_default().into() });
-            }
-            listed.len() < LISTED_MAX && key_bytes < LISTED_KEY_BYTES_MAX
-        };
-        for place in places.iter().filter(|place| place.to.as_ref().is_none_or(|to| *to > first)) {
-            let from = place.from.clone().max(first.clone());
-            each_upload(store, ScanRange { from, to: place.to.clone() }, skips_damage, |found| {
-                is_full = !each(found);
-                !is_full
-            })?;
-            if is_full {
-                break;
-            }
-        }
-        Ok(listed)
-    };
-    let listing = async {
-        let places = places_of(call, &span).await?;
-        let read = Arc::new(move |store: &Arc<Store>, skips_damage: bool| read(store, &places, skips_damage));
-        let attempt = |skips_damage: bool| {
-            let read = read.clone();
-            call.read_store(move |store| read(store, skips_damage))
-        };
-        match attempt(false).await {
-            // No member has a copy. One lost record must not hide all other uploads.
-            Err(KvError::Corrupt(_)) => attempt(true).await,
-            listed => listed,
-        }
-    };
-    call.while_served(span.clone(), listing).await
-}
-
-/// Returns the hidden keys among which the uploads of these keys are, in ascending order.
-async fn places_of(call: &ClientCall, span: &KeySpan) -> Result<Vec<ScanRange>, KvError> {
-    // The uploads of one key are neighbours.
-    if *span == KeySpan::of_key(&span.from) {
-        let [first, last] =
-            [0, u64::MAX].map(|number| UploadId(UploadName { key: span.from.clone(), number }.id()));
-        return Ok(vec![ScanRange { to: ScanRange::of_upload(last).to, ..ScanRange::of_upload(first) }]);
-    }
-    let span = span.clone();
-    let find = move |Shared { uploads, store, .. }: &Shared, _: &Attempt| {
-        uploads.index().update(store)?;
-        Ok(uploads.index().candidates(&span).into_iter().map(ScanRange::of_upload).collect())
-    };
-    call.read(Threads::Blocking, find).await
 }
 
 /// Returns the next parts of an upload, from the number `first` on; none at the end.
