@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_api::buckets::{BucketSettings, DAY_SECONDS, ObjectLabels, first_expiry, split_key};
 use kv_api::listing::ListedKey;
-use kv_client::{Attributes, BucketCalls, Client, Error};
+use kv_client::{Attributes, BucketCalls, Client};
 use tokio::sync::OnceCell;
 
 /// Compares all properties of a key, except its bytes, with those that a write would give it.
 pub struct PropertyCheck {
     client: Client,
     prefix: Bytes,
-    /// Settings by the names of their buckets; `None` if they have not arrived.
+    /// Settings by the names of their buckets; `None` if the user cannot read them, so that any key may expire.
     buckets: OnceCell<Option<BTreeMap<String, BucketSettings>>>,
 }
 
@@ -33,12 +33,9 @@ impl PropertyCheck {
     }
 
     async fn read_buckets(&self) -> Option<BTreeMap<String, BucketSettings>> {
-        match BucketCalls::new(&self.client).list(split_key(&self.prefix).map(|(name, _)| name)).await {
-            Ok(buckets) => Some(buckets.into_iter().map(|bucket| (bucket.name, bucket.settings)).collect()),
-            // A user who is limited to a folder cannot read the settings.
-            Err(Error::Denied(_)) => Some(BTreeMap::new()),
-            Err(_) => None,
-        }
+        let buckets =
+            BucketCalls::new(&self.client).list(split_key(&self.prefix).map(|(name, _)| name)).await;
+        Some(buckets.ok()?.into_iter().map(|bucket| (bucket.name, bucket.settings)).collect())
     }
 }
 

@@ -190,6 +190,12 @@ async fn import_leaves_a_key_only_if_a_write_would_change_nothing() {
                 <Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
     S3Client::new(&shop.node.listen).send("PUT /shop?object-lock", &[], lock).await.ok();
     assert_eq!(unchanged(), 0);
+
+    // This user cannot read the rule.
+    let added = shop.json("user add ann --role write --prefix shop/tmp/");
+    files::write(&shop.dir.path().join("token"), added["token"].as_str().unwrap().as_bytes());
+    let imported = shop.json("import {dir}/tree/tmp --prefix shop/tmp/ --token-file {dir}/token");
+    assert_eq!([&imported["files"], &imported["unchanged"]], [1, 0]);
 }
 
 /// Catches: a record that is sought under its hidden key; a report that only has the bytes of that key.
