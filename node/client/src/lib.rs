@@ -147,4 +147,4 @@ pub use watch::position::StorePosition;
 pub use write::Batch;
 pub use write::transaction::Transaction;
 #[doc(hidden)]
-pub use {upload::LeasedUpload, upload::part_sender::PartWindow};
+pub use {upload::LeasedUpload, upload::part_window::PartWindow};

@@ -3,6 +3,7 @@
 pub(crate) mod content;
 pub(crate) mod multipart;
 pub(crate) mod part_sender;
+pub(crate) mod part_window;
 mod piece_plan;
 mod unfinished;
 mod value;
@@ -21,7 +22,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use crate::{
     Batch, Client, Error, IntoBytes, Scan, Ttl,
     upload::content::{BoxedPartReader, PART_BYTES, PartReader},
-    upload::part_sender::{PartWindow, SentParts},
+    upload::part_sender::SentParts,
+    upload::part_window::PartWindow,
     write::put,
 };
 

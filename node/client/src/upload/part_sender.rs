@@ -1,7 +1,6 @@
 //! Sends the parts of an upload, several at a time, and renews its lease.
 
 use std::{
-    collections::BTreeMap,
     ops::Range,
     sync::{
         Arc,
@@ -15,60 +14,20 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use kv_api::{
     kv::WriteReply,
     once::KeyChange,
-    ranges::GroupId,
     uploads::{LEASE_PART, PartSummary, UploadTicket, is_leased},
 };
-use parking_lot::Mutex;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::time::sleep;
 
 use crate::{
     Batch, Client, Error,
     group::in_background,
     routing::Sought,
     upload::content::{IN_FLIGHT_MAX, ValuePart},
+    upload::part_window::PartWindow,
 };
 
 /// Time without a stored part after which a writer renews its lease, at the latest after twice this time.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
-
-/// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
-/// to the log, so further parts wait here. Each group has its own limit, so one that is down delays no other.
-#[derive(Clone, Debug)]
-pub struct PartWindow {
-    free: Arc<Mutex<BTreeMap<GroupId, Arc<Semaphore>>>>,
-    bytes: u32,
-}
-
-impl PartWindow {
-    /// Returns a window of this many bytes. A longer part is sent alone.
-    #[must_use]
-    pub fn new(bytes: u32) -> Self {
-        let bytes = bytes.clamp(1, 1 << 28);
-        Self { free: Arc::default(), bytes }
-    }
-
-    async fn enter(
-        self,
-        group: GroupId,
-        part_bytes: usize,
-        until: Instant,
-    ) -> Result<OwnedSemaphorePermit, Error> {
-        let free = self
-            .free
-            .lock()
-            .entry(group)
-            .or_insert_with(|| Semaphore::new(self.bytes as usize).into())
-            .clone();
-        let entering = free.acquire_many_owned(part_bytes.min(self.bytes as usize) as u32);
-        timeout_at(until, entering).await.ok().and_then(Result::ok).ok_or_else(|| Error::Deadline {
-            may_have_happened: false,
-            last: "the parts of other uploads are still being stored".into(),
-        })
-    }
-}
 
 /// The parts of an upload, after all were sent.
 #[derive(Clone, Debug)]
@@ -210,19 +169,4 @@ impl PartSender {
 
 fn is_same(known: &PartSummary, value: &[u8]) -> bool {
     known.bytes as usize == value.len() && known.hash == xxhash_rust::xxh3::xxh3_128(value)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: parts for a group that is down, which keep the uploads of all other groups waiting.
-    #[tokio::test(start_paused = true)]
-    async fn full_window_delays_only_the_parts_of_its_group() {
-        let window = PartWindow::new(10);
-        let enter = |group| window.clone().enter(group, 10, Instant::now() + Duration::from_secs(1));
-        let _stuck = enter(1).await.unwrap();
-        assert!(enter(1).await.is_err());
-        assert!(enter(2).await.is_ok());
-    }
 }

@@ -3,7 +3,8 @@
 use crate::{
     Batch, Cause, Client, Error, Ttl,
     upload::content::{BoxedPartReader, IN_FLIGHT_MAX, ValuePart, ValueParts},
-    upload::part_sender::{PartFailure, PartSender, PartWindow, SentParts},
+    upload::part_sender::{PartFailure, PartSender, SentParts},
+    upload::part_window::PartWindow,
     write::{put, upload_is_gone},
 };
 use bytes::Bytes;
