@@ -179,7 +179,7 @@ pub struct Options {
     /// 1 MiB, are not cached. 0: no cache. Default 64 MiB.
     pub value_cache_bytes: u64,
     /// If true, the first download of a long value from a node bypasses the page cache, and only a second one
-    /// fills it. Default true.
+    /// fills it. GC bypasses it, too. Default true.
     #[doc(hidden)]
     pub direct_reads: bool,
     /// Memory in bytes for the newest changes, which the watchers of a node read. A change takes its

@@ -315,8 +315,8 @@ section! {
     /// MiB)`. 0: off; the page cache of the system still holds the files.
     value_cache_bytes: u64 = 64 * MIB, SettingKind::bytes(0, TIB);
     /// The first download of a value above 256 KiB (Rust client: 1 MiB) bypasses the page cache, and only a second one
-    /// fills it. Turn this off if the disk is slow and most values are read twice. A file system without direct I/O
-    /// always uses the page cache.
+    /// fills it. GC bypasses it, too. Turn this off if the disk is slow and most values are read twice. A file system
+    /// without direct I/O always uses the page cache.
     direct_reads: bool = true, SettingKind::Switch;
     /// Memory for the newest changes, from which watchers read. A change takes its key and 28 bytes. A watcher that is
     /// further behind reads from the disk. 0: watching is off.
