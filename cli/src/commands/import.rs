@@ -257,7 +257,8 @@ fn print(summary: &Summary, context: &mut Context) -> Result<(), Failure> {
     let (files, size) = (views::count(*files, "file"), short_size(*bytes));
     let text = format!(
         "imported {files} ({files_in_parts} in parts), {size} in {seconds:.2} s, {mb_per_second:.2} MB/s\n\
-         skipped {unchanged} unchanged files, {symbolic_links} symbolic links, {empty_directories} empty directories, \
+         {unchanged} unchanged, and not written again\n\
+         skipped {symbolic_links} symbolic links, {empty_directories} empty directories, \
          {special_files} special files{unfinished}; {failed} failed"
     );
     context.out.result(summary, &text)
