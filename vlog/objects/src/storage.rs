@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -373,8 +374,14 @@ async fn body(answer: GetResult, patience: Patience) -> Result<Vec<u8>, Failed> 
     /// Maximum length of an answer that is received without a yield. On a busy machine, each yield stops half of all
     /// requests for a time slice.
     const UNBROKEN_BYTES_MAX: u64 = 256 << 10;
-    if matches!(answer.payload, GetResultPayload::File(..)) {
-        return within(patience, answer.bytes()).await.map(Vec::from);
+    if let GetResultPayload::File(file, _) = answer.payload {
+        // The library would fill the buffer byte by byte first, because only the profile `dist` optimises it.
+        let read = move || {
+            let mut bytes = vec![0; answer.range.end.saturating_sub(answer.range.start) as usize];
+            file.read_exact_at(&mut bytes, answer.range.start)?;
+            Ok(bytes)
+        };
+        return on_disk(patience, read).await;
     }
     let announced = answer.range.end.saturating_sub(answer.range.start);
     let (mut bytes, mut pieces) =
