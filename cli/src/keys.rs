@@ -29,7 +29,11 @@ impl std::fmt::Display for BadEscape {
 
 /// Returns the text form of some bytes.
 pub fn format(bytes: &[u8]) -> String {
-    symbols(bytes).collect()
+    // Most keys need no escape, and a list has millions.
+    match str::from_utf8(bytes) {
+        Ok(text) if text.chars().all(stands_for_itself) => text.into(),
+        _ => symbols(bytes).collect(),
+    }
 }
 
 /// Refuses a prefix that has selected nothing, if its `*` was probably meant as a wildcard.
@@ -94,12 +98,16 @@ pub fn preview(bytes: &[u8], width_max: usize) -> String {
 fn symbols(bytes: &[u8]) -> impl Iterator<Item = String> {
     bytes.utf8_chunks().flat_map(|chunk| {
         let valid = chunk.valid().chars().map(|c| match c {
+            c if stands_for_itself(c) => c.to_string(),
             '\\' => "\\\\".to_owned(),
-            c if is_printable(c) => c.to_string(),
             c => c.encode_utf8(&mut [0; 4]).bytes().map(escape).collect(),
         });
         valid.chain(chunk.invalid().iter().map(|byte| escape(*byte)))
     })
+}
+
+fn stands_for_itself(letter: char) -> bool {
+    letter != '\\' && is_printable(letter)
 }
 
 fn escape(byte: u8) -> String {

@@ -18,15 +18,19 @@ pub fn name_id(name: &str) -> String {
 
 /// Returns true for the space and for visible characters; false for those that are invisible, or that change the direction
 /// of the text.
+#[inline]
 #[must_use]
 pub fn is_printable(letter: char) -> bool {
+    if letter.is_ascii() {
+        return !letter.is_ascii_control();
+    }
     let is_invisible = matches!(
         letter,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}' | '\u{180b}'..='\u{180f}'
             | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}'
             | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}'
     );
-    letter == ' ' || !(letter.is_control() || letter.is_whitespace() || is_invisible)
+    !(letter.is_control() || letter.is_whitespace() || is_invisible)
 }
 
 /// Returns lines for a terminal. Each byte of a character that is not printable becomes `\xNN`; tabs stay.
