@@ -62,7 +62,7 @@ impl Multipart {
         Self { client: client.clone(), ticket }
     }
 
-    /// Lists the multipart uploads of a range of keys, in no meaningful order.
+    /// Lists the multipart uploads of a range of keys, in the order of their keys.
     pub fn list(
         client: &Client,
         range: Scan,
