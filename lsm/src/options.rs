@@ -98,7 +98,7 @@ pub struct Options {
     /// full, writes wait, too. Default 2.
     pub memtables_waiting_max: usize,
     /// Smallest and largest size of a segment, in bytes. Between these limits, the size is 1/32 of the stored
-    /// data, or 1/16 of the free disk space if that is less. A burst of writes raises 8 MiB to up to 32 MiB.
+    /// data, or 1/16 of the free disk space if that is less. In a burst, 8 MiB grow to at most 32 MiB.
     /// Default 8 MiB to 128 MiB.
     pub segment_bytes: std::ops::RangeInclusive<u64>,
     /// Limit for recycled segment files, in bytes. It is higher if 1/16 of the stored data is more, or if most

@@ -1,5 +1,5 @@
-//! MD5 of several streams at once. One stream cannot use vector instructions, because each step needs the one before. But
-//! one stream fits into each lane of a register, and all lanes together take about as long as one.
+//! MD5 of several streams at once. Each step needs the one before, so one stream can use only one lane of a vector register.
+//! With a stream in each lane, all of them together take about as long as one.
 //!
 //! This is a crate of its own, so that debug builds can optimise it.
 
