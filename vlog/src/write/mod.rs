@@ -6,6 +6,7 @@
 //! One thread at a time steps the writer. Usually this is its worker. If the worker is idle, a caller that waits for
 //! its own write steps the writer instead. This saves two switches between threads.
 
+mod buffer_keeping;
 pub(crate) mod queue;
 pub(crate) mod segment;
 pub(crate) mod sync;
@@ -22,12 +23,10 @@ use crate::format::footer::{self, SegmentSummary};
 use crate::format::header::{GroupHeader, HardState};
 use crate::format::{GROUP_HEADER_BYTES, record};
 use crate::options::{NextFile, OpenedSegment, SealedSegment, SegmentCatalog};
+use crate::write::buffer_keeping::BufferKeeping;
 use crate::write::queue::{Closing, LogShared, PendingGroup, PendingRecord, SealInfo, WriterAction};
 use crate::write::segment::ActiveSegment;
 use crate::write::sync::{Syncs, WrittenGroup, sync_file};
-
-/// Buffers larger than this, in bytes, are freed after use. A part of a long value fits.
-const BUFFER_KEPT_BYTES: usize = 9 << 20;
 
 /// Worker that writes the log. There is one for each log.
 pub(crate) struct LogWriter {
@@ -39,6 +38,7 @@ pub(crate) struct LogWriter {
     /// `None` until the footer of the active segment is written.
     next: Option<NextSegment>,
     buffer: AlignedBuf,
+    keeping: BufferKeeping,
     syncs: Arc<Syncs>,
     /// True if records were written after the last sync marker. The next marker proves that they were durable.
     needs_marker: bool,
@@ -106,6 +106,7 @@ impl LogWriter {
             active,
             next: None,
             buffer: AlignedBuf::new(),
+            keeping: BufferKeeping::default(),
             syncs,
             needs_marker: false,
             marked_change_set: 0,
@@ -281,7 +282,7 @@ impl LogWriter {
         self.active.number += 1;
         self.active.previous_crc = crc;
         self.marked_change_set = change_set;
-        if self.buffer.capacity() > BUFFER_KEPT_BYTES {
+        if !self.keeping.keeps(self.buffer.capacity(), used as usize, records) {
             self.buffer = AlignedBuf::new();
         }
         Ok(())

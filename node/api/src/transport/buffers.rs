@@ -21,7 +21,7 @@ const BUSY_BYTES_MAX: usize = 32 << 20;
 const UNUSED_MAX: usize = 128;
 
 static UNUSED: Mutex<UnusedBuffers> =
-    Mutex::new(UnusedBuffers { buffers: VecDeque::new(), bytes: 0, used_bytes: 0 });
+    Mutex::new(UnusedBuffers { buffers: VecDeque::new(), bytes: 0, used_bytes: 0, lent_bytes: 0 });
 
 /// Empty buffers. The one that was used last is at the back.
 #[derive(Default)]
@@ -30,6 +30,8 @@ struct UnusedBuffers {
     bytes: usize,
     /// Requested length of the buffers in use.
     used_bytes: usize,
+    /// Capacity of the buffers that are in use without a permit. They count towards the limits of the unused ones.
+    lent_bytes: usize,
 }
 
 impl UnusedBuffers {
@@ -43,6 +45,15 @@ impl UnusedBuffers {
         Some(found)
     }
 
+    /// Like [`Self::take`], for a buffer without a permit. Slow senders may keep these, so they get only a part of the pool.
+    fn lend(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        if self.lent_bytes + bytes > IDLE_BYTES_MAX {
+            self.used_bytes += bytes;
+            return None;
+        }
+        self.take(bytes).inspect(|buffer| self.lent_bytes += buffer.capacity())
+    }
+
     /// Adds a buffer that was requested for `used_bytes`. Returns those that exceed the limits.
     fn add(&mut self, mut buffer: Vec<u8>, used_bytes: usize) -> Vec<Vec<u8>> {
         buffer.clear();
@@ -51,7 +62,7 @@ impl UnusedBuffers {
         self.bytes += buffer.capacity();
         self.buffers.push_back(buffer);
         let mut excess = Vec::new();
-        while (self.buffers.len() > UNUSED_MAX || self.bytes > bytes_max)
+        while (self.buffers.len() > UNUSED_MAX || self.bytes + self.lent_bytes > bytes_max)
             && let Some(oldest) = self.buffers.pop_front()
         {
             self.bytes -= oldest.capacity();
@@ -85,18 +96,27 @@ impl PooledBuffer {
     /// Returns an empty buffer for at least `bytes`.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
+        Self::from_pool(bytes, UnusedBuffers::take)
+    }
+
+    /// Returns an empty buffer for a frame whose permit grows while it arrives. A new buffer occupies memory only as far as it
+    /// is filled. A used one occupies all of it, so the pool answers for that until the loan is dropped.
+    pub(super) fn on_loan(bytes: usize) -> (Self, BufferLoan) {
+        let mut loan = BufferLoan { bytes: 0 };
+        let lend = |unused: &mut UnusedBuffers, bytes| {
+            unused.lend(bytes).inspect(|lent| loan.bytes = lent.capacity())
+        };
+        (Self::from_pool(bytes, lend), loan)
+    }
+
+    fn from_pool(bytes: usize, take: impl FnOnce(&mut UnusedBuffers, usize) -> Option<Vec<u8>>) -> Self {
         if !REUSED_BYTES.contains(&bytes) {
-            return Self::untouched(bytes);
+            return Self { bytes: Vec::with_capacity(bytes), pooled_bytes: None };
         }
-        let unused = UNUSED.lock().take(bytes);
+        let unused = take(&mut UNUSED.lock(), bytes);
         // Rounded up by at most a sixteenth, so that it also fits the same value with a longer key.
         let capacity = bytes.next_multiple_of(bytes.next_power_of_two() / 32);
         Self { bytes: unused.unwrap_or_else(|| Vec::with_capacity(capacity)), pooled_bytes: Some(bytes) }
-    }
-
-    /// Returns a buffer outside of the pool. Unlike a used one, it occupies memory only as far as it is filled.
-    pub(super) fn untouched(bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), pooled_bytes: None }
     }
 
     /// Moves the content to a buffer for `bytes`, unless this one is as large.
@@ -156,6 +176,17 @@ impl Drop for PooledBuffer {
     }
 }
 
+/// Memory of a buffer that the pool still counts as its own; see [`PooledBuffer::on_loan`].
+pub(super) struct BufferLoan {
+    bytes: usize,
+}
+
+impl Drop for BufferLoan {
+    fn drop(&mut self) {
+        UNUSED.lock().lent_bytes -= self.bytes;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,6 +215,19 @@ mod tests {
             });
             assert_eq!(kept, expected);
         }
+    }
+
+    /// Catches: slow senders that each take a used buffer, while others fill the pool again.
+    #[test]
+    fn lent_buffers_count_towards_the_limit() {
+        let (mut unused, bytes) = (UnusedBuffers::default(), 16 << 20);
+        let lent = [(); 4].map(|()| {
+            drop(unused.add(Vec::with_capacity(bytes), 0));
+            unused.lend(bytes).is_some()
+        });
+        assert_eq!(lent, [true, true, false, false]);
+        drop(unused.add(Vec::with_capacity(bytes), 0));
+        assert_eq!((unused.lent_bytes, unused.bytes), (2 * bytes, 2 * bytes));
     }
 
     /// Catches: a short value that keeps a long buffer in a cache; a full buffer that is copied.

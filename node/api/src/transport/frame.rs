@@ -145,11 +145,12 @@ async fn read_body<R: AsyncRead + Unpin>(
     permit: &mut Permit,
     body: &mut PooledBuffer,
 ) -> io::Result<()> {
-    // A used buffer would occupy its whole length before the permit of a bulk frame covers it.
-    *body = if bulk_account.is_some() {
-        PooledBuffer::untouched(length)
+    let _loan;
+    (*body, _loan) = if bulk_account.is_some() {
+        let (buffer, loan) = PooledBuffer::on_loan(length);
+        (buffer, Some(loan))
     } else {
-        PooledBuffer::with_capacity(length)
+        (PooledBuffer::with_capacity(length), None)
     };
     while body.len() < length {
         // The permit must cover the next read.
