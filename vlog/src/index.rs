@@ -362,6 +362,9 @@ impl std::ops::Deref for Appended {
     }
 }
 
+/// Length from which one entry may exceed the limit of a [`TailCache`], in bytes. A part of a long value is shorter.
+const LONG_ENTRY_BYTES: usize = 5 << 20;
+
 /// Newest entries of the log. Invariant: they are consecutive. The last one is the last entry of the log,
 /// unless it was purged.
 #[derive(Debug)]
@@ -398,16 +401,31 @@ impl TailCache {
     pub(crate) fn shrink(&mut self, durable_next: u64) {
         while self.bytes > self.bytes_max {
             match self.entries.front() {
-                Some(front) if front.entry.at.index < durable_next => self.pop_front(),
+                Some(front) if front.entry.at.index < durable_next && !self.spares(front, durable_next) => {
+                    self.pop_front()
+                }
                 _ => return,
             }
         }
+    }
+
+    /// Returns true if the oldest entry is long and still needed, and the other durable ones are within the limit. Reading it
+    /// again would take as much memory, and longer than its write.
+    fn spares(&self, oldest: &CachedEntry, durable_next: u64) -> bool {
+        let bytes = oldest.bytes as usize;
+        if bytes < LONG_ENTRY_BYTES || oldest.entry.at.index < self.unneeded_next {
+            return false;
+        }
+        let not_durable =
+            self.entries.iter().rev().take_while(|cached| cached.entry.at.index >= durable_next);
+        self.bytes - bytes - not_durable.map(|cached| cached.bytes as usize).sum::<usize>() <= self.bytes_max
     }
 
     /// Removes the entries below `next` once they are durable, and no reader holds them.
     pub(crate) fn uncache(&mut self, next: u64, durable_next: u64) {
         self.unneeded_next = self.unneeded_next.max(next);
         self.remove_unneeded(durable_next);
+        self.shrink(durable_next);
     }
 
     pub(crate) fn hold(&mut self, next: u64) {

@@ -35,7 +35,7 @@ pub struct VlogOptions {
     /// of a sync, and so the delay of a Raft heartbeat that waits for the sync. Default 4 MiB.
     pub group_bytes_max: u32,
     /// Maximum size of the cache of the newest entries, in bytes. Entries that are not durable yet stay in
-    /// the cache even above this limit. Default 16 MiB.
+    /// the cache even above this limit, and so does one long entry until it is applied. Default 16 MiB.
     pub tail_cache_bytes: usize,
     /// Minimum length of a large value, in bytes. When an entry is applied, it has pointers instead of large
     /// values. Default 1 KiB.
