@@ -19,8 +19,8 @@ use super::reading::{find_soon, reply_of, shown_attributes};
 use super::shared::Shared;
 use crate::metrics::Metrics;
 
-/// Maximum length of a piece that is read without another thread, if it is in memory. That takes less than 0.1 ms.
-const AT_ONCE_BYTES_MAX: u64 = 256 << 10;
+/// Maximum length of a piece that is read without another thread, if it is in memory. That takes less than 0.2 ms.
+const AT_ONCE_BYTES_MAX: u64 = 512 << 10;
 /// A client at 2 KB/s asks for its next piece in time.
 const LIMITS: LeaseLimits =
     LeaseLimits { count_max: 4_096, idle_max: Duration::from_secs(600), lost_max: Duration::from_secs(10) };
