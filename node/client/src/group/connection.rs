@@ -544,9 +544,10 @@ fn connect_failure(error: PreambleError, options: &DialOptions) -> ConnectFailur
             ConnectFailure::Permanent(Error::Protocol { endpoint, what: error.to_string() })
         }
         PreambleError::Closed => ConnectFailure::Closed,
-        PreambleError::Timeout => {
-            ConnectFailure::Transient(format!("{endpoint}: no connection within {:?}", options.timeout))
-        }
+        PreambleError::Timeout => ConnectFailure::Transient(format!(
+            "{endpoint}: no connection in the {:.0?} that this attempt had",
+            options.timeout
+        )),
         PreambleError::Io(error) => match TlsError::of(&error) {
             // A certificate or a setting is wrong, so another attempt would fail in the same way.
             Some(reason) if !matches!(reason, TlsError::Failed(_)) => {
