@@ -24,7 +24,7 @@ use crate::node::Node;
 use crate::share::for_each;
 use crate::world::{TestProcess, shared};
 pub use sites::Site;
-pub use sources::unreached_sites;
+pub use sources::{stale_explanations, unreached_sites};
 
 /// Seed of the workloads.
 const SEED: u64 = 1;

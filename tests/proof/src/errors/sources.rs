@@ -54,8 +54,9 @@ const NOT_SEARCHED: [&str; 13] = [
 
 /// Lines that no workload reaches, with the reason.
 const EXPLAINED: [(&str, &str); 49] = [
-    // A direct read of a value above 256 KiB. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs`.
-    ("vlog/src/read/segment_file.rs", "file.read_at(out, range.start - skipped as u64)"),
+    // A direct read of a long value, or of GC. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs` and
+    // `lsm/tests/gc/direct.rs`.
+    ("vlog/src/read/segment_file.rs", "file.read_at(rest, offset)"),
     // Cuts a file of changes after a crash. An error fails the start. Tested in `tests/proof/tests/changes`.
     ("lsm/src/changes/files.rs", "vfs.open(&self.directory.path(file)"),
     ("lsm/src/changes/files.rs", "opened.set_len("),
@@ -158,6 +159,21 @@ pub fn unreached_sites<'a>(sites: impl Iterator<Item = &'a Site>) -> std::io::Re
         }
     }
     Ok(unreached_sites)
+}
+
+/// Returns the entries of `EXPLAINED` that match no line of the engine.
+///
+/// # Errors
+/// The sources cannot be read.
+pub fn stale_explanations() -> std::io::Result<Vec<String>> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut stale = Vec::new();
+    for (file, call) in EXPLAINED {
+        if !String::from_utf8_lossy(&RealVfs.read_all(&root.join(file), 1 << 20)?).contains(call) {
+            stale.push(format!("{file}: {call}"));
+        }
+    }
+    Ok(stale)
 }
 
 /// Returns all source files of the engine, relative to the root of the repository.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kv_lsm::{WriteBatch, WriteOutcome};
 use kv_proof::crash::Subject;
 use kv_proof::embedded::Embedded;
-use kv_proof::errors::{sweep, unreached_sites};
+use kv_proof::errors::{stale_explanations, sweep, unreached_sites};
 use kv_proof::world::{TestProcess, shared};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind};
@@ -23,6 +23,12 @@ fn failing_file_operations_lose_no_acknowledged_write() {
     assert_eq!(untried.count(), 0, "call sites at which no operation was made to fail");
     let unreached = unreached_sites(tally.outcomes.keys()).unwrap();
     assert!(unreached.is_empty(), "no run reaches:\n{}", unreached.join("\n"));
+}
+
+/// Catches: a changed line that has lost its explanation, which otherwise only the long sweep shows.
+#[test]
+fn each_explained_call_site_exists() {
+    assert_eq!(stale_explanations().unwrap(), [""; 0]);
 }
 
 /// Catches: a write that is appended to the log before its condition was read. If that read fails, the
