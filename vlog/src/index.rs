@@ -397,12 +397,8 @@ impl TailCache {
         self.entries.push_back(cached);
     }
 
-    /// Removes entries below `durable_next`: those that nobody needs, and then the oldest until the cache is within its limit.
+    /// Removes the oldest entries below `durable_next` until the cache is within its limit.
     pub(crate) fn shrink(&mut self, durable_next: u64) {
-        let needed = self.holds.iter().copied().fold(self.unneeded_next.min(durable_next), u64::min);
-        while self.entries.front().is_some_and(|front| front.entry.at.index < needed) {
-            self.pop_front();
-        }
         while self.bytes > self.bytes_max {
             match self.entries.front() {
                 Some(front) if front.entry.at.index < durable_next && !self.spares(front, durable_next) => {
@@ -428,6 +424,7 @@ impl TailCache {
     /// Removes the entries below `next` once they are durable, and no reader holds them.
     pub(crate) fn uncache(&mut self, next: u64, durable_next: u64) {
         self.unneeded_next = self.unneeded_next.max(next);
+        self.remove_unneeded(durable_next);
         self.shrink(durable_next);
     }
 
@@ -439,7 +436,14 @@ impl TailCache {
         if let Some(at) = self.holds.iter().position(|held| *held == next) {
             self.holds.swap_remove(at);
         }
-        self.shrink(durable_next);
+        self.remove_unneeded(durable_next);
+    }
+
+    fn remove_unneeded(&mut self, durable_next: u64) {
+        let next = self.holds.iter().copied().fold(self.unneeded_next.min(durable_next), u64::min);
+        while self.entries.front().is_some_and(|front| front.entry.at.index < next) {
+            self.pop_front();
+        }
     }
 
     fn pop_front(&mut self) {

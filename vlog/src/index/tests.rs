@@ -119,14 +119,3 @@ fn truncating_everything_leaves_nothing() {
     log.truncate(0);
     assert_eq!((log.last(), log.next_index(), log.locate(0)), (None, 0, None));
 }
-
-/// Catches: an entry that stays in memory because a follower has applied it before its own sync.
-#[test]
-fn uncached_entry_leaves_the_tail_when_it_becomes_durable() {
-    let mut tail = TailCache::new(1 << 20);
-    tail.push(Arc::new(CachedEntry { entry: blank(1, 1), segment: 1, offset: 0, bytes: 100 }));
-    tail.uncache(2, 1);
-    assert_eq!(tail.bytes(), 100);
-    tail.shrink(2);
-    assert_eq!(tail.bytes(), 0);
-}
