@@ -7,7 +7,7 @@ const BUSY_BYTES_MAX: usize = 36 << 20;
 /// Number of shorter groups in a row after which a large buffer is freed.
 const SHORTER_GROUPS_MAX: u32 = 64;
 
-/// State of that decision.
+/// Recent use of the writer's buffer.
 #[derive(Default)]
 pub(super) struct BufferKeeping {
     /// Number of groups since the last one that needed a large buffer.
@@ -31,7 +31,8 @@ mod tests {
     /// Catches: new memory for each long value; a large buffer in a log that is idle, or has only short writes.
     #[test]
     fn large_buffer_stays_only_while_long_groups_come() {
-        let (mut keeping, capacity) = (BufferKeeping::default(), 18 << 20);
+        let mut keeping = BufferKeeping::default();
+        let capacity = 18 << 20;
         assert!(keeping.keeps(capacity, 16 << 20, 1));
         let kept = (0..1_000).take_while(|_| keeping.keeps(capacity, 100, 1)).count();
         assert_eq!(kept, 63);

@@ -100,7 +100,7 @@ impl PooledBuffer {
     }
 
     /// Returns an empty buffer for a frame whose permit grows while it arrives. A new buffer occupies memory only as far as it
-    /// is filled. A used one occupies all of it, so the pool answers for that until the loan is dropped.
+    /// is filled. A used one occupies all of it, so it counts towards the pool's limit until the loan is dropped.
     pub(super) fn on_loan(bytes: usize) -> (Self, BufferLoan) {
         let mut loan = BufferLoan { bytes: 0 };
         let lend = |unused: &mut UnusedBuffers, bytes| {
@@ -220,7 +220,8 @@ mod tests {
     /// Catches: slow senders that each take a used buffer, while others fill the pool again.
     #[test]
     fn lent_buffers_count_towards_the_limit() {
-        let (mut unused, bytes) = (UnusedBuffers::default(), 16 << 20);
+        let mut unused = UnusedBuffers::default();
+        let bytes = 16 << 20;
         let lent = [(); 4].map(|()| {
             drop(unused.add(Vec::with_capacity(bytes), 0));
             unused.lend(bytes).is_some()

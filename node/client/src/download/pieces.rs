@@ -157,8 +157,8 @@ impl PieceReader {
         }
     }
 
-    /// Returns shared memory for twice the length, if a fast reader gets its pieces from memory. That saves a tenth of the
-    /// processor time.
+    /// Returns shared memory for twice the length, if a fast reader gets its pieces from memory. That halves the
+    /// number of calls.
     fn permit_for_double_piece(&mut self) -> Option<OwnedSemaphorePermit> {
         let is_fast = self.ready_at.take().is_some_and(|at| at.elapsed() <= FAST_WITHIN);
         let double = 2 * self.memory.piece_bytes;
@@ -173,7 +173,8 @@ impl PieceReader {
         for_second_half: Option<OwnedSemaphorePermit>,
     ) -> PieceRead {
         let halves = if for_second_half.is_some() { 2 } else { 1 };
-        let (start, length) = (self.rest.start, halves * u64::from(self.memory.piece_bytes));
+        let start = self.rest.start;
+        let length = halves * u64::from(self.memory.piece_bytes);
         self.rest.start = (start - start % length).saturating_add(length).min(self.rest.end);
         let reading = (self.read)(start..self.rest.start);
         match permit {
