@@ -1,6 +1,7 @@
 //! The compression function for eight streams in each register of 256 bits.
 #![expect(unsafe_code, reason = "uses instructions that not all processors have")]
 
+use std::arch::asm;
 use std::arch::x86_64::{
     __cpuid, __m256i, _MM_HINT_T0, _mm_prefetch, _mm256_add_epi32 as add, _mm256_and_si256 as and,
     _mm256_loadu_si256, _mm256_or_si256 as or, _mm256_permute2x128_si256, _mm256_set1_epi32 as in_all_lanes,
@@ -49,68 +50,109 @@ pub(crate) fn compress<const SETS: usize, const STREAMS: usize>(
     assert!(has_lanes());
     if has_avx512() {
         // SAFETY: the processor has these instructions.
-        unsafe { with_avx512::<SETS, STREAMS>(states, blocks) }
+        unsafe { compress_with::<true, SETS, STREAMS>(states, blocks) }
     } else {
         // SAFETY: as above.
-        unsafe { with_avx2::<SETS, STREAMS>(states, blocks) }
+        unsafe { compress_with::<false, SETS, STREAMS>(states, blocks) }
     }
 }
 
-/// Defines the function for an instruction set.
-macro_rules! compression {
-    ($name:ident, $features:literal) => {
-        #[target_feature(enable = $features)]
-        #[expect(clippy::indexing_slicing, reason = "the streams fill the sets")]
-        fn $name<const SETS: usize, const STREAMS: usize>(
-            states: [[u32; 4]; STREAMS],
-            blocks: [&[Block]; STREAMS],
-        ) -> [[u32; 4]; STREAMS] {
-            let mut sets: [[__m256i; 4]; SETS] = from_fn(|set| {
-                let words: [[u32; LANES]; 4] = from_fn(|word| from_fn(|lane| states[set * LANES + lane][word]));
-                // SAFETY: any 32 bytes are a register, and eight words.
-                unsafe { transmute(words) }
-            });
-            // The compiler would add a visible constant last, where the next step waits for it.
-            let sines = std::hint::black_box(&SINES);
-            let ones = in_all_lanes(-1);
-            let mut words = [[[ones; 8]; 2]; SETS];
-            for number in 0..blocks[0].len() {
-                for (words, blocks) in words.iter_mut().zip(blocks.as_chunks().0) {
-                    *words = [words_of(blocks, number, 0), words_of(blocks, number, 1)];
-                }
-                for blocks in blocks {
-                    _mm_prefetch::<_MM_HINT_T0>(blocks.as_ptr().wrapping_add(number + BLOCKS_AHEAD).cast());
-                }
-                let mut mixed = sets;
-                for_each_step!(STEP => {
-                    let sine = in_all_lanes(sines[STEP.number].cast_signed());
-                    for (state, words) in mixed.iter_mut().zip(&words) {
-                        let [a, b, c, d] = *state;
-                        let mix = match STEP.round {
-                            0 => xor(d, and(b, xor(c, d))),
-                            1 => xor(c, and(d, xor(b, c))),
-                            2 => xor(b, xor(c, d)),
-                            _ => xor(c, or(b, xor(d, ones))),
-                        };
-                        let sum = add(add(a, add(words.as_flattened()[STEP.word], sine)), mix);
-                        let left = _mm256_slli_epi32::<{ STEP.rotation }>(sum);
-                        *state = [d, add(b, or(left, _mm256_srli_epi32::<{ 32 - STEP.rotation }>(sum))), b, c];
-                    }
-                });
-                for (word, mixed) in sets.as_flattened_mut().iter_mut().zip(mixed.as_flattened()) {
-                    *word = add(*word, *mixed);
-                }
-            }
-            // SAFETY: as above.
-            let sets = sets.map(|set| unsafe { transmute::<[__m256i; 4], [[u32; LANES]; 4]>(set) });
-            from_fn(|stream| sets[stream / LANES].map(|word| word[stream % LANES]))
+/// Does [`compress`], with or without the instructions of AVX-512.
+///
+/// The compiler must not know of these. It would copy arrays through registers of 512 bits, after which a Xeon of 2017 runs
+/// all other code of the core a quarter slower.
+///
+/// # Safety
+/// With `AVX512`, [`has_avx512`] must be true.
+#[target_feature(enable = "avx2")]
+#[expect(clippy::indexing_slicing, reason = "the streams fill the sets")]
+unsafe fn compress_with<const AVX512: bool, const SETS: usize, const STREAMS: usize>(
+    states: [[u32; 4]; STREAMS],
+    blocks: [&[Block]; STREAMS],
+) -> [[u32; 4]; STREAMS] {
+    let mut sets: [[__m256i; 4]; SETS] = from_fn(|set| {
+        let words: [[u32; LANES]; 4] = from_fn(|word| from_fn(|lane| states[set * LANES + lane][word]));
+        // SAFETY: any 32 bytes are a register, and eight words.
+        unsafe { transmute(words) }
+    });
+    // The compiler would add a visible constant last, where the next step waits for it.
+    let sines = std::hint::black_box(&SINES);
+    let ones = in_all_lanes(-1);
+    let mut words = [[[ones; 8]; 2]; SETS];
+    for number in 0..blocks[0].len() {
+        for (words, blocks) in words.iter_mut().zip(blocks.as_chunks().0) {
+            *words = [words_of(blocks, number, 0), words_of(blocks, number, 1)];
         }
-    };
+        for blocks in blocks {
+            _mm_prefetch::<_MM_HINT_T0>(blocks.as_ptr().wrapping_add(number + BLOCKS_AHEAD).cast());
+        }
+        let mut mixed = sets;
+        for_each_step!(STEP => {
+            let sine = in_all_lanes(sines[STEP.number].cast_signed());
+            for (state, words) in mixed.iter_mut().zip(&words) {
+                let [a, b, c, d] = *state;
+                let addend = add(a, add(words.as_flattened()[STEP.word], sine));
+                let rotated = if AVX512 {
+                    // SAFETY: the caller has checked the processor.
+                    unsafe { mix_add_rotate::<{ TRUTH_TABLES[STEP.round] }, { STEP.rotation }>(addend, b, c, d) }
+                } else {
+                    let mix = match STEP.round {
+                        0 => xor(d, and(b, xor(c, d))),
+                        1 => xor(c, and(d, xor(b, c))),
+                        2 => xor(b, xor(c, d)),
+                        _ => xor(c, or(b, xor(d, ones))),
+                    };
+                    let sum = add(addend, mix);
+                    or(_mm256_slli_epi32::<{ STEP.rotation }>(sum), _mm256_srli_epi32::<{ 32 - STEP.rotation }>(sum))
+                };
+                *state = [d, add(b, rotated), b, c];
+            }
+        });
+        for (word, mixed) in sets.as_flattened_mut().iter_mut().zip(mixed.as_flattened()) {
+            *word = add(*word, *mixed);
+        }
+    }
+    // SAFETY: as above.
+    let sets = sets.map(|set| unsafe { transmute::<[__m256i; 4], [[u32; LANES]; 4]>(set) });
+    from_fn(|stream| sets[stream / LANES].map(|word| word[stream % LANES]))
 }
 
-compression!(with_avx2, "avx2");
-// The compiler then uses one instruction for each rotation, and one for each mix.
-compression!(with_avx512, "avx2,avx512f,avx512vl");
+/// The mix of each round, as the operand of `vpternlogd d, b, c`.
+const TRUTH_TABLES: [u8; 4] = {
+    let [d, b, c] = [0b1111_0000, 0b1100_1100, 0b1010_1010];
+    [d ^ (b & (c ^ d)), c ^ (d & (b ^ c)), b ^ c ^ d, c ^ (b | !d)]
+};
+
+/// Mixes three words, adds `addend`, and rotates the sum to the left.
+///
+/// # Safety
+/// [`has_avx512`] must be true.
+#[inline]
+#[target_feature(enable = "avx2")]
+unsafe fn mix_add_rotate<const TRUTH_TABLE: u8, const ROTATION: i32>(
+    addend: __m256i,
+    b: __m256i,
+    c: __m256i,
+    d: __m256i,
+) -> __m256i {
+    let rotated;
+    // SAFETY: the processor has these instructions, which use only registers.
+    unsafe {
+        asm!(
+            "vpternlogd {word}, {b}, {c}, {truth_table}",
+            "vpaddd {word}, {word}, {addend}",
+            "vprold {word}, {word}, {rotation}",
+            word = inout(ymm_reg) d => rotated,
+            b = in(ymm_reg) b,
+            c = in(ymm_reg) c,
+            addend = in(ymm_reg) addend,
+            truth_table = const TRUTH_TABLE,
+            rotation = const ROTATION,
+            options(pure, nomem, nostack, preserves_flags),
+        );
+    }
+    rotated
+}
 
 /// Returns the eight words of one half of a block, each for all lanes.
 #[inline]
@@ -155,6 +197,6 @@ mod tests {
         let alone = |stream: usize| crate::scalar::compress([states[stream]], [blocks[stream]])[0];
         assert_eq!(crate::scalar::compress([states[0]; 2], [blocks[0], blocks[1]]), from_fn(alone));
         // SAFETY: the processor has AVX2.
-        assert_eq!(unsafe { with_avx2::<2, _>(states, blocks) }, from_fn(alone));
+        assert_eq!(unsafe { compress_with::<false, 2, _>(states, blocks) }, from_fn(alone));
     }
 }
