@@ -1,6 +1,6 @@
 //! Limits the parts that the uploads of a server send at a time.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use kv_api::ranges::GroupId;
 use parking_lot::Mutex;
@@ -11,8 +11,13 @@ use tokio::{
 
 use crate::Error;
 
+/// Time that a part may take longer than the fastest one, before its group counts as congested.
+const QUEUE_DELAY_MAX: Duration = Duration::from_millis(50);
+
 /// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
 /// to the log, so further parts wait here. Each group has its own limit, so one that is down delays no other.
+///
+/// The windows of all servers add up at the leader. So a window is half as wide while its group is congested.
 #[derive(Clone, Debug)]
 pub struct PartWindow {
     groups: Arc<Mutex<BTreeMap<GroupId, GroupWindow>>>,
@@ -25,6 +30,39 @@ struct GroupWindow {
     main: Arc<Semaphore>,
     /// For the short parts of slow clients. In `main`, each of them would take the place of a whole part.
     extra: Arc<Semaphore>,
+    latency: Arc<Mutex<PartLatency>>,
+}
+
+/// Times that the parts of one group have taken.
+#[derive(Debug, Default)]
+struct PartLatency {
+    last: Duration,
+    /// Includes the round trip, so a distant leader does not count as congested.
+    min: Option<Duration>,
+}
+
+impl PartLatency {
+    fn record(&mut self, time: Duration) {
+        self.last = time;
+        self.min = Some(self.min.map_or(time, |min| min.min(time)));
+    }
+
+    fn is_congested(&self) -> bool {
+        self.min.is_some_and(|min| self.last > min + QUEUE_DELAY_MAX)
+    }
+}
+
+/// Place of a part in a window. Drop it when the part is stored.
+pub(super) struct WindowPermit {
+    _bytes: OwnedSemaphorePermit,
+    entered: Instant,
+    latency: Arc<Mutex<PartLatency>>,
+}
+
+impl Drop for WindowPermit {
+    fn drop(&mut self) {
+        self.latency.lock().record(self.entered.elapsed());
+    }
 }
 
 impl PartWindow {
@@ -39,17 +77,22 @@ impl PartWindow {
         group: GroupId,
         part_bytes: usize,
         until: Instant,
-    ) -> Result<OwnedSemaphorePermit, Error> {
+    ) -> Result<WindowPermit, Error> {
         let bytes = self.bytes as usize;
-        let new =
-            || GroupWindow { main: Semaphore::new(bytes).into(), extra: Semaphore::new(bytes / 8).into() };
-        let GroupWindow { main, extra } = self.groups.lock().entry(group).or_insert_with(new).clone();
-        let needed = part_bytes.min(bytes) as u32;
-        if let Ok(turn) = extra.try_acquire_many_owned(needed) {
-            return Ok(turn);
+        let new = || GroupWindow {
+            main: Semaphore::new(bytes).into(),
+            extra: Semaphore::new(bytes / 8).into(),
+            latency: Arc::default(),
+        };
+        let GroupWindow { main, extra, latency } =
+            self.groups.lock().entry(group).or_insert_with(new).clone();
+        let weight = if latency.lock().is_congested() { 2 } else { 1 };
+        let permit = |_bytes| WindowPermit { _bytes, entered: Instant::now(), latency };
+        if let Ok(taken) = extra.try_acquire_many_owned(part_bytes.min(bytes) as u32) {
+            return Ok(permit(taken));
         }
-        let entering = timeout_at(until, main.acquire_many_owned(needed));
-        entering.await.ok().and_then(Result::ok).ok_or_else(|| Error::Deadline {
+        let entering = timeout_at(until, main.acquire_many_owned((weight * part_bytes).min(bytes) as u32));
+        entering.await.ok().and_then(Result::ok).map(permit).ok_or_else(|| Error::Deadline {
             may_have_happened: false,
             last: "the parts of other uploads are still being stored".into(),
         })
@@ -58,11 +101,9 @@ impl PartWindow {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
-    async fn enter(window: &PartWindow, group: GroupId, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    async fn enter(window: &PartWindow, group: GroupId, bytes: usize) -> Option<WindowPermit> {
         window.clone().enter(group, bytes, Instant::now() + Duration::from_secs(1)).await.ok()
     }
 
@@ -73,6 +114,22 @@ mod tests {
         let _stuck = enter(&window, 1, 10).await.unwrap();
         assert!(enter(&window, 1, 10).await.is_none());
         assert!(enter(&window, 2, 10).await.is_some());
+    }
+
+    /// Catches: short writes that wait behind the full windows of all servers; a narrow window for a distant leader, or for ever.
+    #[tokio::test(start_paused = true)]
+    async fn window_is_half_as_wide_while_parts_queue_up() {
+        let window = PartWindow::new(80);
+        for (part_ms, has_two_places) in [(300, true), (350, true), (351, false), (320, true)] {
+            let part = enter(&window, 1, 40).await.unwrap();
+            tokio::time::advance(Duration::from_millis(part_ms)).await;
+            drop(part);
+            let first = enter(&window, 1, 40).await.unwrap();
+            let second = window.clone().enter(1, 40, Instant::now()).await;
+            assert_eq!(second.is_ok(), has_two_places, "after a part of {part_ms} ms");
+            tokio::time::advance(Duration::from_millis(300)).await;
+            drop((first, second));
+        }
     }
 
     /// Catches: slow uploads that halve the rate of fast ones; short parts without a limit.
