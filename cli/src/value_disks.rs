@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use kv_lsm::cold::{ColdOptions, DiskSet, DiskSetOptions, DiskState, home_name};
+use kv_lsm::cold::{ColdOptions, DiskSetOptions, DiskState, home_name, open_disks};
 use kv_manifest::{names, replace_file};
 use kv_vfs::{RealVfs, Vfs as _};
 
@@ -74,7 +74,7 @@ impl ValueDirs {
             threads: 0,
             ..DiskSetOptions::default()
         };
-        let disks = DiskSet::open(&environment(), options).map_err(failure)?;
+        let disks = open_disks(&environment(), options).map_err(failure)?;
         if let Some(unusable) = disks.disks().into_iter().find(|disk| disk.state != DiskState::InUse) {
             return Err(Failure::error(unusable.note.unwrap_or_default()).of(unusable.path.display()));
         }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use kv_disks::DiskError;
 use kv_manifest::ManifestError;
 use kv_vlog::VlogError;
 
@@ -98,6 +99,22 @@ pub enum StoreError {
         /// Description of the shortage.
         why: String,
     },
+}
+
+#[doc(hidden)]
+impl From<DiskError> for StoreError {
+    fn from(error: DiskError) -> Self {
+        match error {
+            DiskError::Invalid(why) => Self::Invalid(why),
+            DiskError::DamagedList => VlogError::Corruption {
+                file: kv_manifest::names::DISKS.into(),
+                offset: 0,
+                why: error.to_string(),
+            }
+            .into(),
+            DiskError::Io(error) => Self::Io(error),
+        }
+    }
 }
 
 /// Text after the description of damage.

@@ -23,6 +23,8 @@ pub mod history;
 mod key_spaces;
 mod manifest;
 pub mod names;
+#[doc(hidden)]
+pub mod object_names;
 mod state;
 mod tools;
 

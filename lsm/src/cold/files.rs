@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use kv_disks::DiskSet;
 use kv_manifest::{ManifestState, names};
 use kv_vfs::{
     Clock, File, IoMode, OBJECT_PART_BYTES, ObjectError, Objects, Patience, RecordRead, Vfs, data_lost,
@@ -20,7 +21,6 @@ use kv_vfs::{
 };
 use parking_lot::Mutex;
 
-use super::DiskSet;
 use super::access::{self, FailureSlot, ObjectAccess, if_found};
 use super::cache::WarmCache;
 use super::index::ColdIndex;

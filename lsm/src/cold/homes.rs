@@ -10,14 +10,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use kv_disks::SEE_DISK_LIST;
+use kv_manifest::object_names::{holds_folder, home_name, object_name, parse_number};
 use kv_manifest::{ManifestState, names, replace_file};
 use kv_vfs::{ObjectError, Objects, Patience, frame, planted_bug, varint};
 
-use super::SEE_DISK_LIST;
 use super::access::{if_found, wrong_answer};
 use super::on_disks::copy_objects_on_disks;
 use super::state::ColdState;
-use super::stub::{Stub, home_name, object_name};
+use super::stub::Stub;
 use crate::error::StoreError;
 
 /// Limit for the length of a hold in bytes: four million objects.
@@ -45,15 +46,6 @@ pub struct ColdHome {
     pub bytes: u64,
     /// Number of holds.
     pub holds: u64,
-}
-
-/// Returns the number that a name spells with exactly `digits` hexadecimal digits.
-pub(super) fn parse_number(name: &str, digits: usize) -> Option<u128> {
-    u128::from_str_radix(name, 16).ok().filter(|number| format!("{number:0digits$x}") == name)
-}
-
-pub(super) fn holds_folder(home: u64) -> String {
-    format!("{}/holds", home_name(home))
 }
 
 fn claims_folder(home: u64) -> String {

@@ -51,7 +51,7 @@ pub use commands::ColdRecall;
 #[doc(hidden)]
 pub use decide::{ColdCandidate, ColdDecision, ColdSituation, decide};
 #[doc(hidden)]
-pub use disks::{DiskSet, DiskSetOptions, DiskState, DiskStatus, Presence};
+pub use disks::open_disks;
 #[doc(hidden)]
 pub use files::ColdCounters;
 #[doc(hidden)]
@@ -59,13 +59,14 @@ pub use full_disk::{why_moves_free_nothing, why_no_file_moves};
 #[doc(hidden)]
 pub use homes::{ColdHold, ColdHome, delete_home, holds, homes, release_claim, release_hold};
 #[doc(hidden)]
+pub use kv_disks::{DiskSet, DiskSetOptions, DiskState, DiskStatus, Presence};
+#[doc(hidden)]
+pub use kv_manifest::object_names::home_name;
+#[doc(hidden)]
 pub use on_disks::{MissingFiles, missing, put_margin};
 #[doc(hidden)]
 pub use report::{ColdStats, ColdVerdict};
 #[doc(hidden)]
-pub use stub::{Stub, home_name};
+pub use stub::Stub;
 #[doc(hidden)]
 pub use vfs::readable;
-
-/// Advice for a failed request to value disks.
-const SEE_DISK_LIST: &str = "see `kvadmin disk list`";

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_disks::DiskSet;
 use kv_vfs::Objects;
-
-use super::disks::DiskSet;
 
 /// One day.
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);

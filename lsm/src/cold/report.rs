@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_manifest::object_names::object_name;
 use kv_vfs::{ObjectErrorKind, Space};
 
 use super::access::ColdFailure;
 use super::decide::{ColdCandidate, ColdDecision, ColdSituation, decide_measured};
 use super::files::{ColdCounters, ColdFile, ColdFiles};
 use super::on_disks::takes_objects;
-use super::stub::object_name;
 use crate::error::StoreError;
 use crate::gc::worker::GcReport;
 use crate::gc::{Candidate, FileDecision, Priority, garbage_ratio};

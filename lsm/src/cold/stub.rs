@@ -8,7 +8,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use kv_manifest::names;
+use kv_manifest::names::{self, FileName};
+use kv_manifest::object_names::object_name;
 use kv_vfs::{BLOCK, File, IoMode, Vfs};
 use kv_vlog::VlogError;
 
@@ -46,15 +47,13 @@ pub struct Stub {
     body_crc: u32,
 }
 
-/// Returns the name of the folder of a home.
-#[must_use]
-pub fn home_name(home: u64) -> String {
-    format!("{home:016x}")
-}
-
-/// Returns the name of an object in the object store.
-pub(super) fn object_name(home: u64, object: u128) -> String {
-    format!("{}/{object:032x}", home_name(home))
+/// Returns the home in the first intact stub of a data directory.
+pub(super) fn home_of_stubs(vfs: &dyn Vfs, data_dir: &Path) -> io::Result<Option<u64>> {
+    let entries = if vfs.exists(data_dir)? { vfs.list(data_dir)? } else { Vec::new() };
+    Ok(entries.iter().find_map(|entry| match names::parse(&entry.name)? {
+        FileName::Stub(file) => Some(Stub::read(vfs, data_dir, file).ok()?.home),
+        _ => None,
+    }))
 }
 
 impl Stub {

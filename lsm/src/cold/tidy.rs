@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_manifest::object_names::object_name;
 use kv_manifest::{ColdCatalog, ColdClaim, ColdObjectState, Edit, ManifestState, names};
 use kv_vfs::{Clock, Objects, planted_bug};
 
@@ -19,7 +20,6 @@ use super::access::{if_found, wrong_answer};
 use super::files::ColdFile;
 use super::homes::{claim_name, holds, list_claims, list_objects};
 use super::state::ColdState;
-use super::stub::object_name;
 use crate::error::StoreError;
 use crate::gc::state::GcState;
 use crate::store::manifest::SharedManifest;

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_disks::DiskSet;
 use kv_manifest::{ManifestState, names};
 use kv_vfs::{Clock, Objects, SystemClock, Vfs};
 
 use super::{DirectoryCheck, gc_report};
-use crate::cold::DiskSet;
 use crate::cold::files::ColdFiles;
 use crate::cold::report::{ColdVerdict, LiveFacts, verdicts};
 use crate::cold::stub::Stub;
@@ -75,7 +75,7 @@ impl DirectoryCheck<'_> {
     pub(super) fn check_disk_list(&mut self) -> Result<(), StoreError> {
         DiskSet::recorded_paths(&*self.vfs, &self.dir)
             .map(drop)
-            .or_else(|error| self.report_damage(names::DISKS, error))
+            .or_else(|error| self.report_damage(names::DISKS, error.into()))
     }
 
     fn check_stub(&self, state: &ManifestState, file: u64, object: u128) -> Result<(), StoreError> {

@@ -11,12 +11,13 @@ use std::sync::{Arc, OnceLock};
 
 use kv_manifest::DirectoryIdentity;
 use kv_manifest::names::{self, FileName};
+use kv_manifest::object_names::home_name;
 use kv_vfs::{
     BLOCK, File, IoMode, ObjectEntry, ObjectError, ObjectErrorKind, ObjectUpload, Objects, Patience, Vfs,
     is_bad_sector,
 };
 
-use crate::cold::stub::{Stub, home_name};
+use crate::cold::stub::Stub;
 use crate::error::StoreError;
 
 /// The value disks of a data directory, as an object store that cannot be written. While a disk is absent, or may be unknown,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_lsm::Environment;
-use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState};
+use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, open_disks};
 use kv_testkit::wait;
 use kv_vfs::{
     FaultVfs, IoMode, ManualClock, Objects, OpKind, Patience, RealVfs, ThreadExecutor, Vfs, without_waiting,
@@ -18,8 +18,7 @@ fn open(vfs: Arc<dyn Vfs>, dir: &Path) -> Arc<DiskSet> {
     paths.iter().for_each(|path| RealVfs.create_dir_all(path).unwrap());
     let environment =
         Environment { vfs, clock: Arc::new(ManualClock::default()), executor: Arc::new(ThreadExecutor) };
-    DiskSet::open(&environment, DiskSetOptions { data_dir: dir.into(), paths, threads: 4, ..options() })
-        .unwrap()
+    open_disks(&environment, DiskSetOptions { data_dir: dir.into(), paths, threads: 4, ..options() }).unwrap()
 }
 
 /// Catches: unaligned direct I/O; a cached read that needs a thread; an uncached one that waits; a lock that stays.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kv_lsm::Environment;
 use kv_lsm::cold::DiskState::{Absent, InUse, Stalled};
-use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, Presence};
+use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, Presence, open_disks};
 use kv_testkit::wait;
 use kv_vfs::{
     Executor, FaultVfs, Latch, ManualClock, ObjectErrorKind, Objects, OpKind, ThreadExecutor, refuses_to_wait,
@@ -74,7 +74,7 @@ impl ThreadedMachine {
             probe_interval: 1_000 * ABSENT_AFTER,
             ..options()
         };
-        DiskSet::open(&environment, options).unwrap()
+        open_disks(&environment, options).unwrap()
     }
 
     fn hang(&self, disk: usize, kind: OpKind) -> HangingDisk {

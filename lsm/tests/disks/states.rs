@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kv_lsm::cold::DiskState::{Absent, InUse};
-use kv_lsm::cold::{DiskSet, DiskSetOptions, Presence, home_name, homes};
+use kv_lsm::cold::{DiskSet, DiskSetOptions, Presence, home_name, homes, open_disks};
 use kv_lsm::offline::StoppedDisks;
 use kv_vfs::{MemVfs, ObjectErrorKind, Objects, Patience, Vfs};
 
@@ -205,7 +205,7 @@ fn recorded_path_outside_the_setting_is_absent_until_it_is_retired() {
     drop(set);
     assert_eq!(states(&machine.open_with(without_last())), [InUse; 2]);
     let twice = DiskSetOptions { paths: vec![path(0), "/mnt/d0/".into()], ..options() };
-    assert_refused(DiskSet::open(&machine.environment, twice), "named twice");
+    assert_refused(open_disks(&machine.environment, twice), "named twice");
 }
 
 /// Catches: two processes that delete in one home; a reader that takes a lock, or misses what the node writes or moves.
@@ -242,7 +242,7 @@ fn directory_of_cold_url_is_taken_over() {
     machine.mount(2, 2);
     let key = Path::new("/keys/0123456789abcdef");
     machine.disks[2].write_file(key, b"").unwrap();
-    assert_refused(DiskSet::open(&machine.environment, options()), "encrypted");
+    assert_refused(open_disks(&machine.environment, options()), "encrypted");
     assert!(machine.recorded().is_empty());
 
     machine.disks[2].remove(key).unwrap();

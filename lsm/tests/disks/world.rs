@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::Environment;
-use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, home_name};
+use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, home_name, open_disks};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{
     FaultVfs, ManualClock, MemVfs, MountVfs, OBJECT_PART_BYTES, ObjectError, Objects, OpKind, Patience,
@@ -60,7 +60,7 @@ impl DiskMachine {
     }
 
     pub(super) fn open_with(&self, options: DiskSetOptions) -> Arc<DiskSet> {
-        DiskSet::open(&self.environment, options).unwrap()
+        open_disks(&self.environment, options).unwrap()
     }
 
     /// Opens the set, and stores the objects `0..count`.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_lsm::cold::{ColdOptions, DiskSet, DiskSetOptions, waiting};
+use kv_lsm::cold::{ColdOptions, DiskSet, DiskSetOptions, open_disks, waiting};
 use kv_lsm::gc::GcOptions;
 use kv_lsm::{Environment, Options, StoreError};
 use kv_vfs::{FaultVfs, MemVfs, MountVfs, Patience, SystemClock, ThreadExecutor, Vfs};
@@ -113,7 +113,7 @@ impl Machine {
             absent_after: Duration::from_secs(3_600),
             ..defaults
         };
-        let set = DiskSet::open(&world.environment, set_options).unwrap();
+        let set = open_disks(&world.environment, set_options).unwrap();
         let mut options = Options {
             segment_bytes: 128 * KIB..=128 * KIB,
             group_bytes_max: 64 << 10,

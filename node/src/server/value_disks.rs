@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::blocking::is_single_threaded;
-use kv_lsm::cold::{DiskSet, DiskSetOptions};
+use kv_lsm::cold::{DiskSet, DiskSetOptions, open_disks};
 use kv_lsm::{Environment, Store, StoreError};
 use kv_manifest::names::{self, FileName};
 
@@ -44,7 +44,7 @@ impl ConfiguredDisks {
         if self.options.paths.is_empty() {
             return self.check_none_is_needed().map(|()| None);
         }
-        let opened = DiskSet::open(&self.environment, DiskSetOptions { home, ..self.options.clone() });
+        let opened = open_disks(&self.environment, DiskSetOptions { home, ..self.options.clone() });
         opened.map(Some).map_err(|error| to_failure(&error))
     }
 
@@ -94,6 +94,6 @@ impl ConfiguredDisks {
     }
 
     fn recorded(&self) -> Result<Vec<PathBuf>, StoreError> {
-        DiskSet::recorded_paths(&*self.environment.vfs, &self.options.data_dir)
+        Ok(DiskSet::recorded_paths(&*self.environment.vfs, &self.options.data_dir)?)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_lsm::cold::{ColdOptions, DiskSet, DiskSetOptions};
+use kv_lsm::cold::{ColdOptions, DiskSetOptions, open_disks};
 use kv_lsm::{Environment, Options, Store, StoreError, StoreIdentity};
 use kv_vfs::{
     Clock, Executor as _, ManualClock, MemObjects, MemVfs, Objects, SteppedExecutor, Vfs, Worker,
@@ -172,7 +172,7 @@ impl<K> TestProcess<K> {
     /// loses them. Returns a file system that has `vfs` and the disks.
     ///
     /// # Errors
-    /// Those of [`DiskSet::open`].
+    /// Those of [`open_disks`].
     pub fn open_disks(
         &self,
         vfs: &Arc<dyn Vfs>,
@@ -190,7 +190,7 @@ impl<K> TestProcess<K> {
             ..DiskSetOptions::default()
         };
         let ColdOptions { objects, disks, seed, .. } =
-            ColdOptions::on_disks(DiskSet::open(&self.environment(&files), set_options)?);
+            ColdOptions::on_disks(open_disks(&self.environment(&files), set_options)?);
         options.cold = ColdOptions { objects, disks, seed, ..options.cold.clone() };
         Ok(files)
     }

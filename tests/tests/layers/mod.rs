@@ -10,26 +10,39 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 16] = [
+const LAYERS: [(&str, &[&str], &[&str]); 17] = [
     ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
     ("kv-vlog", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
     ("kv-manifest", &["kv-vfs"], &["openraft", "tarpc", "tokio"]),
-    ("kv-lsm", &["kv-vfs", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
+    ("kv-disks", &["kv-vfs", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
+    ("kv-lsm", &["kv-vfs", "kv-disks", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
     ("kv-md5", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
-    ("kv-fixture", &["kv-lsm", "kv-manifest", "kv-testkit", "kv-vfs", "kv-vlog"], &["openraft", "tarpc"]),
+    (
+        "kv-fixture",
+        &["kv-lsm", "kv-disks", "kv-manifest", "kv-testkit", "kv-vfs", "kv-vlog"],
+        &["openraft", "tarpc"],
+    ),
     ("kv-fake", &["kv-api"], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
     (
         "kvadmin",
-        &["kv-api", "kv-client", "kv-lsm", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"],
+        &["kv-api", "kv-client", "kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"],
         &["openraft"],
     ),
-    ("kv-proof", &["kv-lsm", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft", "tarpc", "tokio"]),
+    (
+        "kv-proof",
+        &["kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-vfs"],
+        &["openraft", "tarpc", "tokio"],
+    ),
     ("kv-gateway", &["kv-api", "kv-client", "kv-md5"], &["openraft"]),
-    ("kv-replica", &["kv-api", "kv-lsm", "kv-vlog", "kv-manifest", "kv-md5", "kv-vfs"], &["axum", "hyper"]),
+    (
+        "kv-replica",
+        &["kv-api", "kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-md5", "kv-vfs"],
+        &["axum", "hyper"],
+    ),
     (
         "kvnode",
         &[
@@ -38,6 +51,7 @@ const LAYERS: [(&str, &[&str], &[&str]); 16] = [
             "kv-gateway",
             "kv-replica",
             "kv-lsm",
+            "kv-disks",
             "kv-vlog",
             "kv-manifest",
             "kv-md5",

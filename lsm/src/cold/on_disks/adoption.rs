@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use kv_disks::{DiskSet, DiskState};
+use kv_manifest::object_names::{holds_folder, home_name, object_name};
 use kv_vfs::{ObjectError, Objects};
 
 use crate::cold::access::if_found;
-use crate::cold::homes::{ColdHold, holds_folder};
+use crate::cold::homes::ColdHold;
 use crate::cold::state::ColdState;
-use crate::cold::stub::{Stub, home_name, object_name};
-use crate::cold::{DiskSet, DiskState};
+use crate::cold::stub::Stub;
 
 /// Copies the objects of these stubs from `old_home`. Returns those that the next start must try again, because a disk
 /// that is not in use may have them. Their stubs keep the old home, and a hold there names them.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_disks::{DiskSet, Presence};
 use kv_vfs::{Latch, Patience, Step, Worker};
 
 use super::{SetSpace, WorkerPause, pause_for, rest};
 use crate::cold::access::waiting;
 use crate::cold::worker::note_damage;
-use crate::cold::{DiskSet, Presence};
 use crate::error::StoreError;
 use crate::gc::Priority;
 use crate::gc::cold_backlog::{ColdBacklog, Shortage};

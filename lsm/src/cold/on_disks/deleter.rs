@@ -17,15 +17,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use kv_disks::{DiskSet, Presence};
+use kv_manifest::object_names::object_name;
 use kv_manifest::{ColdClaim, ColdObjectState, Edit};
 use kv_vfs::{Objects, Step, Worker};
 use parking_lot::Mutex;
 
 use super::{SetSpace, WorkerPause, pause_for, rest};
 use crate::cold::homes::{claim_name, holds, list_objects};
-use crate::cold::stub::object_name;
 use crate::cold::tidy::edits_for_deleted;
-use crate::cold::{DiskSet, Presence};
 use crate::error::StoreError;
 use crate::gc::cold_backlog::Shortage;
 use crate::store::StoreInner;

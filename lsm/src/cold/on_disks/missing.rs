@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_disks::{DiskSet, Presence};
 use kv_manifest::names;
+use kv_manifest::object_names::object_name;
 use parking_lot::Mutex;
 
 use super::pause_for;
-use crate::cold::stub::object_name;
-use crate::cold::{DiskSet, Presence};
 use crate::store::{Store, StoreInner};
 
 /// Time between two passes over all files, for each file.

@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kv_disks::DiskSet;
 use kv_vfs::{Executor, Step, WorkerHandle};
 
 pub(super) use adoption::copy_objects_on_disks;
@@ -39,7 +40,6 @@ pub(crate) use space::SetSpace;
 pub use space::put_margin;
 pub(super) use space::{takes_objects, why_disks_take_no_file};
 
-use super::DiskSet;
 use super::worker::{RETRY_DELAY_MAX, RETRY_DELAY_MIN};
 use crate::error::StoreError;
 use crate::store::StoreInner;

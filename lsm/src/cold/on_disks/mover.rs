@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_disks::DiskSet;
 use kv_vfs::{Step, Worker};
 
 use super::queue::QueuedFile;
 use super::{SetSpace, WorkerPause, rest};
-use crate::cold::DiskSet;
 use crate::cold::decide::{has_long_values, upload_time};
 use crate::cold::mover::{FileMover, ReservedFile};
 use crate::cold::short_values::measure_file;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kv_disks::DiskSet;
 use kv_manifest::{LogPosition, ManifestState};
 use kv_vfs::{Latch, Step, Worker};
 
 use super::missing::LossWatch;
 use super::queue::{QUEUED_MAX, QueuedFile};
 use super::{SetSpace, WorkerPause, pause_for, rest};
-use crate::cold::DiskSet;
 use crate::cold::decide::{ColdCandidate, ColdDecision, has_long_values, move_order};
 use crate::cold::histories::FileHistories;
 use crate::cold::report::live_decisions;

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use kv_disks::DiskSet;
 use parking_lot::Mutex;
 
 use super::SetSpace;
-use crate::cold::DiskSet;
 use crate::gc::FileUsage;
 
 /// Maximum number of files in the queue.

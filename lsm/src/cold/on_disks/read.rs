@@ -5,9 +5,9 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use kv_disks::DiskSet;
 use kv_vfs::IoMode;
 
-use crate::cold::DiskSet;
 use crate::cold::access::{self, if_found};
 use crate::cold::files::{ColdFile, ColdFiles};
 use crate::cold::stub::Stub;

@@ -12,10 +12,10 @@
 
 use std::sync::atomic::Ordering;
 
+use kv_disks::{DiskSet, DiskState};
 use kv_vfs::Space;
 
 use crate::cold::decide::used_percent;
-use crate::cold::{DiskSet, DiskState};
 use crate::error::StoreError;
 use crate::store::{Store, StoreInner};
 

@@ -82,13 +82,13 @@ pub(super) async fn change(shared: &Arc<Shared>, change: DiskChange) -> Result<(
     let set = required_set(shared)?;
     run_job(shared, format!("change of the value disks {change:?}"), move |shared| {
         let changed = match change {
-            DiskChange::Add { path } => set.add(&normalized(&path)),
+            DiskChange::Add { path } => set.add(&normalized(&path)).map_err(StoreError::from),
             DiskChange::Retire { path, loses_data } => {
                 let path = normalized(&path);
                 if !loses_data {
                     check_others_have_values(shared, &set, &path)?;
                 }
-                set.retire(&path)
+                set.retire(&path).map_err(StoreError::from)
             }
             DiskChange::ReleaseHold { hold } => {
                 let home = shared.store.options().cold.home;

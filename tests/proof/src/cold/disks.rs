@@ -61,7 +61,7 @@ pub fn set_of(store: &Store) -> Arc<DiskSet> {
 /// Runs `disk add` for each disk that is not in use, and returns the results.
 pub(super) fn add_unused_disks(set: &DiskSet) -> Vec<Result<(), StoreError>> {
     let unused = set.disks().into_iter().filter(|disk| disk.state != DiskState::InUse);
-    unused.map(|disk| set.add(&disk.path)).collect()
+    unused.map(|disk| set.add(&disk.path).map_err(StoreError::from)).collect()
 }
 
 impl ColdNode {

@@ -34,10 +34,8 @@ const CALLS: [&str; 19] = [
 
 /// Files that are not searched: tests, and code that only offline tools use. These tools write nothing, or
 /// only to a new directory. `lsm/tests/repair` tests failures during a repair, and `lsm/tests/snapshot/fork.rs`
-/// those during the first start of a copy. A failure of a value disk stops no store: `lsm/tests/disks/faults.rs` tests
-/// these.
-const NOT_SEARCHED: [&str; 13] = [
-    "lsm/src/cold/disks/",
+/// those during the first start of a copy.
+const NOT_SEARCHED: [&str; 12] = [
     "lsm/src/fork.rs",
     "/tests/",
     "tests.rs",
@@ -53,7 +51,9 @@ const NOT_SEARCHED: [&str; 13] = [
 ];
 
 /// Lines that no workload reaches, with the reason.
-const EXPLAINED: [(&str, &str); 49] = [
+const EXPLAINED: [(&str, &str); 50] = [
+    // Only value disks call it, which `lsm/tests/disks` tests.
+    ("lsm/src/cold/stub.rs", "if vfs.exists(data_dir)?"),
     // A direct read of a long value, or of GC. A buffered one follows if it fails, tested in `lsm/tests/reads/held.rs` and
     // `lsm/tests/gc/direct.rs`.
     ("vlog/src/read/segment_file.rs", "file.read_at(rest, offset)"),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_lsm::cold::{self, ColdOptions, DiskSet, DiskSetOptions};
+use kv_lsm::cold::{self, ColdOptions, DiskSetOptions, open_disks};
 use kv_lsm::gc::GcOptions;
 use kv_lsm::{Options, StoreError};
 use kv_vfs::Vfs;
@@ -83,7 +83,7 @@ impl DisksModel<'_> {
             threads: 0,
             ..DiskSetOptions::default()
         };
-        let on_disks = ColdOptions::on_disks(DiskSet::open(&process.environment(&vfs), set_options)?);
+        let on_disks = ColdOptions::on_disks(open_disks(&process.environment(&vfs), set_options)?);
         let scaled = scaled_options();
         let options = Options {
             cold: ColdOptions { disk_percent: 0, value_bytes_min: 0, ..on_disks },

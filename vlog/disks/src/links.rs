@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 
+use kv_manifest::object_names::{home_name, object_name, parse_number};
 use kv_vfs::is_link_impossible;
 
 use super::disk::DiskAccess;
 use super::group::DiskGroup;
 use super::holds;
-use crate::cold::homes::parse_number;
-use crate::cold::stub::{home_name, object_name};
 
 /// Number of links that share a sync.
 const BATCH_LINKS: usize = 1_000;

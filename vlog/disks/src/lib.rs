@@ -15,6 +15,8 @@
 mod attach;
 mod disk;
 mod drain;
+mod environment;
+mod error;
 mod facts;
 mod group;
 mod holds;
@@ -41,14 +43,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use kv_vfs::{IoMode, Latch, ObjectError, ObjectUpload, Patience, Space, Vfs, WorkerHandle};
 use parking_lot::Mutex;
 
+pub use self::environment::DiskEnvironment;
+pub use self::error::{DiskError, SEE_DISK_LIST};
 use self::group::DiskGroup;
 use self::keeper::{DiskKeeper, KeeperWorker};
 pub use self::options::DiskSetOptions;
 use self::records::DiskRecords;
 pub use self::status::{DiskState, DiskStatus, Presence};
 use self::watchdog::DiskWatchdog;
-use crate::Environment;
-use crate::error::StoreError;
 
 /// Directories on several disks that together are one object store. Disks may hang, vanish and return.
 pub struct DiskSet {
@@ -64,11 +66,9 @@ pub struct DiskSet {
 impl DiskSet {
     /// Opens the disks. Waits for [`DiskSetOptions::stalled_after`] at most; a slower disk joins later.
     ///
-    /// The file system must be the plain one. A `ReserveVfs` would give the reserve of the data directory to a full value disk.
-    ///
     /// # Errors
     /// A path is invalid, the home has encrypted objects, or the data directory cannot be read. An absent disk is no error.
-    pub fn open(environment: &Environment, options: DiskSetOptions) -> Result<Arc<Self>, StoreError> {
+    pub fn open(environment: &DiskEnvironment, options: DiskSetOptions) -> Result<Arc<Self>, DiskError> {
         let group = Arc::new(DiskGroup::new(environment, options.validated()?)?);
         let keeper_of = |disk| Arc::new(Mutex::new(DiskKeeper::new(&group, disk)));
         let keepers: Vec<_> = group.disks.iter().map(keeper_of).collect();
@@ -90,7 +90,7 @@ impl DiskSet {
         let set =
             Self { group, keepers, command_lock: Mutex::new(()), commands: AtomicU64::new(0), watchdog };
         match set.group.disks.iter().find(|disk| disk.facts().is_encrypted) {
-            Some(disk) => Err(StoreError::Invalid(format!("{}: {}", disk.path.display(), attach::ENCRYPTED))),
+            Some(disk) => Err(DiskError::Invalid(format!("{}: {}", disk.path.display(), attach::ENCRYPTED))),
             None => Ok(Arc::new(set)),
         }
     }
@@ -99,11 +99,13 @@ impl DiskSet {
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
-    pub fn recorded_paths(vfs: &dyn Vfs, data_dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    pub fn recorded_paths(vfs: &dyn Vfs, data_dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
         DiskRecords::paths_in_use(vfs, data_dir)
     }
 
-    pub(super) fn options(&self) -> &DiskSetOptions {
+    /// Returns the options, with absolute paths.
+    #[must_use]
+    pub fn options(&self) -> &DiskSetOptions {
         &self.group.options
     }
 
@@ -154,7 +156,8 @@ impl DiskSet {
     }
 
     /// Returns true if the object is on a disk that was given up, and that [`Self::add`] has taken back since. Does no I/O.
-    pub(super) fn is_on_reused_disk(&self, object: u128) -> bool {
+    #[must_use]
+    pub fn is_on_reused_disk(&self, object: u128) -> bool {
         self.group.disks.iter().any(|disk| {
             let facts = disk.facts();
             facts.attached.as_ref().is_some_and(|disk| disk.is_reused && disk.objects().contains_key(&object))
@@ -162,7 +165,7 @@ impl DiskSet {
     }
 
     /// Does [`get`](kv_vfs::Objects::get) past the page cache.
-    pub(super) fn get_direct(
+    pub fn get_direct(
         &self,
         name: &str,
         range: Range<u64>,
@@ -191,7 +194,7 @@ impl DiskSet {
     }
 
     /// Returns the objects that a retirement has copied with zeroes for unreadable blocks, each only once.
-    pub(super) fn take_damaged_copies(&self) -> BTreeSet<u128> {
+    pub fn take_damaged_copies(&self) -> BTreeSet<u128> {
         std::mem::take(&mut *self.group.damaged_copies.lock())
     }
 
@@ -230,7 +233,7 @@ impl DiskSet {
     ///
     /// # Errors
     /// The path is none of [`DiskSetOptions::paths`], or is unusable. The error says what to do.
-    pub fn add(&self, path: &Path) -> Result<(), StoreError> {
+    pub fn add(&self, path: &Path) -> Result<(), DiskError> {
         self.command(path, DiskKeeper::add)
     }
 
@@ -238,12 +241,12 @@ impl DiskSet {
     ///
     /// # Errors
     /// The path is unknown, the disk is stalled, or the others lack space.
-    pub fn retire(&self, path: &Path) -> Result<(), StoreError> {
+    pub fn retire(&self, path: &Path) -> Result<(), DiskError> {
         self.command(path, DiskKeeper::retire)
     }
 
-    fn command(&self, path: &Path, run: fn(&mut DiskKeeper) -> Result<(), String>) -> Result<(), StoreError> {
-        let refused = |why: &str| StoreError::Invalid(format!("{}: {why}", path.display()));
+    fn command(&self, path: &Path, run: fn(&mut DiskKeeper) -> Result<(), String>) -> Result<(), DiskError> {
+        let refused = |why: &str| DiskError::Invalid(format!("{}: {why}", path.display()));
         let found = self.group.disks.iter().zip(&self.keepers).find(|(disk, _)| disk.path == path);
         let (disk, keeper) = found.ok_or_else(|| {
             refused("value_dirs does not name this path: see `kvadmin disk list`; a new path needs a restart of the node")

@@ -10,8 +10,8 @@ use std::time::Duration;
 use kv_vfs::{Clock, Executor, Latch, Patience, Step, Worker, WorkerHandle};
 use parking_lot::Mutex;
 
+use super::environment::DiskEnvironment;
 use super::options::DiskSetOptions;
-use crate::Environment;
 
 /// Maximum number of calls that wait for a thread.
 const QUEUE_CALLS_MAX: usize = 256;
@@ -95,7 +95,7 @@ pub(super) struct DiskThreads {
 }
 
 impl DiskThreads {
-    pub(super) fn new(environment: &Environment, options: &DiskSetOptions) -> Arc<Self> {
+    pub(super) fn new(environment: &DiskEnvironment, options: &DiskSetOptions) -> Arc<Self> {
         Arc::new(Self {
             executor: (options.threads > 0).then(|| environment.executor.clone()),
             clock: environment.clock.clone(),

@@ -10,15 +10,14 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kv_manifest::names::{self, FileName};
+use kv_manifest::names;
+use kv_manifest::object_names::{home_name, parse_number};
 use kv_manifest::replace_file;
 use kv_vfs::Vfs;
-use kv_vlog::VlogError;
 
+use super::environment::DiskEnvironment;
+use super::error::DiskError;
 use super::options::DiskSetOptions;
-use crate::cold::homes::parse_number;
-use crate::cold::stub::{Stub, home_name};
-use crate::error::StoreError;
 
 /// Limit for the length of the file, in bytes.
 const BYTES_MAX: u64 = 1 << 20;
@@ -73,15 +72,16 @@ pub(super) struct DiskRecords {
 
 impl DiskRecords {
     /// Reads the file. If it is damaged, all paths count as used, so that no empty mount point is taken for a new disk.
-    pub(super) fn open(vfs: &Arc<dyn Vfs>, options: &DiskSetOptions) -> Result<Self, StoreError> {
+    pub(super) fn open(environment: &DiskEnvironment, options: &DiskSetOptions) -> Result<Self, DiskError> {
+        let DiskEnvironment { vfs, home_of_stubs, .. } = environment;
         let data_dir = options.data_dir.clone();
         let mut records = Self { vfs: vfs.clone(), data_dir, by_path: BTreeMap::new(), stub_home: None };
         match read(&**vfs, &options.data_dir) {
             Ok(Some(by_path)) => records.by_path = by_path,
             Ok(None) => records.stub_home = home_of_stubs(&**vfs, &options.data_dir)?,
-            Err(StoreError::Io(error)) => return Err(error.into()),
+            Err(DiskError::Io(error)) => return Err(error.into()),
             Err(damage) => {
-                tracing::warn!("{damage}");
+                tracing::warn!("{}: {damage}", names::DISKS);
                 records.stub_home = home_of_stubs(&**vfs, &options.data_dir)?;
                 let home = records.stub_home.unwrap_or(options.home);
                 let record = DiskRecord { role: DiskRole::Used, home, mount_depth: 0 };
@@ -93,7 +93,7 @@ impl DiskRecords {
     }
 
     /// Returns the paths in the file that are not retired.
-    pub(super) fn paths_in_use(vfs: &dyn Vfs, data_dir: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    pub(super) fn paths_in_use(vfs: &dyn Vfs, data_dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
         Ok(in_use(&read(vfs, data_dir)?.unwrap_or_default()))
     }
 
@@ -138,28 +138,15 @@ fn in_use(by_path: &RecordsByPath) -> Vec<PathBuf> {
     by_path.iter().filter(|(_, record)| !record.role.is_retired()).map(|(path, _)| path.clone()).collect()
 }
 
-/// Returns `None` if there is no file. Damage is no [`StoreError::Io`].
-fn read(vfs: &dyn Vfs, data_dir: &Path) -> Result<Option<RecordsByPath>, StoreError> {
+/// Returns `None` if there is no file.
+fn read(vfs: &dyn Vfs, data_dir: &Path) -> Result<Option<RecordsByPath>, DiskError> {
     let decoded = match vfs.read_all(&data_dir.join(names::DISKS), BYTES_MAX) {
         Ok(bytes) => decode(&bytes),
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) if error.kind() == ErrorKind::InvalidData || kv_vfs::is_bad_sector(&error) => None,
         Err(error) => return Err(error.into()),
     };
-    let why =
-        "the list of value disks is damaged; a start with all disks in value_dirs writes it anew".into();
-    decoded
-        .map(Some)
-        .ok_or_else(|| VlogError::Corruption { file: names::DISKS.into(), offset: 0, why }.into())
-}
-
-/// Returns the home in the first intact stub of a data directory.
-fn home_of_stubs(vfs: &dyn Vfs, data_dir: &Path) -> io::Result<Option<u64>> {
-    let entries = if vfs.exists(data_dir)? { vfs.list(data_dir)? } else { Vec::new() };
-    Ok(entries.iter().find_map(|entry| match names::parse(&entry.name)? {
-        FileName::Stub(file) => Some(Stub::read(vfs, data_dir, file).ok()?.home),
-        _ => None,
-    }))
+    decoded.map(Some).ok_or(DiskError::DamagedList)
 }
 
 fn encode(by_path: &RecordsByPath) -> String {

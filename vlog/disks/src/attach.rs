@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kv_manifest::names;
+use kv_manifest::object_names::{home_name, parse_number};
 use kv_vfs::{DirEntry, DirLock, FileIdentity, LockError, create_dir, is_exhausted, is_full, planted_bug};
 
 use super::disk::{DiskAccess, LOCK, RETIRED, ValueDisk, if_exists, unreadable};
@@ -17,8 +18,6 @@ use super::facts::AttachedDisk;
 use super::group::DiskGroup;
 use super::records::DiskRole;
 use super::threads::DiskWork;
-use crate::cold::homes::parse_number;
-use crate::cold::stub::home_name;
 
 /// Folder that marks a location with encrypted objects.
 const KEYS: &str = "keys";

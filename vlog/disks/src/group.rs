@@ -6,20 +6,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use kv_manifest::object_names::{home_name, parse_number};
 use kv_vfs::{Clock, planted_bug};
 use parking_lot::{Mutex, RwLock};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::disk::{DiskChanges, ValueDisk};
+use super::environment::DiskEnvironment;
+use super::error::DiskError;
 use super::facts::DiskFacts;
 use super::options::DiskSetOptions;
 use super::records::{DiskRecord, DiskRecords, DiskRole};
 use super::status::{DiskState, DiskStatus, Presence};
 use super::threads::DiskThreads;
-use crate::Environment;
-use crate::cold::homes::parse_number;
-use crate::cold::stub::home_name;
-use crate::error::StoreError;
 
 /// The disks of a set. No thread holds the facts of two disks at once.
 pub(super) struct DiskGroup {
@@ -55,8 +54,8 @@ pub(super) struct DiskGroup {
 
 impl DiskGroup {
     /// Reads `DISKS`. Touches no value disk.
-    pub(super) fn new(environment: &Environment, options: DiskSetOptions) -> Result<Self, StoreError> {
-        let records = DiskRecords::open(&environment.vfs, &options)?;
+    pub(super) fn new(environment: &DiskEnvironment, options: DiskSetOptions) -> Result<Self, DiskError> {
+        let records = DiskRecords::open(environment, &options)?;
         let home_name = home_name(options.home);
         let changes = Arc::new(DiskChanges::default());
         let unnamed = records.paths().into_iter().filter(|path| !options.paths.contains(path));

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kv_manifest::names::TEMPORARY_SUFFIX;
+use kv_manifest::object_names::holds_folder;
 use kv_vfs::{Patience, planted_bug};
 
 use super::disk::{LOCK, RETIRED, ValueDisk, if_exists};
@@ -17,7 +18,6 @@ use super::read;
 use super::status::DiskState;
 use super::threads::DiskWork;
 use super::upload::{DiskUpload, PublishedName};
-use crate::cold::homes::holds_folder;
 
 /// Limit for the length of a hold that is copied, in bytes.
 const HOLD_BYTES_MAX: u64 = 65 << 20;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use kv_vfs::{AlignedBuf, BLOCK, Clock, Histogram, IoMode, Space, Vfs, WorkerHandle, is_exhausted, is_full};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::environment::DiskEnvironment;
 use super::facts::{AttachedDisk, DiskFacts};
 use super::status::{DiskState, DiskStatus};
 use super::threads::{DiskThreads, DiskWork, NO_ANSWER};
-use crate::Environment;
 
 /// File in a home that the process keeps locked.
 pub(super) const LOCK: &str = kv_manifest::names::LOCK;
@@ -67,7 +67,7 @@ pub(super) struct ValueDisk {
 
 impl ValueDisk {
     pub(super) fn new(
-        environment: &Environment,
+        environment: &DiskEnvironment,
         path: PathBuf,
         home_name: &str,
         facts: DiskFacts,

@@ -7,10 +7,10 @@ use std::time::Duration;
 use kv_vfs::{Latch, Step, Worker, WorkerHandle};
 
 use super::disk::ValueDisk;
+use super::environment::DiskEnvironment;
 use super::group::DiskGroup;
 use super::status::DiskState;
 use super::threads::NO_ANSWER;
-use crate::Environment;
 
 /// Longest time between two checks.
 const INTERVAL_MAX: Duration = Duration::from_millis(250);
@@ -26,7 +26,11 @@ pub(super) struct DiskWatchdog {
 
 impl DiskWatchdog {
     /// Starts the worker. It opens `ready` once all disks are probed and listed, but after `stalled_after` at the latest.
-    pub(super) fn start(environment: &Environment, group: &Arc<DiskGroup>, ready: &Arc<Latch>) -> Arc<Self> {
+    pub(super) fn start(
+        environment: &DiskEnvironment,
+        group: &Arc<DiskGroup>,
+        ready: &Arc<Latch>,
+    ) -> Arc<Self> {
         let watchdog = Arc::new(Self::default());
         let worker = WatchdogWorker {
             watchdog: watchdog.clone(),

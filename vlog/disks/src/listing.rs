@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kv_manifest::names::TEMPORARY_SUFFIX;
+use kv_manifest::object_names::parse_number;
 use kv_vfs::is_exhausted;
 
 use super::disk::{DiskAccess, ValueDisk, if_exists, unreadable};
 use super::facts::AttachedDisk;
 use super::threads::DiskWork;
-use crate::cold::homes::parse_number;
-use crate::cold::options::DAY;
+
+/// Time after which a disk is listed again.
+const LISTING_PERIOD: Duration = Duration::from_hours(24);
 
 /// Begins a listing if one is due, and does not wait for it. A daily one finds files that other programs have changed.
 pub(super) fn begin_if_due(disk: &Arc<ValueDisk>) {
@@ -19,8 +22,8 @@ pub(super) fn begin_if_due(disk: &Arc<ValueDisk>) {
     let now = disk.clock.monotonic();
     let begin = |attached: &mut AttachedDisk| {
         // A retiring disk that cannot delete its objects would show them again.
-        let is_old =
-            !attached.is_retiring && attached.listed_at.is_some_and(|at| now.saturating_sub(at) >= DAY);
+        let is_old = !attached.is_retiring
+            && attached.listed_at.is_some_and(|at| now.saturating_sub(at) >= LISTING_PERIOD);
         let is_due = (attached.is_listing_due || is_old) && !attached.is_being_listed();
         if is_due {
             attached.begin_listing();

@@ -9,12 +9,12 @@ use kv_vfs::{
 };
 
 use super::disk::{ValueDisk, if_exists};
+use super::error::SEE_DISK_LIST;
 use super::group::DiskGroup;
 use super::holds::FolderListing;
 use super::status::DiskState;
 use super::upload::{DiskUpload, PublishedName};
 use super::{DiskSet, holds, placement, read};
-use crate::cold::SEE_DISK_LIST;
 
 impl Objects for DiskSet {
     fn url(&self) -> String {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::error::StoreError;
+use super::error::DiskError;
 
 /// Settings of a [`DiskSet`](super::DiskSet).
 #[derive(Clone, Debug)]
@@ -43,13 +43,13 @@ impl Default for DiskSetOptions {
 
 impl DiskSetOptions {
     /// Returns the options with absolute paths: tools read them from `DISKS` in another working directory.
-    pub(super) fn validated(self) -> Result<Self, StoreError> {
+    pub(super) fn validated(self) -> Result<Self, DiskError> {
         if [self.stalled_after, self.absent_after, self.probe_interval].contains(&Duration::ZERO) {
-            return Err(StoreError::Invalid("the times of value disks must be larger than 0".into()));
+            return Err(DiskError::Invalid("the times of value disks must be larger than 0".into()));
         }
         let mut paths = Vec::new();
         for path in &self.paths {
-            let invalid = |why: &str| StoreError::Invalid(format!("value_dirs: {path:?} {why}"));
+            let invalid = |why: &str| DiskError::Invalid(format!("value_dirs: {path:?} {why}"));
             let absolute =
                 std::path::absolute(path).map_err(|error| invalid(&format!("is no path: {error}")))?;
             let absolute: PathBuf = absolute.components().collect();
