@@ -4,6 +4,5 @@ mod compatibility;
 mod decoders;
 mod file_names;
 mod layers;
-mod models;
 mod planted;
 mod time_limit;

@@ -2,7 +2,7 @@
 //!
 //! openraft skips the first entry if all majorities of the two sets overlap, as when one of three voters leaves. That is
 //! safe while each voter keeps its disk. The rules for emptied directories also need a majority of the old voters to store
-//! the change: without that, `tests/src/bin/identity_model` loses a write.
+//! the change: without that, the model checker `identity_model` of commit 459a84ba loses a write.
 
 use std::fmt;
 

@@ -4,7 +4,8 @@
 //! source   Sending -> Frozen -> Released -> Cleaning -> idle      Sending, Frozen -> Aborted -> idle
 //! target   Incoming -> idle, as the owner                         Incoming -> Cleaning -> idle
 //! ```
-//! Any message may come late or twice, so each step names its move. `tests/src/bin/ranges_model` checks these rules.
+//! Any message may come late or twice, so each step names its move. The model checker `ranges_model` of commit 459a84ba
+//! confirms these rules.
 
 use kv_api::KvError;
 use kv_api::cause::texts;
