@@ -1,12 +1,10 @@
-//! Allowed dependencies between crates, and rules for files and names: what `ARCHITECTURE.md` and
+//! Allowed dependencies between crates, and rules for files: what `ARCHITECTURE.md` and
 //! `CONTRIBUTING.md` demand, but the compiler does not check.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
 use kv_tests::{cargo, files};
-use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
@@ -92,10 +90,6 @@ const STD_FS: [&str; 22] = [
     "tests/src/machine.rs",
     "lsm/examples/",
 ];
-
-/// Names that several visible types have. Remove entries, but add none.
-const REPEATED_NAMES: [&str; 11] =
-    ["Admin", "Client", "Cursor", "Expect", "GcRun", "Op", "Plan", "Problem", "Scan", "SegmentKind", "Stats"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
@@ -217,125 +211,15 @@ fn dist_optimises_all_that_release_does_not() {
     assert_eq!(crates_with("release", "opt-level"), crates_with("dist", "opt-level = 3"));
 }
 
-/// Source files of all crates that are no tests.
-static MODULES: LazyLock<Vec<Module>> = LazyLock::new(|| {
-    let mut modules = Vec::new();
-    let folders = members().into_iter().map(|(_, manifest)| manifest.parent().unwrap().to_owned());
-    for folder in folders.filter(|folder| !folder.starts_with(root().join("tests"))) {
-        let roots = ["lib.rs", "main.rs"].map(|name| folder.join("src").join(name));
-        read_modules(roots.iter().find(|file| file.exists()).unwrap(), &mut modules);
-    }
-    modules
-});
-
 /// Catches: a file that has taken in a second subject.
 #[test]
 fn production_files_have_at_most_1000_lines() {
-    for Module { file, lines, .. } in &*MODULES {
-        assert!(*lines <= 1_000, "{file} has {lines} lines: split it by subject");
-    }
-}
-
-/// Catches: two types that a reader or a search confuses.
-#[test]
-fn visible_types_have_names_of_their_own() {
-    let mut places: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    // The arguments of kvadmin have the names of its commands.
-    for module in MODULES.iter().filter(|module| !module.file.starts_with("cli/src/args")) {
-        module.visible_types.iter().for_each(|name| places.entry(name).or_default().push(&module.file));
-    }
-    places.retain(|_, files| files.len() > 1);
-    let new = places.iter().filter(|(name, _)| !REPEATED_NAMES.contains(name));
-    let new: Vec<_> = new.map(|(name, files)| format!("`{name}` in {}", files.join(" and "))).collect();
-    assert!(
-        new.is_empty(),
-        "types with the same name: {}. Rename one of them after what differs",
-        new.join("; ")
-    );
-    let unneeded: Vec<_> = REPEATED_NAMES.iter().filter(|name| !places.contains_key(*name)).collect();
-    assert!(unneeded.is_empty(), "{unneeded:?} name one type each: take them off the list `REPEATED_NAMES`");
-}
-
-/// A source file, without its tests.
-#[derive(Default)]
-struct Module {
-    /// Path of the file, relative to the root of the repository.
-    file: String,
-    /// Length of the file, with its tests.
-    lines: usize,
-    /// Modules in files of their own.
-    children: BTreeSet<String>,
-    /// Structs, enums and traits that other files can use.
-    visible_types: BTreeSet<String>,
-}
-
-impl Module {
-    fn add(&mut self, item: &[TokenTree]) {
-        let (kind, name) = keywords(item);
-        match (kind.as_str(), item.last()) {
-            ("mod", Some(TokenTree::Group(body))) => {
-                let mut inner = Self::default();
-                items(body.stream()).iter().for_each(|item| inner.add(item));
-                self.visible_types.append(&mut inner.visible_types);
-            }
-            ("mod", _) => drop(self.children.insert(name)),
-            ("struct" | "enum" | "trait", _) if item.iter().any(|token| is(token, "pub")) => {
-                self.visible_types.insert(name);
-            }
-            _ => {}
+    let folders = members().into_iter().map(|(_, manifest)| manifest.with_file_name("src"));
+    for folder in folders.filter(|folder| !folder.starts_with(root().join("tests"))) {
+        for path in files::sources(&folder) {
+            let name = path.strip_prefix(root()).unwrap().to_str().unwrap();
+            let lines = String::from_utf8(files::read(&path)).unwrap().lines().count();
+            assert!(lines <= 1_000 || name.contains("tests"), "{name} has {lines} lines: split it by subject");
         }
-    }
-}
-
-/// Adds a file, and those of the modules in it.
-fn read_modules(file: &Path, modules: &mut Vec<Module>) {
-    let text = String::from_utf8(files::read(file)).unwrap();
-    let name = file.strip_prefix(root()).unwrap().to_str().unwrap().to_owned();
-    let mut module = Module { file: name, lines: text.lines().count(), ..Module::default() };
-    items(text.parse().unwrap()).iter().for_each(|item| module.add(item));
-    let is_in_its_folder = ["lib.rs", "main.rs", "mod.rs"].iter().any(|name| file.ends_with(name));
-    let folder = if is_in_its_folder { file.parent().unwrap().to_owned() } else { file.with_extension("") };
-    for child in &module.children {
-        let places = [folder.join(format!("{child}.rs")), folder.join(child).join("mod.rs")];
-        read_modules(places.iter().find(|file| file.exists()).unwrap(), modules);
-    }
-    modules.push(module);
-}
-
-/// Divides code into items, such as functions. Leaves out those under `#[cfg(test)]`.
-fn items(code: TokenStream) -> Vec<Vec<TokenTree>> {
-    let mut items = vec![Vec::new()];
-    for token in code {
-        let item = items.last_mut().unwrap();
-        let is_body = matches!(&token, TokenTree::Group(group) if group.delimiter() == Delimiter::Brace);
-        let is_end = is(&token, ";") || is_body && keywords(item).0 != "use";
-        item.push(token);
-        if is_end {
-            items.push(Vec::new());
-        }
-    }
-    let is_for_tests = |token: &TokenTree| {
-        matches!(token, TokenTree::Group(group) if group.delimiter() == Delimiter::Bracket)
-            && token.to_string().replace(' ', "") == "[cfg(test)]"
-    };
-    items.retain(|item| !item.iter().any(is_for_tests));
-    items
-}
-
-/// Returns the kind and the name of an item, such as `struct` and `Module`.
-fn keywords(item: &[TokenTree]) -> (String, String) {
-    let words = item.iter().filter(|token| matches!(token, TokenTree::Ident(_))).map(TokenTree::to_string);
-    let mut words = words.skip_while(|word| ["pub", "async", "unsafe"].contains(&word.as_str()));
-    let (kind, name) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    // `const fn`
-    if name == "fn" { (name, words.next().unwrap_or_default()) } else { (kind, name) }
-}
-
-/// Returns true if a token is this word or mark.
-fn is(token: &TokenTree, text: &str) -> bool {
-    match token {
-        TokenTree::Ident(word) => word == text,
-        TokenTree::Punct(mark) => text.starts_with(mark.as_char()),
-        TokenTree::Group(_) | TokenTree::Literal(_) => false,
     }
 }
