@@ -22,9 +22,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
+use crate::range::ScanRange;
 use crate::read::scan::ScanOrder;
 use crate::read::snapshot::Snapshot;
-use crate::read::values::ScanRange;
 use crate::store::manifest::{checksum_edit, flushed_edit, to_manifest};
 use crate::store::view::Table;
 use crate::store::{Store, StoreInner, purge};

@@ -1,9 +1,9 @@
 //! Keys, versions and their values.
 
+use kv_vlog::{Expiry, LogTime, Op, OpValue, Pointer, seq_of};
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-use kv_vlog::{Expiry, LogTime, Op, OpValue, Pointer};
 
 use crate::error::StoreError;
 
@@ -208,6 +208,11 @@ pub(crate) fn value_pointer(Pointer { segment, offset, length }: Pointer, value_
 /// Converts a pointer to the type that the log uses.
 pub(crate) fn pointer(p: &ValuePointer) -> Pointer {
     Pointer { segment: p.segment, offset: p.offset, length: p.length }
+}
+
+/// Returns the highest sequence number that reads see once the entry `index` is applied, and no later one.
+pub(crate) fn visible_after(index: u64) -> Seq {
+    seq_of(index, u16::MAX)
 }
 
 #[cfg(test)]

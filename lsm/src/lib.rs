@@ -220,6 +220,7 @@ pub mod memtable;
 pub mod offline;
 mod options;
 mod parts;
+mod range;
 mod read;
 #[doc(hidden)]
 pub mod repair;
@@ -256,12 +257,13 @@ pub use key::Seq;
 pub use kv_manifest::{ManifestError, SegmentRef, TableMeta};
 pub use kv_vlog::{Compression, Expect, Expiry, LogTime, OnFatal, VlogError};
 pub use options::Options;
+pub use range::ScanRange;
 pub use read::RangeSize;
+pub use read::item::{Found, ScanItem, ScanStep};
 pub use read::iter::{Bookmark, Iter, IterOptions};
 pub use read::scan::{Scan, ScanOrder};
 pub use read::snapshot::{Entries, Snapshot};
 pub use read::value_cache::ValueCacheStats;
-pub use read::values::{Found, ScanItem, ScanRange, ScanStep};
 pub use store::{
     Environment, LevelStats, PinOwner, PinnedFile, ReadStats, SegmentInfo, StallStats, Stats, Verification,
     WriteOutcome, WriteStats, parse_counter,

@@ -16,7 +16,6 @@ use crate::cold::options::ColdOptions;
 use crate::compaction::{LEVELS, PickOptions, StallLimits};
 use crate::error::StoreError;
 use crate::gc::{GcOptions, SpaceLimits};
-use crate::repair::HoldRule;
 
 /// Maximum of [`Options::keep_age`]. For each second of it, the history of log times needs 8 bytes in the
 /// manifest and 16 bytes in memory.
@@ -538,6 +537,18 @@ pub(crate) fn options_for_replacement(recorded: &Recorded, options: Options) -> 
 fn recorded_value<'a>(recorded: &'a Recorded, name: &str) -> &'a str {
     let if_unrecorded = UNRECORDED.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value);
     recorded.get(name).map_or(if_unrecorded, String::as_str)
+}
+
+/// Losses that put a store on hold, if they may concern its users or the settings of its buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HoldRule {
+    /// None: the store has no such records.
+    #[default]
+    Never,
+    /// Each one.
+    AnyLoss,
+    /// All but that of the log's end. A recovery returns to an earlier moment on purpose, like a restore.
+    LossBeforeTheEnd,
 }
 
 #[cfg(test)]

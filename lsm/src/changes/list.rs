@@ -9,8 +9,7 @@ use kv_vlog::{LogTime, Position};
 
 use super::packed::{PackedChange, visit_packed};
 use super::{ChangeFacts, StoredChange};
-use crate::key::Seq;
-use crate::store::visible_after;
+use crate::key::{Seq, visible_after};
 
 /// Size of a block of changes, unless one change is longer. The list grows by blocks, so it has little unused memory.
 const BLOCK_BYTES: usize = 16 << 10;

@@ -12,8 +12,8 @@ use super::packed::{PackedChange, visit_packed};
 use super::unwritten::UnwrittenChanges;
 use super::{ChangeFacts, ChangeLogStats, StoredChange};
 use crate::error::StoreError;
-use crate::key::Seq;
-use crate::store::{LsmTree, visible_after};
+use crate::key::{Seq, visible_after};
+use crate::store::tree::LsmTree;
 
 /// Number of decoded files that readers share.
 const CACHED_FILES_MAX: usize = 2;

@@ -25,7 +25,7 @@ use super::access::{self, FailureSlot, ObjectAccess, if_found};
 use super::cache::WarmCache;
 use super::index::ColdIndex;
 use super::local::OpenLocalFile;
-use super::on_disks::DiskRead;
+use super::on_disks::read::DiskRead;
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
 use crate::error::StoreError;
 use crate::gc::repairs::is_lost;

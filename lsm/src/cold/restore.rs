@@ -12,8 +12,8 @@ use super::transfer::TransferredFile;
 use crate::error::StoreError;
 use crate::gc::{Eligibility, eligibility};
 use crate::options::Options;
-use crate::store::Environment;
 use crate::store::manifest::{SharedManifest, segment_input};
+use crate::store::open::Environment;
 
 /// A directory that has the manifest of a backup, and receives its other files. No other process may use it.
 #[derive(Debug)]

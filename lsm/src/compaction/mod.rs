@@ -10,6 +10,7 @@
 
 pub(crate) mod damage;
 pub(crate) mod hidden;
+pub(crate) mod horizon;
 mod input;
 pub(crate) mod jobs;
 mod merge;
@@ -25,12 +26,11 @@ pub(crate) mod worker;
 mod tests;
 
 pub use crate::store::stalls::{CompactionBacklog, StallLimits, pressure, write_delay, write_delay_for_gc};
+pub use horizon::{Horizon, VersionDecision, VersionFilter};
 pub use input::{
     KeyRange, LEVELS, LevelTargets, ManualCompaction, PickOptions, PickerInput, RangeSet, Reservation,
     TableState, bytes_with_values, value_bytes,
 };
-pub use merge::{
-    Horizon, RewritePointer, Subcompaction, SubcompactionSpec, VersionDecision, VersionFilter, split,
-};
+pub use merge::{RewritePointer, Subcompaction, SubcompactionSpec, split};
 pub use outputs::{Grandparent, NextTableIdentity, OutputTables};
 pub use pick::{CompactionKind, CompactionPlan, CompactionReason, is_satisfied, plan_compaction};

@@ -15,15 +15,16 @@ use kv_vlog::{LogTime, Position};
 
 use super::damage::RequestedRepair;
 use super::hidden::MergeDeadline;
+use super::horizon::Horizon;
 use super::input::{
     KeyRange, ManualCompaction, PickOptions, PickerInput, RangeSet, Reservation, TableState, value_bytes,
 };
 use super::jobs::{CompactionJob, CompactionStats, JobTable, ManualCompactionWaiter};
-use super::merge::{Horizon, Subcompaction, SubcompactionSpec, split};
+use super::merge::{Subcompaction, SubcompactionSpec, split};
 use super::outputs::{Grandparent, OutputTables};
 use super::pick::{CompactionKind, CompactionPlan, CompactionReason, is_satisfied, plan_compaction};
 use crate::error::StoreError;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::view::{Table, TreeView};
 use crate::store::{Store, StoreInner};
 

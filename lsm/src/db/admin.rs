@@ -10,7 +10,8 @@ use crate::gc::Priority;
 use crate::gc::worker::{GcReport, GcRun};
 use crate::input::AsDirectory;
 use crate::options::Options;
-use crate::read::values::{Found, ScanItem, ScanRange};
+use crate::range::ScanRange;
+use crate::read::item::{Found, ScanItem};
 use crate::store::{SegmentInfo, Stats, Verification};
 
 impl Db {

@@ -13,8 +13,9 @@ use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
 use crate::key::Seq;
 use crate::key_space::KeyScope;
+use crate::range::ScanRange;
+use crate::read::item::Found;
 use crate::read::iter::{Iter, IterOptions};
-use crate::read::values::{Found, ScanRange};
 use crate::store::{WriteOutcome, visible_after};
 
 /// Maximum number of keys that the deletion of a range deletes with one log entry.

@@ -13,8 +13,8 @@ use super::target::{KeyTarget, foreign_handle};
 use crate::error::{StoreError, quoted};
 use crate::input::{AsKey, IntoValue};
 use crate::key_space::PREFIX;
+use crate::range::ScanRange;
 use crate::read::snapshot::Snapshot;
-use crate::read::values::ScanRange;
 
 /// Maximum number of key spaces that exist at a time. Each change of one copies the list of all.
 const KEY_SPACES_MAX: usize = 4096;

@@ -15,7 +15,7 @@ use super::target::key_to_write;
 use crate::error::StoreError;
 use crate::input::AsKey;
 use crate::parts::shared_key;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::WriteOutcome;
 
 /// Time after which parts expire that were neither joined nor deleted.

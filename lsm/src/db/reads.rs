@@ -9,12 +9,13 @@ use super::Db;
 use crate::error::StoreError;
 use crate::input::{AsKey, KeyBounds};
 use crate::key::ReadPoint;
+use crate::range::ScanRange;
 use crate::read::RangeSize;
+use crate::read::item::{Found, ScanItem};
 use crate::read::iter::{Iter, IterOptions};
 use crate::read::scan::{Scan, ScanOrder, UserKeyCursor};
 use crate::read::scope::ReadScope;
 use crate::read::snapshot::{Entries, Snapshot};
-use crate::read::values::{Found, ScanItem, ScanRange};
 use crate::store::view::TreeView;
 use crate::table::CacheUse;
 

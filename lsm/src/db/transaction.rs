@@ -17,8 +17,9 @@ use super::{Db, own_writes};
 use crate::error::{StoreError, quoted};
 use crate::input::{AsKey, IntoValue, KeyBounds};
 use crate::key_space::KeyScope;
+use crate::range::ScanRange;
+use crate::read::item::Found;
 use crate::read::snapshot::Snapshot;
-use crate::read::values::{Found, ScanRange};
 use crate::store::WriteOutcome;
 
 /// Maximum number of keys of one scan. Other writes wait while the commit reads them again.

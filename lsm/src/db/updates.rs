@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Db;
 use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
-use crate::read::values::Found;
+use crate::read::item::Found;
 
 impl Db {
     /// Replaces a value by the result of `change`, which gets the current value, or `None` if the key does not

@@ -16,7 +16,7 @@ use super::put_space::PutSpace;
 use crate::error::StoreError;
 use crate::key::Seq;
 use crate::log_clock::LogClock;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::key_spaces::DroppedKeys;
 use crate::store::{Store, WriteOutcome};
 

@@ -16,7 +16,8 @@ use crate::compaction::KeyRange;
 use crate::error::StoreError;
 use crate::keeping::{history_of, object_of};
 use crate::parts::PartPointers;
-use crate::read::values::{ScanItem, ScanRange};
+use crate::range::ScanRange;
+use crate::read::item::ScanItem;
 use crate::store::view::Table;
 use crate::store::{ExportRecord, Store};
 

@@ -23,7 +23,8 @@ use kv_vlog::{
 };
 use parking_lot::Mutex;
 
-use super::references::{LiveReferences, ReferenceCache};
+use super::live_references::LiveReferences;
+use super::references::ReferenceCache;
 use super::refill::RescuedValues;
 use super::repairs::ValueCopy;
 use super::state::{FileReservation, GcStats};
@@ -31,8 +32,9 @@ use super::usage::{Eligibility, eligibility};
 use crate::error::StoreError;
 use crate::key::{InternalValue, ValuePointer};
 use crate::store::StoreInner;
+use crate::store::pins::{ObsoleteFile, PendingDeletion, Pin, PinOwner};
 use crate::store::progress::WorkProgress;
-use crate::store::view::{Levels, ObsoleteFile, PendingDeletion, Pin, PinOwner};
+use crate::store::view::Levels;
 
 /// Maximum memory for keys while values are sorted by key. If there are more bytes of keys, only the
 /// beginning of each key is compared. That is safe, because the order only affects the speed of scans.

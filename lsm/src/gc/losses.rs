@@ -15,7 +15,7 @@ use crate::error::StoreError;
 use crate::keeping::record_name;
 use crate::key::{InternalValue, ValuePointer};
 use crate::parts::PartPointers;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::read::versions::{KeptVersion, VersionUse};
 use crate::store::Store;
 

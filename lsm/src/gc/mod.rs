@@ -17,6 +17,7 @@ mod disk_usage;
 mod freeable;
 mod heal;
 pub(crate) mod job;
+mod live_references;
 mod losses;
 pub(crate) mod parts;
 pub(crate) mod reclaim;

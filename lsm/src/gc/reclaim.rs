@@ -17,7 +17,7 @@ use super::usage::Eligibility;
 use crate::cold::on_disks::collect_on_request;
 use crate::error::StoreError;
 use crate::key::Seq;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::{DiskMap, Store, StoreInner};
 
 /// Share of garbage from which a file is expected to be collected. It is above the minimum of GC, which estimates its gain.

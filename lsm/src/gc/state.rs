@@ -21,7 +21,7 @@ use super::repairs::Repairs;
 use super::usage::FileUsage;
 use crate::error::StoreError;
 use crate::key::{ValuePointer, pointer};
-use crate::store::view::ObsoleteFiles;
+use crate::store::pins::ObsoleteFiles;
 
 /// State that GC shares with the store.
 #[derive(Debug, Default)]

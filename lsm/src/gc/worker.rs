@@ -28,9 +28,8 @@ use crate::cold::on_disks::SetSpace;
 use crate::compaction::value_bytes;
 use crate::error::StoreError;
 use crate::options::Options;
-use crate::store::purge;
-use crate::store::view::{PinOwner, PinnedFile};
-use crate::store::{Store, StoreInner};
+use crate::store::pins::{PinOwner, PinnedFile};
+use crate::store::{Store, StoreInner, purge};
 
 /// Maximum bytes that one step copies. A shutdown or a pause waits for one step.
 const STEP_BYTES: u64 = 1 << 20;

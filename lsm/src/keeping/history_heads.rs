@@ -9,7 +9,7 @@ use super::keys::history_of;
 use super::plan::PlannedRows;
 use super::removed_runs::key_after;
 use crate::error::StoreError;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::entry::KeysBefore;
 
 /// Hidden keys that exist, as far as the plan has read or written them.

@@ -7,20 +7,21 @@ use bytes::Bytes;
 use kv_vlog::{Entry, KEPT_PREFIX, LogTime, Op, OpValue};
 use parking_lot::{Mutex, RwLock};
 
+use super::keys::{NULL_VERSION, kept_key};
 use super::plan::{AdmittedEntry, PlannedRows, plan};
 use super::recent_results::{RESULTS_BYTES_MAX, RecentResults};
-use super::remote::encode_result;
 use super::removed_runs::{KeysPastRuns, RemovedRuns};
+use super::result_format::encode_result;
 use super::rules::{KeepRules, has_orders};
-use super::scan::read_for_change;
+use super::stamp::VersionStamp;
 use crate::error::StoreError;
 use crate::key::{InternalValue, Seq};
 use crate::options::Options;
-use crate::store::entry::{ViewAt, evaluate};
+use crate::store::entry::{Evaluation, ViewAt, WriteOutcome, evaluate};
 use crate::store::join::{find_joined, joined_keys};
+use crate::store::ownership::Ownership;
 use crate::store::tree::LsmTree;
 use crate::store::view::TreeView;
-use crate::store::{Evaluation, Ownership, WriteOutcome};
 
 /// Maximum number of operations whose keys are looked up on a thread that must not wait.
 const QUICK_OPS_MAX: usize = 256;
@@ -136,4 +137,16 @@ fn value_record_bytes(ops: &[Op]) -> u64 {
         _ => 0,
     };
     ops.iter().map(bytes).sum()
+}
+
+/// Reads what the plan of a put or a delete reads.
+pub(super) fn read_for_change(view: &TreeView, rules: &KeepRules, key: &[u8]) -> Result<(), StoreError> {
+    let Some(rule) = rules.rule_of(key) else { return Ok(()) };
+    let current = view.find(key, Seq::MAX)?;
+    if rule.is_suspended
+        || current.is_some_and(|row| VersionStamp::of_row(row.seq, &row.extras.metadata).is_null)
+    {
+        view.find(&kept_key(key, NULL_VERSION), Seq::MAX)?;
+    }
+    Ok(())
 }

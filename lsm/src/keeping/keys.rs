@@ -10,7 +10,7 @@ use kv_vlog::KEPT_PREFIX;
 
 use crate::extras::VersionMetadata;
 use crate::key::Seq;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 
 /// Id that names the null version of an object.
 pub const NULL_VERSION: u64 = 0;
@@ -111,6 +111,9 @@ pub fn record_name<'a>(key: &'a [u8], seq: Seq, metadata: &VersionMetadata) -> (
         Some(origin) => (split(key).map_or(Cow::Borrowed(key), |(object, _)| Cow::Owned(object)), origin),
     }
 }
+
+/// Key and sequence number in a value record.
+pub(crate) type RecordName = (Bytes, Seq);
 
 #[cfg(test)]
 mod tests {

@@ -21,12 +21,13 @@
 
 mod history_heads;
 pub(crate) mod keeper;
-mod keys;
+pub(crate) mod keys;
 mod order;
 pub(crate) mod plan;
 mod recent_results;
 mod remote;
 mod removed_runs;
+mod result_format;
 mod rules;
 mod scan;
 mod sharing;

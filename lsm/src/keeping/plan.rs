@@ -26,9 +26,9 @@ use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::{PartPointers, pointers_of};
-use crate::store::entry::{KeysBefore, versions};
+use crate::store::entry::{KeysBefore, Sum, WriteOutcome, versions};
 use crate::store::metadata::EntryMetadata;
-use crate::store::{Ownership, Sum, WriteOutcome};
+use crate::store::ownership::Ownership;
 
 /// Seconds by which the leader's clock may be ahead of log time when it ends a lock.
 const CLOCK_LEAD_MAX: u64 = 3_600;

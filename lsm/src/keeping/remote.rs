@@ -4,36 +4,28 @@
 //! store finds its own pointers among the references of the damaged table. A value that was in that table itself is fetched.
 
 use bytes::Bytes;
-use kv_vfs::varint;
-use kv_vlog::{Entry, Expiry, PartList};
+use kv_vlog::Entry;
 
-use super::keys::record_name;
 use super::plan::{AdmittedEntry, PlannedRows, plan, pointers_taken_by};
 use super::removed_runs::KeysPastRuns;
-use super::stamp::{VersionStamp, take_bytes, take_number};
+use super::result_format::{RemoteRow, RemoteValue, WITH_ROWS};
+use super::stamp::{VersionStamp, take_bytes};
 use crate::error::StoreError;
-use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
-use crate::key::{InternalValue, MAX_KEY, Seq};
-use crate::parts::{PartPointers, pointers_of};
+use crate::extras::{StoredVersion, VersionExtras};
+use crate::key::{InternalValue, Seq};
+use crate::parts::pointers_of;
 use crate::store::entry::{KnownResult, ViewAt};
-use crate::store::join::{find_despite_damage, pointers_of_joins};
-use crate::store::lost_records::{RecordName, TakenValue};
+use crate::store::join::pointers_of_joins;
+use crate::store::lost_parts::find_despite_damage;
+use crate::store::lost_records::TakenValue;
 use crate::store::taken_pointers::TakenPointers;
 use crate::store::view::TreeView;
 use crate::store::{
     EntryEffect, Evaluation, ExportRecord, ExportValue, Ownership, Store, StoreInner, WriteOutcome,
 };
 
-/// First byte of a result with rows. No encoded [`Evaluation`] begins with it.
-const WITH_ROWS: u8 = 0xff;
-
 /// Length of the values that one entry may fetch, in bytes. They go into the memtable.
 const FETCHED_BYTES_MAX: u64 = 64 << 20;
-
-const TOMBSTONE: u8 = 0;
-const OF_ENTRY: u8 = 1;
-const INLINE: u8 = 2;
-const IN_SEGMENT: u8 = 3;
 
 /// Result of an entry on another replica.
 #[derive(Clone, Debug)]
@@ -43,66 +35,10 @@ pub struct EntryResult {
     rows: Option<Vec<RemoteRow>>,
 }
 
-#[derive(Clone, Debug)]
-struct RemoteRow {
-    key: Bytes,
-    seq: Seq,
-    metadata: VersionMetadata,
-    value: RemoteValue,
-}
-
-#[derive(Clone, Debug)]
-enum RemoteValue {
-    /// A tombstone, a short value, or a location in this store.
-    Given(InternalValue, Option<PartPointers>),
-    /// The entry itself has the value.
-    OfEntry,
-    /// An earlier value, with its length.
-    InSegment(u64, Expiry, Option<PartList>),
-}
-
 impl From<Evaluation> for EntryResult {
     fn from(evaluation: Evaluation) -> Self {
         Self { evaluation, rows: None }
     }
-}
-
-/// Returns `None` if the result is longer than `bytes_max`.
-pub(super) fn encode_result(
-    index: u64,
-    evaluation: &Evaluation,
-    rows: &PlannedRows,
-    bytes_max: usize,
-) -> Option<Bytes> {
-    let mut out = vec![WITH_ROWS];
-    varint::put_bytes(&mut out, &evaluation.encode());
-    for (key, StoredVersion { seq, value, extras: VersionExtras { parts, metadata } }) in rows {
-        varint::put_bytes(&mut out, key);
-        varint::put(&mut out, *seq);
-        varint::put_bytes(&mut out, &metadata.encode());
-        varint::put(&mut out, value.expires().stored().into());
-        let is_marker = metadata.stamp().is_some_and(|stamp| stamp.is_marker);
-        match value {
-            InternalValue::Tombstone => out.push(TOMBSTONE),
-            _ if metadata.origin().unwrap_or(*seq) >> 16 == index && !is_marker => out.push(OF_ENTRY),
-            InternalValue::Inline(value, _) => {
-                out.push(INLINE);
-                varint::put_bytes(&mut out, value);
-            }
-            InternalValue::Pointer(at, _) => {
-                out.push(IN_SEGMENT);
-                varint::put(&mut out, at.value_bytes);
-                varint::put_bytes(
-                    &mut out,
-                    &parts.as_ref().map(|parts| parts.list().encode()).unwrap_or_default(),
-                );
-            }
-        }
-        if out.len() > bytes_max {
-            return None;
-        }
-    }
-    Some(out.into_boxed_slice().into())
 }
 
 impl EntryResult {
@@ -241,33 +177,4 @@ fn local_rows(
         local.insert(row.key, StoredVersion { seq: row.seq, value, extras });
     }
     Ok(local)
-}
-
-impl RemoteRow {
-    fn take(rest: &mut &[u8]) -> Option<Self> {
-        let key = Bytes::copy_from_slice(take_bytes(rest).filter(|key| (1..=MAX_KEY).contains(&key.len()))?);
-        let seq = take_number(rest)?;
-        let metadata = VersionMetadata::decode(&Bytes::copy_from_slice(take_bytes(rest)?)).ok()?;
-        let expires = Expiry::from_stored(take_number(rest)?.try_into().ok()?);
-        let value = match *rest.split_off_first()? {
-            TOMBSTONE => RemoteValue::Given(InternalValue::Tombstone, None),
-            OF_ENTRY => RemoteValue::OfEntry,
-            INLINE => RemoteValue::Given(
-                InternalValue::Inline(Bytes::copy_from_slice(take_bytes(rest)?), expires),
-                None,
-            ),
-            IN_SEGMENT => {
-                let value_bytes = take_number(rest)?;
-                let list = Some(take_bytes(rest)?).filter(|list| !list.is_empty());
-                RemoteValue::InSegment(value_bytes, expires, list.map(PartList::decode).transpose().ok()?)
-            }
-            _ => return None,
-        };
-        Some(Self { key, seq, metadata, value })
-    }
-
-    fn record_name(&self) -> RecordName {
-        let (object, origin) = record_name(&self.key, self.seq, &self.metadata);
-        (object.into_owned().into(), origin)
-    }
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_vfs::varint;
@@ -13,7 +12,7 @@ use kv_vlog::{Compression, Entry, KEEP_RULES_KEY, KEPT_PREFIX, Op, OpValue, Stor
 
 use super::stamp::{RetentionMode, put_retention, take_bytes, take_flag, take_number, take_retention};
 use crate::key::{RESERVED_PREFIX, Seq};
-use crate::store::{Ownership, Store};
+use crate::store::ownership::Ownership;
 
 /// Start of the record. The oldest version let clients write any key, and their values are no rules.
 const MAGIC: &[u8] = b"KVKEEP\x01";
@@ -40,12 +39,6 @@ pub struct KeepRules {
 }
 
 impl KeepRules {
-    /// Returns the rules as of the last applied entry, or the one being applied.
-    #[must_use]
-    pub fn of(store: &Store) -> Arc<Self> {
-        store.shared.tree.keeper.rules()
-    }
-
     /// Returns the operation that replaces all rules. No prefix may begin with another one.
     #[must_use]
     pub fn put(by_prefix: &BTreeMap<Bytes, KeepRule>) -> Op {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kv_vlog::{Expiry, KEPT_PREFIX};
 
+use super::keeper::read_for_change;
 use super::keys::{NULL_VERSION, history_of, kept_bound, kept_key, kept_range, object_of, version_in};
 use super::plan::possible_keys;
 use super::removed_runs::RemovedRuns;
@@ -10,12 +11,12 @@ use super::rules::KeepRules;
 use super::stamp::VersionStamp;
 use super::stand_in::stand_in_marker;
 use crate::error::StoreError;
-use crate::key::{RESERVED_PREFIX, Seq};
+use crate::key::RESERVED_PREFIX;
+use crate::range::ScanRange;
+use crate::read::item::{ScanItem, ScanStep};
 use crate::read::scan::Scan;
 use crate::read::snapshot::Snapshot;
-use crate::read::values::{ScanItem, ScanRange, ScanStep};
 use crate::store::Store;
-use crate::store::view::TreeView;
 
 /// Number of stored versions that one step of either scan may pass.
 const STEP_VERSIONS: u64 = 256;
@@ -54,18 +55,6 @@ pub fn can_read(store: &Store, key: &[u8], edited_id: Option<u64>) -> Result<(),
             found += usize::from(item.slot.expires() == Expiry::NEVER);
             found < NEIGHBOURS
         })?;
-    }
-    Ok(())
-}
-
-/// Reads what the plan of a put or a delete reads.
-pub(super) fn read_for_change(view: &TreeView, rules: &KeepRules, key: &[u8]) -> Result<(), StoreError> {
-    let Some(rule) = rules.rule_of(key) else { return Ok(()) };
-    let current = view.find(key, Seq::MAX)?;
-    if rule.is_suspended
-        || current.is_some_and(|row| VersionStamp::of_row(row.seq, &row.extras.metadata).is_null)
-    {
-        view.find(&kept_key(key, NULL_VERSION), Seq::MAX)?;
     }
     Ok(())
 }

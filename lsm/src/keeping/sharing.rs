@@ -11,7 +11,7 @@ use super::stamp::VersionStamp;
 use crate::error::StoreError;
 use crate::key::Seq;
 use crate::parts::PartPointers;
-use crate::read::values::ScanItem;
+use crate::read::item::ScanItem;
 use crate::read::versions::KeptVersion;
 use crate::store::Store;
 use crate::store::entry::{KeysBefore as _, ViewAt};

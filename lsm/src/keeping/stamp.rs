@@ -7,7 +7,7 @@ use kv_vlog::LogTime;
 use super::keys::{NULL_VERSION, kept_key};
 use crate::extras::VersionMetadata;
 use crate::key::Seq;
-use crate::read::values::ScanItem;
+use crate::read::item::ScanItem;
 
 const NULL: u8 = 1;
 const MARKER: u8 = 2;

@@ -17,7 +17,7 @@ use crate::error::StoreError;
 use crate::gc::Priority;
 use crate::key::{InternalValue, ValuePointer};
 use crate::options::Options;
-use crate::read::values::ScanItem;
+use crate::read::item::ScanItem;
 
 /// Returns for each segment file why it is cold, or whether a store with these options and an object store would move it.
 /// The numbers of reads are unknown.

@@ -21,7 +21,7 @@ use crate::keeping::{KeepRules, record_name};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::options::Options;
 use crate::parts::PartPointers;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::read::versions::{KeptVersion, PassState};
 use crate::store::tree::Applier;
 use crate::store::view::{Table, TableAge};

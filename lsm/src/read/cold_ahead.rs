@@ -14,8 +14,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_vlog::StoredValue;
 
+use super::item::{Found, ScanItem, ScanStep};
 use super::scan::Scan;
-use super::values::{Found, ReadFor, ScanItem, ScanStep, ValueLoader, is_chunked};
+use super::values::{ReadFor, ValueLoader, is_chunked};
 use crate::cold::access;
 use crate::cold::fetch::{ColdRecord, DownloadQueue, DownloadThreads, QueuedRecord, gap_bytes_max};
 use crate::cold::files::RECORD_BYTES_MAX;

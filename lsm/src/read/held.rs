@@ -14,13 +14,14 @@ use kv_vfs::with_read_ahead;
 use kv_vlog::{ChunkedRecord, Expiry, HeldFiles, ReadBuffer};
 use parking_lot::Mutex;
 
-use super::values::{Found, ReadFor, ScanItem, ValueLoader, is_chunked, joined_range};
+use super::item::{Found, ScanItem};
+use super::values::{ReadFor, ValueLoader, is_chunked, joined_range};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
 use crate::gc::repairs::{ValueName, is_lost};
 use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
-use crate::store::view::Pin;
+use crate::store::pins::Pin;
 use crate::store::{Store, StoreInner};
 use crate::table::CacheUse;
 

@@ -7,14 +7,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::cold_ahead::{ColdReadAhead, ColdReader};
+use super::item::{Found, ScanItem};
 use super::prefetch::{PrefetchedValue, ValuePrefetcher};
 use super::scan::{ScanOrder, UserKeyCursor};
 use super::scope::ReadScope;
-use super::values::{Found, ReadFor, ScanItem, ScanRange};
+use super::values::ReadFor;
 use crate::cold::access::may_wait;
 use crate::error::StoreError;
 use crate::input::AsKey;
 use crate::key::{InternalValue, ReadPoint, Seq};
+use crate::range::ScanRange;
 use crate::store::Store;
 use crate::store::view::TreeView;
 use crate::table::CacheUse;

@@ -2,6 +2,7 @@
 
 pub(crate) mod cold_ahead;
 pub(crate) mod held;
+pub(crate) mod item;
 pub(crate) mod iter;
 pub(crate) mod prefetch;
 pub(crate) mod scan;
@@ -15,12 +16,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use self::item::{Found, ScanItem};
 use crate::error::StoreError;
 use crate::extras::StoredVersion;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::key_space::KeyScope;
+use crate::range::ScanRange;
 use crate::read::scan::{Scan, ScanOrder};
-use crate::read::values::{Found, ReadFor, ScanItem, ScanRange};
+use crate::read::values::ReadFor;
 use crate::store::Store;
 use crate::store::view::TreeView;
 use crate::table::CacheUse;

@@ -11,7 +11,8 @@ use kv_vfs::{Executor, Latch, Step, Worker, WorkerHandle, without_waiting};
 use kv_vlog::LocatedValue;
 use parking_lot::Mutex;
 
-use super::values::{Found, ReadFor, ScanItem, ValueLoader};
+use super::item::{Found, ScanItem};
+use super::values::{ReadFor, ValueLoader};
 use crate::cold::fetch::DownloadThreads;
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;

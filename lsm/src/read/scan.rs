@@ -2,15 +2,17 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::item::{ScanItem, ScanStep};
 use super::scope::ReadScope;
-use super::values::{ScanItem, ScanRange, ScanStep};
 use crate::cursor::{BidirectionalCursor, BidirectionalMergeCursor};
 use crate::error::StoreError;
 use crate::extras::StoredVersion;
 use crate::key::{ReadPoint, Seq};
 use crate::key_space::{HEAD_BYTES, KeyScope};
 use crate::memtable::MemtableCursor;
-use crate::store::view::{Pin, PinOwner, TreeView};
+use crate::range::ScanRange;
+use crate::store::pins::{Pin, PinOwner};
+use crate::store::view::TreeView;
 use crate::table::{CacheUse, LevelCursor};
 
 /// Order of the keys of a scan.

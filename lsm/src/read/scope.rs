@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_vfs::DirLock;
 
-use super::values::ScanRange;
 use crate::key_space::{KeyScope, stored_key};
+use crate::range::ScanRange;
 
 /// Ties a snapshot or an iterator to its [`Db`](crate::Db). Readers of a [`Store`](crate::Store) have the default.
 #[derive(Clone, Debug, Default)]

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_vlog::LogTime;
 
+use super::item::{Found, ScanItem};
 use super::iter::{Iter, IterOptions};
 use super::scan::{Scan, ScanOrder, UserKeyCursor};
 use super::scope::ReadScope;
-use super::values::{Found, ScanItem, ScanRange};
 use crate::error::StoreError;
 use crate::input::{AsKey, KeyBounds};
 use crate::key::{ReadPoint, Seq};
 use crate::key_space::KeyScope;
+use crate::range::ScanRange;
 use crate::store::Store;
 use crate::store::read_points::ReplacedState;
 use crate::store::view::TreeView;

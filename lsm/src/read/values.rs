@@ -1,225 +1,23 @@
-//! Results of reads, and the loader of their values.
+//! Loads the values that reads have found.
 
-use std::borrow::Cow;
-use std::ops::{Bound, Range, RangeBounds};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use kv_vfs::Tally;
-use kv_vlog::{ChunkedRecord, Expiry, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
+use kv_vlog::{ChunkedRecord, LocatedValue, VALUE_CHUNK_BYTES, Vlog};
 
+use super::item::{Found, ScanItem};
 use super::value_cache::{CachedValues, ValueCacheStats};
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
-use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
+use crate::extras::{StoredVersion, VersionMetadata};
 use crate::gc::repairs::{Repairs, ValueName, is_lost};
-use crate::input::{AsKey, KeyBounds};
 use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
-use crate::key_space::{HEAD_BYTES, KeyScope, stored_key};
 use crate::parts::PartPointers;
-use crate::store::view::Pin;
 use crate::table::CacheUse;
-
-/// Keys from `from` on (inclusive), up to `to` (exclusive; `None`: to the last).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScanRange {
-    /// First key.
-    pub from: Bytes,
-    /// End, exclusive.
-    pub to: Option<Bytes>,
-}
-
-impl ScanRange {
-    /// Returns the range from `first` to `last`, both inclusive.
-    pub(crate) fn through(first: &[u8], last: &[u8]) -> Self {
-        Self { from: Bytes::copy_from_slice(first), to: Some([last, b"\0"].concat().into()) }
-    }
-
-    /// The keys of a Rust range, such as `"a".."c"`, `"a"..="c"` or `..`.
-    #[must_use]
-    pub fn between<K: AsRef<[u8]>>(range: impl KeyBounds<K>) -> Self {
-        let at = |key: &K| Bytes::copy_from_slice(key.as_ref());
-        // The first key after a key is this key plus a zero byte.
-        let after = |key: &K| Bytes::from([key.as_ref(), b"\0"].concat());
-        let from = match range.start_bound() {
-            Bound::Unbounded => Bytes::new(),
-            Bound::Included(key) => at(key),
-            Bound::Excluded(key) => after(key),
-        };
-        let to = match range.end_bound() {
-            Bound::Unbounded => None,
-            Bound::Included(key) => Some(after(key)),
-            Bound::Excluded(key) => Some(at(key)),
-        };
-        Self { from, to }
-    }
-
-    /// All keys that begin with `prefix`.
-    #[must_use]
-    pub fn prefix<K>(prefix: impl AsKey<K>) -> Self {
-        let prefix = prefix.as_key();
-        // The range ends before the next prefix, which is `prefix` with its last byte plus one. If the last
-        // byte is 0xff, it cannot grow: drop it, and increase the byte before it.
-        let mut to = prefix.to_vec();
-        while to.last() == Some(&0xff) {
-            to.pop();
-        }
-        let to = to.split_last().map(|(last, rest)| Bytes::from([rest, &[last + 1]].concat()));
-        Self { from: Bytes::copy_from_slice(prefix), to }
-    }
-
-    /// Returns the one of these ascending ranges that has a key.
-    #[inline]
-    pub(crate) fn with_key<'a>(ranges: &'a [Self], key: &[u8]) -> Option<&'a Self> {
-        let range = ranges.get(ranges.partition_point(|range| *range.from <= *key).checked_sub(1)?)?;
-        range.to.as_ref().is_none_or(|to| *key < **to).then_some(range)
-    }
-}
-
-impl RangeBounds<Bytes> for ScanRange {
-    fn start_bound(&self) -> Bound<&Bytes> {
-        Bound::Included(&self.from)
-    }
-
-    fn end_bound(&self) -> Bound<&Bytes> {
-        self.to.as_ref().map_or(Bound::Unbounded, Bound::Excluded)
-    }
-}
-
-/// A key that a scan has returned. [`Db::value`](crate::Db::value) reads its value.
-///
-/// The value stays readable while the item or the scan exists, even if the key is overwritten or deleted. Do
-/// not use a copy of `slot` after the item and the scan are dropped.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScanItem {
-    /// The key.
-    pub key: Bytes,
-    /// Revision of the write that stored the value.
-    pub revision: Seq,
-    /// The value, or its location in a segment.
-    #[doc(hidden)]
-    pub slot: InternalValue,
-    /// Keeps the segment file of the value from being deleted. `None` if the value is stored with its key.
-    _pin: Option<Pin>,
-    extras: VersionExtras,
-    /// Number of the key space whose head `key` lacks.
-    key_space: Option<u32>,
-}
-
-impl ScanItem {
-    /// Makes an item from a version that was found in a view. `pin` is the pin of this view.
-    #[inline]
-    pub(crate) fn new(
-        key: Bytes,
-        StoredVersion { seq: revision, value, extras }: StoredVersion,
-        pin: &Pin,
-    ) -> Self {
-        let pin = matches!(value, InternalValue::Pointer(..)).then(|| pin.clone());
-        Self { key, revision, slot: value, _pin: pin, extras, key_space: None }
-    }
-
-    /// Makes an item from a version that has no pointer.
-    pub(crate) fn unpinned(key: Bytes, StoredVersion { seq, value, extras }: StoredVersion) -> Self {
-        Self { key, revision: seq, slot: value, _pin: None, extras, key_space: None }
-    }
-
-    /// Returns the parts of the value, if it is joined. `slot` then points to their list.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn parts(&self) -> Option<&PartPointers> {
-        self.extras.parts.as_ref()
-    }
-
-    /// Returns the wall clock of the leader at the write, in seconds since 1970; `None` if the write has recorded none.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn written_at(&self) -> Option<u32> {
-        self.metadata().written_at()
-    }
-
-    /// Returns the attributes of the version; empty if it has none.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn attributes(&self) -> Bytes {
-        self.metadata().attributes()
-    }
-
-    /// Returns the revision that the clients of a node see. In a store with ranges, it may differ from `revision`.
-    #[doc(hidden)]
-    #[inline]
-    #[must_use]
-    pub fn client_revision(&self) -> u64 {
-        self.extras.metadata.revision().unwrap_or(self.revision)
-    }
-
-    /// Returns write time and attributes.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn metadata(&self) -> &VersionMetadata {
-        &self.extras.metadata
-    }
-
-    /// Returns an item with a stored key as a reader with this scope sees it.
-    #[inline]
-    pub(crate) fn in_scope(mut self, scope: KeyScope) -> Self {
-        if let KeyScope::Named(number) = scope {
-            self.key = self.key.slice(HEAD_BYTES.min(self.key.len())..);
-            self.key_space = Some(number);
-        }
-        self
-    }
-
-    /// Returns the stored key, the version, and the pin that keeps its files.
-    pub(super) fn into_version(self) -> (Bytes, StoredVersion, Option<Pin>) {
-        // A copy, because the key may be a slice of a block or of a request.
-        let key = self.stored_key().into_owned().into();
-        (key, StoredVersion { seq: self.revision, value: self.slot, extras: self.extras }, self._pin)
-    }
-
-    /// Returns the key and the sequence number in the record of the value.
-    #[inline]
-    pub(crate) fn record_name(&self) -> (Cow<'_, [u8]>, Seq) {
-        match self.key_space {
-            Some(_) => (self.stored_key(), self.revision),
-            None => record_name(&self.key, self.revision, self.metadata()),
-        }
-    }
-
-    /// Returns the key that tables have.
-    #[inline]
-    pub(crate) fn stored_key(&self) -> Cow<'_, [u8]> {
-        match self.key_space {
-            Some(number) => Cow::Owned(stored_key(number, &self.key)),
-            None => Cow::Borrowed(&self.key),
-        }
-    }
-}
-
-/// Result of one step of a scan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScanStep {
-    /// The next key.
-    Item(ScanItem),
-    /// The maximum number of versions was read before an item was found. The scan continues at this key.
-    Paused(Bytes),
-    /// No more keys.
-    End,
-}
-
-/// A value that was read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
-    /// The value, or the requested part.
-    pub value: Bytes,
-    /// Revision of the write that stored the value.
-    pub revision: Seq,
-    /// Length of the whole value in bytes.
-    pub value_bytes: u64,
-    /// Expiry of the value.
-    pub expires: Expiry,
-}
 
 /// Maximum length of one read of a joined value, in bytes.
 const JOINED_READ_BYTES_MAX: u64 = 1 << 30;

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use kv_vlog::LogTime;
 
 use super::scan::cursors;
-use super::values::ScanRange;
 use crate::cursor::BidirectionalMergeCursor;
 use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
@@ -14,6 +13,7 @@ use crate::keeping::KeepRules;
 use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::key_space;
 use crate::parts::PartPointers;
+use crate::range::ScanRange;
 use crate::store::view::TreeView;
 use crate::store::{Store, visible_after};
 use crate::table::CacheUse;

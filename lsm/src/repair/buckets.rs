@@ -11,7 +11,7 @@ use super::newest::{ExistingKeys, FoundState};
 use crate::error::StoreError;
 use crate::keeping::{KeepRules, VersionLock, kept_range};
 use crate::key::RESERVED_PREFIX;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 
 pub(super) const SETTINGS_LOST: &str =
     "they were in a lost part of a table. The bucket still keeps its versions and their locks";

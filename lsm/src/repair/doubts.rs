@@ -33,7 +33,7 @@ use super::lost::{FoundKeys, Lost, first_seq_of};
 use crate::error::StoreError;
 use crate::keeping::{KeepOrder, KeepRules, NULL_VERSION, VersionStamp, history_of, kept_key};
 use crate::key::{RESERVED_PREFIX, Seq};
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::Ownership;
 use crate::store::entry::{KeysBefore as _, WriteOutcome, evaluate};
 use crate::store::join::joined_keys;

@@ -14,7 +14,6 @@ use kv_manifest::{
 use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Position, SalvageFile, Salvaged};
 
-use super::hold::HoldRule;
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::fork::Fork;
@@ -24,6 +23,7 @@ use crate::offline::files::{
     origin_of_segment, origin_of_table,
 };
 use crate::offline::{Problem, problem_of};
+use crate::options::HoldRule;
 use crate::store::stopped_at;
 use crate::table::{TableError, TableReader};
 use crate::transfer::staging::RUN_CAUSE;

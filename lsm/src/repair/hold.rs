@@ -16,22 +16,11 @@ use super::newest::{ExistingKeys, FoundState, NewestVersion};
 use super::values::ValueCopier;
 use crate::error::StoreError;
 use crate::key::InternalValue;
-use crate::read::values::ScanRange;
+use crate::options::HoldRule;
+use crate::range::ScanRange;
 
 /// Starts of the keys that decide who may do what.
 pub(super) const RIGHTS_PREFIXES: [&[u8]; 2] = [BUCKET_PREFIX, USER_PREFIX];
-
-/// Losses that put a store on hold, if they may concern its users or the settings of its buckets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum HoldRule {
-    /// None: the store has no such records.
-    #[default]
-    Never,
-    /// Each one.
-    AnyLoss,
-    /// All but that of the log's end. A recovery returns to an earlier moment on purpose, like a restore.
-    LossBeforeTheEnd,
-}
 
 /// All that a repair knows about its losses before it copies the first key.
 pub(super) struct KnownLosses<'a> {

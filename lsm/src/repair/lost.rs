@@ -17,7 +17,7 @@ use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionMetadata};
 use crate::key::{InternalValue, Seq};
 use crate::memtable::Memtable;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::entry::{COUNTER_BYTES_END, KeysBefore};
 use crate::table::{self, LostKeys, TableError, TableIdentity, TableOptions, TableReader, TableWriter};
 

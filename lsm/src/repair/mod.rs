@@ -54,6 +54,8 @@ use crate::error::StoreError;
 use crate::fork::Fork;
 use crate::log_clock::ClockOffsets;
 use crate::offline::{CheckProgress, LogOwner, SoleVoterOf};
+#[doc(hidden)]
+pub use crate::options::HoldRule;
 use crate::options::{Options, options_for_replacement};
 use crate::store::clock::ClockRecord;
 use crate::store::sessions::Sessions;
@@ -63,8 +65,6 @@ use found::Inventory;
 #[doc(hidden)]
 pub use found::ReportedKey;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
-#[doc(hidden)]
-pub use hold::HoldRule;
 use key_spaces::FoundKeySpaces;
 use log::LogSettings;
 #[doc(hidden)]

@@ -12,7 +12,7 @@ use crate::extras::VersionMetadata;
 use crate::keeping::{VersionStamp, object_of};
 use crate::key::{InternalValue, Seq};
 use crate::parts::PartPointers;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::table::TableReader;
 
 /// Newest version of a key.

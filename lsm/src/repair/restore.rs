@@ -20,8 +20,8 @@ use crate::gc::GcOptions;
 use crate::keeping::{KeepRules, kept_range};
 use crate::offline::StoppedDisks;
 use crate::options::{Options, options_for_replacement};
+use crate::range::ScanRange;
 use crate::read::scan::ScanOrder;
-use crate::read::values::ScanRange;
 use crate::store::{Environment, Store};
 
 /// Subdirectory for the result of a repair. It is inside the copy, so that both are on the same file system.

@@ -8,7 +8,8 @@ use kv_manifest::{ManifestState, names};
 use kv_vfs::{IoMode, Patience, Vfs, is_link_impossible};
 
 use super::manifest::{CopyKind, ManifestCopy};
-use super::view::{PinOwner, TreeView};
+use super::pins::PinOwner;
+use super::view::TreeView;
 use super::{Store, StoreInner};
 use crate::cold::on_disks::AnnouncedHold;
 use crate::error::StoreError;

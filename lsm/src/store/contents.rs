@@ -5,18 +5,19 @@ use kv_vlog::{Codec, Expiry, StoredValue};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::entry::ViewAt;
+use super::export_record::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES};
 use super::missing_ahead::MissingAhead;
-use super::read_points::visible_after;
-use super::replication::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES, StateExport};
+use super::replication::StateExport;
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
 use crate::gc::repairs::ValueName;
 use crate::keeping::{history_of, object_of};
-use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer};
+use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, visible_after};
 use crate::parts::{PartPointer, shared_key};
+use crate::range::ScanRange;
 use crate::read::cold_ahead::{ColdReadAhead, ColdReader};
+use crate::read::item::ScanItem;
 use crate::read::scan::{Scan, ScanOrder, scan};
-use crate::read::values::{ScanItem, ScanRange};
 use crate::read::versions::PassState;
 use crate::table::CacheUse;
 

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use super::{Ownership, Store};
-use crate::read::values::ScanRange;
+use super::ownership::Ownership;
+use crate::range::ScanRange;
 
 /// Returns the keys whose past no read needs under an ownership, in ascending order.
-type FindDeparted = fn(Arc<Ownership>) -> Vec<ScanRange>;
+pub(super) type FindDeparted = fn(Arc<Ownership>) -> Vec<ScanRange>;
 
 /// Keys without past revisions, as of the last flush.
 #[derive(Debug, Default)]
@@ -37,19 +37,14 @@ impl DepartedKeys {
         (!self.ranges.is_empty()).then(|| (self.ranges.clone(), self.index))
     }
 
+    /// Sets the function that names the keys.
+    pub(super) fn find_with(&mut self, find: FindDeparted) {
+        self.find = Some(find);
+        self.find_again();
+    }
+
     fn find_again(&mut self) {
         self.ranges =
             self.find.zip(self.ownership.clone()).map(|(find, it)| find(it)).unwrap_or_default().into();
-    }
-}
-
-impl Ownership {
-    /// Lets merges drop the past revisions of the keys that `find` names, in ascending order. The caller must never read
-    /// these keys at a revision from before this ownership was replaced.
-    #[doc(hidden)]
-    pub fn drop_past_of(store: &Store, find: FindDeparted) {
-        let departed = &mut store.shared.tree.read_points.lock().departed;
-        departed.find = Some(find);
-        departed.find_again();
     }
 }

@@ -18,7 +18,7 @@ use crate::gc::{FileDecision, FileUsage, IneligibleReason, Priority, file_usage}
 use crate::keeping::plan::possible_keys;
 use crate::keeping::{PartRepeats, VersionStamp, record_name};
 use crate::key::{InternalValue, Seq, ValuePointer};
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::read::versions::{KeptVersion, VersionUse};
 
 /// [`FileParts::state`] of a cold file.

@@ -18,8 +18,8 @@ use crate::extras::StoredVersion;
 use crate::keeping::KeepRefusal;
 use crate::keeping::plan::PlannedRows;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
+use crate::range::ScanRange;
 use crate::read::scan::{ScanOrder, scan};
-use crate::read::values::ScanRange;
 use crate::table::CacheUse;
 
 /// Values of this length or more are no counters. A store that applies [`Op::Add`] must keep shorter values in its

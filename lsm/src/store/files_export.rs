@@ -16,8 +16,9 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 use super::checkpoint::segment_files;
 use super::holds::SegmentHold;
 use super::manifest::CopyKind;
+use super::pins::PinOwner;
 use super::progress::WorkProgress;
-use super::view::{Levels, PinOwner};
+use super::view::Levels;
 use super::{Store, StoreInner};
 use crate::error::StoreError;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use kv_vfs::planted_bug;
 use parking_lot::Mutex;
 
-use super::view::{PendingDeletion, Pin, PinOwner};
+use super::pins::{PendingDeletion, Pin, PinOwner};
 
 /// All holds of a store.
 #[derive(Debug, Default)]

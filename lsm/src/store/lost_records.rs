@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use kv_vfs::{Patience, planted_bug};
 use kv_vlog::{Expiry, PartList, Pointer};
 
@@ -13,12 +12,10 @@ use super::StoreInner;
 use super::view::Table;
 use crate::cold::access::waiting;
 use crate::error::StoreError;
+use crate::keeping::keys::RecordName;
 use crate::keeping::plan::possible_keys;
 use crate::key::{InternalValue, Seq, pointer, value_pointer};
 use crate::parts::{PartPointers, shared_key};
-
-/// Key and sequence number in a value record.
-pub(crate) type RecordName = (Bytes, Seq);
 
 /// Returns the names of the records that have the parts of a value, in order.
 pub(crate) fn records_of(list: &PartList) -> impl Iterator<Item = RecordName> {

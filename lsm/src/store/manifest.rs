@@ -21,7 +21,7 @@ use kv_vlog::{
 use parking_lot::{Mutex, MutexGuard};
 
 use super::bursts::WriteBurst;
-use super::manifest_history::HistoryInbox;
+use super::history_inbox::HistoryInbox;
 use super::totals::SegmentTotals;
 use crate::error::StoreError;
 use crate::gc::parts::PartCounter;

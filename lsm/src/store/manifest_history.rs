@@ -1,15 +1,15 @@
 //! Worker that keeps the manifest's history within its limits. Jobs and rewrites only leave it a note, and never wait for it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use kv_manifest::history::{ArchiveError, ArchiveLimits, HistoryArchive, JOB_RECORDS_MAX, JobRecord};
+use kv_manifest::history::{ArchiveError, ArchiveLimits, HistoryArchive};
 use kv_manifest::names::SPARE_FILES;
-use kv_vfs::{Space, Step, Worker, WorkerHandle};
-use parking_lot::Mutex;
+use kv_vfs::{Space, Step, Worker};
 
 use super::StoreInner;
+use super::history_inbox::HistoryNotes;
 use crate::error::StoreError;
 use crate::options::Options;
 use crate::table::TableError;
@@ -20,53 +20,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const KEPT_ON_LOW_DISK: u64 = 16;
 /// With fewer free inodes, the disk counts as full. Half of them are those of the reserve.
 const FREE_FILES_MIN: u64 = 2 * SPARE_FILES;
-
-/// Notes for the [`HistoryWorker`].
-#[derive(Debug, Default)]
-pub(crate) struct HistoryInbox {
-    notes: Mutex<HistoryNotes>,
-    worker: OnceLock<Arc<dyn WorkerHandle>>,
-}
-
-#[derive(Debug, Default)]
-struct HistoryNotes {
-    files: BTreeSet<String>,
-    /// Records, each with the number of its change-set.
-    jobs: Vec<(u64, JobRecord)>,
-    is_stopping: bool,
-}
-
-impl HistoryInbox {
-    pub(crate) fn attach(&self, worker: Arc<dyn WorkerHandle>) {
-        self.worker.get_or_init(|| worker).wake();
-    }
-
-    /// Hands over new history files, and the record of a job. Call it under the lock of the manifest: otherwise the worker
-    /// could pack the change-set before it has the record.
-    pub(crate) fn post(&self, mut files: BTreeSet<String>, job: Option<(u64, JobRecord)>) {
-        if files.is_empty() && job.is_none() {
-            return;
-        }
-        let mut notes = self.notes.lock();
-        notes.files.append(&mut files);
-        if notes.jobs.len() < JOB_RECORDS_MAX {
-            notes.jobs.extend(job);
-        }
-        drop(notes);
-        if let Some(worker) = self.worker.get() {
-            worker.wake();
-        }
-    }
-
-    /// Waits until the worker has stored all records. The next process packs the remaining manifests.
-    pub(crate) fn stop(&self) {
-        self.notes.lock().is_stopping = true;
-        if let Some(worker) = self.worker.get() {
-            worker.wake();
-            worker.join();
-        }
-    }
-}
 
 /// Worker that stores the records of jobs, packs replaced manifests, and deletes old ones.
 pub(crate) struct HistoryWorker {
@@ -126,11 +79,7 @@ impl HistoryWorker {
 
 impl Worker for HistoryWorker {
     fn step(&mut self) -> Step {
-        let mut notes = self.shared.manifest.history.notes.lock();
-        let is_stopping = notes.is_stopping;
-        let files = std::mem::take(&mut notes.files);
-        let jobs = std::mem::take(&mut notes.jobs);
-        drop(notes);
+        let HistoryNotes { files, jobs, is_stopping } = self.shared.manifest.history.take();
         let has_news = !files.is_empty() || !jobs.is_empty();
         jobs.into_iter().for_each(|(number, record)| self.archive.add_job(number, record));
         // A store that has failed writes nothing more.

@@ -8,8 +8,9 @@ use super::replication::StateExport;
 use crate::error::StoreError;
 use crate::gc::repairs::ValueName;
 use crate::key::{InternalValue, ValuePointer, pointer};
+use crate::range::ScanRange;
 use crate::read::cold_ahead::ColdReader;
-use crate::read::values::{ScanRange, ScanStep};
+use crate::read::item::ScanStep;
 
 /// Maximum number of values that one failed read lists.
 const VALUES_MAX: usize = 1_024;

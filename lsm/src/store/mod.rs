@@ -17,30 +17,36 @@ pub(crate) mod clock;
 mod contents;
 mod deletion;
 mod departed;
+pub(crate) mod directory_size;
 pub(crate) mod disk_map;
 pub(crate) mod entry;
+pub(crate) mod export_record;
 mod files_export;
 mod flush;
+mod history_inbox;
 pub(crate) mod holds;
 mod import;
 mod imported_parts;
 pub(crate) mod join;
+mod key_rules;
 pub(crate) mod key_spaces;
 mod log_checksum;
 mod log_garbage;
+pub(crate) mod lost_parts;
 pub(crate) mod lost_records;
 pub(crate) mod manifest;
 mod manifest_history;
 pub(crate) mod metadata;
 pub(crate) mod missing_ahead;
-mod open;
-mod ownership;
+pub(crate) mod open;
+pub(crate) mod ownership;
+pub(crate) mod pins;
 pub(crate) mod progress;
 pub(crate) mod purge;
 pub(crate) mod read_points;
 pub(crate) mod received_tables;
 pub(crate) mod received_values;
-mod replication;
+pub(crate) mod replication;
 mod sent_values;
 pub(crate) mod sessions;
 pub(crate) mod stalls;
@@ -78,11 +84,14 @@ use crate::store::tree::Applier;
 use crate::transfer::staging::Staging;
 
 pub use crate::changes::StoredChange;
+pub(crate) use crate::key::visible_after;
 pub(crate) use changes::stopped_at;
 pub use changes::{ChangeListStats, visit_changes_with_kept};
 pub use contents::RangeHash;
 pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};
 pub use entry::{COUNTER_BYTES_END, Evaluation, Sum, WriteOutcome, parse_counter};
+pub use export_record::ExportPosition;
+pub use export_record::{ExportRecord, ExportValue};
 pub use files_export::{ExportedFile, FilesExport};
 pub(crate) use import::INSTALL_CAUSE;
 pub use import::StateImport;
@@ -91,9 +100,9 @@ pub(crate) use manifest::{decode_membership, segment_input};
 pub use open::{Environment, StoreIdentity};
 pub(crate) use open::{later_change_set, recover, recover_input, recover_up_to_damage};
 pub use ownership::Ownership;
+pub use pins::{PinOwner, PinnedFile};
 pub use progress::WorkProgress;
-pub(crate) use read_points::visible_after;
-pub use replication::{ExportPosition, ExportRecord, ExportValue, StateExport};
+pub use replication::StateExport;
 pub use sessions::{EntryEffect, SESSION_ID_BYTES};
 pub use stalls::StallStats;
 pub use stats::{
@@ -101,7 +110,6 @@ pub use stats::{
 };
 pub(crate) use tree::LsmTree;
 pub use verify::{VerifiableFile, verify_segment};
-pub use view::{PinOwner, PinnedFile};
 
 /// A store of keys and values. The caller decides which log entries are committed, and applies them in order.
 pub struct Store {
@@ -151,7 +159,7 @@ pub(crate) struct StoreInner {
     pub work: progress::WorkList,
     /// Bytes written to the data directory, by kind of file.
     pub written: Arc<FileWriteCounters>,
-    pub directory_size: totals::DirectorySize,
+    pub directory_size: directory_size::DirectorySize,
     pub clock_record: ClockRecord,
     /// Deletes large files in steps.
     pub deletion_pacer: Arc<DeletionPacer>,

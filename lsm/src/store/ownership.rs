@@ -15,11 +15,10 @@ use bytes::Bytes;
 use kv_vfs::varint;
 use kv_vlog::{Compression, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, StoredValue, seq_of};
 
-use super::Store;
 use super::sessions::Sessions;
 use crate::keeping::KeepRules;
 use crate::key::{RESERVED_PREFIX, Seq};
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 
 /// Version of the record.
 const VERSION: u8 = 1;
@@ -46,13 +45,6 @@ pub struct Ownership {
 impl Ownership {
     /// Number of the check in the refusal of an entry with a key that is not writable. No operation has it.
     pub const NOT_OWNED: u32 = u16::MAX as u32;
-
-    /// Returns the ownership as of the last applied entry, or the one being applied; `None`: the store has all keys.
-    #[inline]
-    #[must_use]
-    pub fn of(store: &Store) -> Option<Arc<Self>> {
-        store.shared.tree.ownership.read().clone()
-    }
 
     /// Returns the first operations of an entry that replaces the ownership `before`. From this entry on, revisions are above
     /// `floor`. The engine does not interpret `detail`.

@@ -8,8 +8,8 @@ use kv_vfs::planted_bug;
 use kv_vlog::{FileRecycler, Position, RecyclableFile};
 
 use super::manifest::{SharedManifest, to_manifest};
+use super::pins::{ObsoleteFile, PendingDeletion};
 use super::tree::LsmTree;
-use super::view::{ObsoleteFile, PendingDeletion};
 use super::{Store, StoreInner};
 use crate::error::StoreError;
 use crate::gc::{DiskUsage, Eligibility, Priority, eligibility, priority};

@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kv_manifest::{Edit, KeySpaces, ManifestState, TimeStep};
-use kv_vlog::{LogTime, seq_of};
+use kv_vlog::LogTime;
 
 use super::departed::DepartedKeys;
 use super::view::TreeView;
 use crate::compaction::Horizon;
 use crate::error::StoreError;
-use crate::key::{ReadPoint, Seq};
+use crate::key::{ReadPoint, Seq, visible_after};
 use crate::options::Options;
 
 /// Tracks the read points of a store.
@@ -136,11 +136,6 @@ impl SnapshotTracker {
             _ => horizon,
         }
     }
-}
-
-/// Returns the highest sequence number that reads see once the entry `index` is applied, and no later one.
-pub(crate) fn visible_after(index: u64) -> Seq {
-    seq_of(index, u16::MAX)
 }
 
 /// Last state before an install. All snapshots taken since the previous install share it.

@@ -9,7 +9,8 @@ use kv_vfs::Patience;
 use kv_vlog::StoredValue;
 
 use super::contents::FoundRecord;
-use super::replication::{ExportRecord, ExportValue, StateExport};
+use super::export_record::{ExportRecord, ExportValue};
+use super::replication::StateExport;
 use crate::cold::access::waiting;
 use crate::cold::fetch::{ColdRecord, DownloadQueue, QueuedRecord};
 use crate::cold::files::RECORD_BYTES_MAX;

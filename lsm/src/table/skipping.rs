@@ -10,7 +10,7 @@ use super::index::BlockLocation;
 use super::reader::TableReader;
 use crate::error::TableError;
 use crate::key::Seq;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 
 /// Maximum number of intervals. Further losses widen the last one.
 const LOSSES_MAX: usize = 10_000;

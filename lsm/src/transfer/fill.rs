@@ -12,7 +12,7 @@ use crate::error::StoreError;
 use crate::gc::repairs::{ValueName, is_lost};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::shared_key;
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::missing_ahead::MissingAhead;
 
 /// Maximum number of values in a page.

@@ -16,9 +16,10 @@ use crate::error::StoreError;
 use crate::extras::{VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, pointer, value_pointer};
 use crate::parts::PartPointers;
+use crate::store::pins::Pin;
 use crate::store::received_tables::ReceivedTables;
 use crate::store::received_values::ReceivedValues;
-use crate::store::view::{Pin, TreeView};
+use crate::store::view::TreeView;
 use crate::store::{INSTALL_CAUSE, StateImport, Store, visible_after};
 use crate::table::INLINE_BYTES_MAX;
 

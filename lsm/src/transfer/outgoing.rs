@@ -7,8 +7,8 @@ use crate::error::StoreError;
 use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, ValuePointer};
 use crate::parts::PartPointers;
-use crate::read::values::ScanRange;
-use crate::store::StateExport;
+use crate::range::ScanRange;
+use crate::store::replication::StateExport;
 
 /// Approximate size of a page of versions, in bytes.
 const PAGE_BYTES: usize = 1 << 20;

@@ -219,7 +219,10 @@ fn production_files_have_at_most_1000_lines() {
         for path in files::sources(&folder) {
             let name = path.strip_prefix(root()).unwrap().to_str().unwrap();
             let lines = String::from_utf8(files::read(&path)).unwrap().lines().count();
-            assert!(lines <= 1_000 || name.contains("tests"), "{name} has {lines} lines: split it by subject");
+            assert!(
+                lines <= 1_000 || name.contains("tests"),
+                "{name} has {lines} lines: split it by subject"
+            );
         }
     }
 }

@@ -20,7 +20,7 @@ mod missing;
 mod mover;
 mod planner;
 mod queue;
-mod read;
+pub(super) mod read;
 mod space;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +35,6 @@ pub(crate) use collector::collect_on_request;
 pub(crate) use deleter::AnnouncedHold;
 pub(super) use deleter::DeletionRound;
 pub use missing::{MissingFiles, missing};
-pub(super) use read::DiskRead;
 pub(crate) use space::SetSpace;
 pub use space::put_margin;
 pub(super) use space::{takes_objects, why_disks_take_no_file};

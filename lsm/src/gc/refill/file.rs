@@ -13,7 +13,7 @@ use crate::gc::job::GcJob;
 use crate::gc::references::ReferenceCache;
 use crate::gc::repairs::{DamagedValue, PointerLocation};
 use crate::keeping::{history_of, object_of};
-use crate::read::values::ScanRange;
+use crate::range::ScanRange;
 use crate::store::{ExportRecord, Store};
 
 /// Maximum number of values in one request.
