@@ -344,7 +344,8 @@ mod tests {
         let first = Pin::default();
         let second = first.attach_deletions(Vec::new());
         let third = second.attach_deletions(Vec::new());
-        let (watch_second, watch_third) = (Arc::downgrade(&second.link), Arc::downgrade(&third.link));
+        let watch_second = Arc::downgrade(&second.link);
+        let watch_third = Arc::downgrade(&third.link);
         drop((second, third));
         assert_eq!(chain_length(&first), 3);
         let again = first.clone();
