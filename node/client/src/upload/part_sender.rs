@@ -123,11 +123,14 @@ impl PartSender {
         let sending = async move {
             let (_reservation, until) = (reservation, self.client.until_for(bytes.len() as u64));
             let group = self.client.router.owner(Sought::Key(&self.ticket.name.key)).id();
-            let _turn = match self.window.clone() {
+            let permit = match self.window.clone() {
                 Some(window) => Some(window.enter(group, bytes.len(), until).await?),
                 None => None,
             };
             let sent = self.send(number, bytes).await;
+            if let (Some(permit), Ok(())) = (permit, &sent) {
+                permit.complete();
+            }
             self.has_progress.store(true, Ordering::Relaxed);
             Ok(sent)
         };

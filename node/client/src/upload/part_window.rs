@@ -13,6 +13,8 @@ use crate::Error;
 
 /// Time that a part may take longer than the fastest one, before its group counts as congested.
 const QUEUE_DELAY_MAX: Duration = Duration::from_millis(50);
+/// The fastest part counts in its own period, and in the next one. The leader may move to a distant site.
+const PERIOD: Duration = Duration::from_secs(60);
 
 /// Limit for the parts that several uploads send at a time. A short write waits behind all bytes that are on their way
 /// to the log, so further parts wait here. Each group has its own limit, so one that is down delays no other.
@@ -33,34 +35,49 @@ struct GroupWindow {
     latency: Arc<Mutex<PartLatency>>,
 }
 
-/// Times that the parts of one group have taken.
-#[derive(Debug, Default)]
+/// Times that the stored parts of one group have taken.
+#[derive(Debug)]
 struct PartLatency {
     last: Duration,
+    period_start: Instant,
     /// Includes the round trip, so a distant leader does not count as congested.
-    min: Option<Duration>,
+    min: Duration,
+    previous_min: Duration,
 }
 
 impl PartLatency {
+    fn new() -> Self {
+        Self {
+            last: Duration::ZERO,
+            period_start: Instant::now(),
+            min: Duration::MAX,
+            previous_min: Duration::MAX,
+        }
+    }
+
     fn record(&mut self, time: Duration) {
+        if self.period_start.elapsed() >= PERIOD {
+            *self = Self { previous_min: self.min, ..Self::new() };
+        }
         self.last = time;
-        self.min = Some(self.min.map_or(time, |min| min.min(time)));
+        self.min = self.min.min(time);
     }
 
     fn is_congested(&self) -> bool {
-        self.min.is_some_and(|min| self.last > min + QUEUE_DELAY_MAX)
+        self.last.saturating_sub(self.min.min(self.previous_min)) > QUEUE_DELAY_MAX
     }
 }
 
-/// Place of a part in a window. Drop it when the part is stored.
+/// Place of a part in a window.
 pub(super) struct WindowPermit {
     _bytes: OwnedSemaphorePermit,
     entered: Instant,
     latency: Arc<Mutex<PartLatency>>,
 }
 
-impl Drop for WindowPermit {
-    fn drop(&mut self) {
+impl WindowPermit {
+    /// Frees the place of a part that is stored. For a failed part, drop the permit: its time says nothing about queues.
+    pub(super) fn complete(self) {
         self.latency.lock().record(self.entered.elapsed());
     }
 }
@@ -82,7 +99,7 @@ impl PartWindow {
         let new = || GroupWindow {
             main: Semaphore::new(bytes).into(),
             extra: Semaphore::new(bytes / 8).into(),
-            latency: Arc::default(),
+            latency: Arc::new(Mutex::new(PartLatency::new())),
         };
         let GroupWindow { main, extra, latency } =
             self.groups.lock().entry(group).or_insert_with(new).clone();
@@ -116,19 +133,36 @@ mod tests {
         assert!(enter(&window, 2, 10).await.is_some());
     }
 
-    /// Catches: short writes that wait behind the full windows of all servers; a narrow window for a distant leader, or for ever.
+    async fn store_part(window: &PartWindow, time: Duration) {
+        let part = enter(window, 1, 40).await.unwrap();
+        tokio::time::advance(time).await;
+        part.complete();
+    }
+
+    async fn has_two_places(window: &PartWindow) -> bool {
+        let _first = enter(window, 1, 40).await.unwrap();
+        window.clone().enter(1, 40, Instant::now()).await.is_ok()
+    }
+
+    /// Catches: short writes that wait behind the full windows of all servers; a narrow window for a distant leader, or
+    /// after a part that was not stored.
     #[tokio::test(start_paused = true)]
     async fn window_is_half_as_wide_while_parts_queue_up() {
         let window = PartWindow::new(80);
-        for (part_ms, has_two_places) in [(300, true), (350, true), (351, false), (320, true)] {
-            let part = enter(&window, 1, 40).await.unwrap();
-            tokio::time::advance(Duration::from_millis(part_ms)).await;
-            drop(part);
-            let first = enter(&window, 1, 40).await.unwrap();
-            let second = window.clone().enter(1, 40, Instant::now()).await;
-            assert_eq!(second.is_ok(), has_two_places, "after a part of {part_ms} ms");
-            tokio::time::advance(Duration::from_millis(300)).await;
-            drop((first, second));
+        for (part_ms, is_wide) in [(300, true), (350, true), (351, false), (320, true)] {
+            store_part(&window, Duration::from_millis(part_ms)).await;
+            assert_eq!(has_two_places(&window).await, is_wide, "after a part of {part_ms} ms");
+        }
+    }
+
+    /// Catches: a window that stays narrow after the leader has moved far away; a lasting queue that soon counts as normal.
+    #[tokio::test(start_paused = true)]
+    async fn fastest_part_is_forgotten_after_two_periods() {
+        let window = PartWindow::new(80);
+        store_part(&window, Duration::ZERO).await;
+        for half_periods in 1..=5 {
+            store_part(&window, PERIOD / 2).await;
+            assert_eq!(has_two_places(&window).await, half_periods >= 4, "after {half_periods} half periods");
         }
     }
 
