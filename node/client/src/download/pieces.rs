@@ -21,6 +21,8 @@ use crate::Error;
 const AHEAD_MAX: usize = 8;
 /// Time within which a fast reader asks for the next piece.
 const FAST_WITHIN: Duration = Duration::from_millis(20);
+/// Number of pieces that a fast reader gets with one call.
+const JOINED_MAX: u32 = 4;
 
 /// Pieces in order. The stream ends after the first error.
 pub(crate) type PieceStream = BoxStream<'static, Result<Bytes, Error>>;
@@ -127,8 +129,8 @@ impl PieceReader {
                 None => None,
             };
             // The own node may have the piece in memory. It is then sent while the processor still has it in its cache.
-            let for_second_half = self.permit_for_double_piece();
-            let mut piece = self.request(permit, for_second_half);
+            let joined = self.permits_for_joined_pieces();
+            let mut piece = self.request(permit, joined);
             if let Poll::Ready(piece) = futures::poll!(&mut piece) {
                 (self.has_waited, self.ready_at) = (false, Some(Instant::now()));
                 return piece.map(Some);
@@ -157,29 +159,33 @@ impl PieceReader {
         }
     }
 
-    /// Returns shared memory for twice the length, if a fast reader gets its pieces from memory. That halves the
-    /// number of calls.
-    fn permit_for_double_piece(&mut self) -> Option<OwnedSemaphorePermit> {
-        let is_fast = self.ready_at.take().is_some_and(|at| at.elapsed() <= FAST_WITHIN);
-        let double = 2 * self.memory.piece_bytes;
-        let fits = double <= PIECE_BYTES_MAX && self.rest.start.is_multiple_of(double.into());
-        self.memory.shared.clone().filter(|_| is_fast && fits)?.try_acquire_owned().ok()
+    /// Returns shared memory for further pieces that come with the next one, if a fast reader gets its pieces from
+    /// memory. That saves calls.
+    fn permits_for_joined_pieces(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.ready_at.take().filter(|at| at.elapsed() <= FAST_WITHIN)?;
+        let fits = |count: &u32| {
+            let length = count * self.memory.piece_bytes;
+            length <= PIECE_BYTES_MAX && self.rest.start.is_multiple_of(length.into())
+        };
+        let shared = self.memory.shared.as_ref()?;
+        let acquire = |count: u32| shared.clone().try_acquire_many_owned(count - 1).ok();
+        [JOINED_MAX, JOINED_MAX / 2].into_iter().filter(fits).find_map(acquire)
     }
 
     /// Returns the read of the next piece. Its bytes keep the permits until they are dropped.
     fn request(
         &mut self,
         permit: Option<OwnedSemaphorePermit>,
-        for_second_half: Option<OwnedSemaphorePermit>,
+        joined: Option<OwnedSemaphorePermit>,
     ) -> PieceRead {
-        let halves = if for_second_half.is_some() { 2 } else { 1 };
+        let count = 1 + joined.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64;
         let start = self.rest.start;
-        let length = halves * u64::from(self.memory.piece_bytes);
+        let length = count * u64::from(self.memory.piece_bytes);
         self.rest.start = (start - start % length).saturating_add(length).min(self.rest.end);
         let reading = (self.read)(start..self.rest.start);
         match permit {
             Some(permit) => {
-                let _permits = (permit, for_second_half);
+                let _permits = (permit, joined);
                 Box::pin(async { Ok(Bytes::from_owner(PermittedPiece { bytes: reading.await?, _permits })) })
             }
             None => reading,
@@ -240,15 +246,16 @@ mod tests {
 
     /// Catches: short pieces for a fast reader; shared memory for a slow one; a long piece without a permit.
     #[tokio::test(start_paused = true)]
-    async fn only_a_fast_reader_gets_double_pieces() {
-        let single = ["0..10", "10..20", "20..30", "30..40", "40..50"].as_slice();
+    async fn only_a_fast_reader_gets_joined_pieces() {
+        let single = ["0..10", "10..20", "20..30", "30..40", "40..50", "50..60", "60..70"].as_slice();
         for (pause, shared_bytes, expected) in [
-            (Duration::ZERO, 10, ["0..10", "10..20", "20..40", "40..50"].as_slice()),
-            (ROUND_TRIP, 10, single),
+            (Duration::ZERO, 30, ["0..10", "10..20", "20..40", "40..70"].as_slice()),
+            (Duration::ZERO, 20, &["0..10", "10..20", "20..40", "40..60", "60..70"]),
+            (ROUND_TRIP, 30, single),
             (Duration::ZERO, 0, single),
         ] {
             let read = |piece: Range<u64>| async move { Ok(format!("{piece:?}").into()) }.boxed();
-            let mut pieces = PieceMemory::limited(10, shared_bytes).read(0..50, PieceSource::OwnNode, read);
+            let mut pieces = PieceMemory::limited(10, shared_bytes).read(0..70, PieceSource::OwnNode, read);
             let mut found = Vec::new();
             while let Some(piece) = pieces.try_next().await.unwrap() {
                 found.push(String::from_utf8(piece.to_vec()).unwrap());
