@@ -41,10 +41,8 @@ struct HeldDownload {
 
 impl HeldDownload {
     /// Returns a piece from memory, or from a read that also brings the next ones. `None`: it needs a read of its own.
-    async fn read_quickly(&self, part: &Range<u64>, open_downloads: usize) -> Option<Bytes> {
-        if let Some(piece) =
-            self.ahead.take(part).or_else(|| self.ahead.start_on_idle_core(part, open_downloads))
-        {
+    async fn read_quickly(&self, part: &Range<u64>) -> Option<Bytes> {
+        if let Some(piece) = self.ahead.take(part) {
             return piece.await;
         }
         if let Some(piece) = read_at_once(part.end - part.start, &|| Ok(self.value.read(part.clone())?.value))
@@ -89,10 +87,6 @@ impl OpenDownloads {
     /// Ends the downloads that keep files which the store no longer needs.
     pub(super) fn give_way(&self) {
         self.both().for_each(|leases| leases.end_if(|held| held.value.obsolete_bytes() > 0));
-    }
-
-    fn count(&self) -> usize {
-        self.both().map(Leases::count).sum()
     }
 
     fn of(&self, call: &ClientCall) -> &Leases<DownloadName, Arc<HeldDownload>> {
@@ -161,7 +155,7 @@ pub(super) async fn piece(
         (held.number, held.value.value_bytes(), call.raft.expires_at(held.value.expires()));
     let part = range.offsets_in(value_bytes);
     call.memory.reserve(part.end - part.start + FRAME_BYTES_EXTRA).await;
-    let value = match held.read_quickly(&part, call.downloads.count()).await {
+    let value = match held.read_quickly(&part).await {
         Some(value) => value,
         None => Box::pin(call.read_store(move |_| Ok(held.value.read(part.clone())?.value))).await?,
     };
@@ -176,7 +170,7 @@ fn read_at_once(bytes: u64, read: &dyn Fn() -> Result<Bytes, StoreError>) -> Opt
 
 /// Adds the metrics of downloads.
 pub(crate) fn download_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
-    let open = shared.downloads.count() as u64;
+    let open = shared.downloads.both().map(Leases::count).sum::<usize>() as u64;
     metrics.gauge("kvnode_downloads_open", "Versions that the node keeps for downloads.", open);
     let help = "Memory for bytes of downloads that were read ahead, in bytes.";
     metrics.gauge("kvnode_downloads_read_ahead_bytes", help, shared.downloads.ahead.used_bytes());

@@ -1,11 +1,8 @@
-//! Reads ahead of a download that needs the disk, or that can use an idle core.
+//! Reads ahead of a download that needs the disk.
 //!
 //! A gateway asks for short pieces, so that slow clients hold little memory. A disk needs long reads, and the next one
 //! while the last is sent. So after a piece that was not in memory, the download is read in *windows* of 1 MiB, and its
 //! pieces are slices of these. No window reaches past the range that the download was opened for.
-//!
-//! Reading and verifying a value in memory takes about as long as sending it. While the node has two cores for each
-//! download, windows let a long one do both at once.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -17,7 +14,6 @@ use futures::future::{BoxFuture, Shared};
 use kv_api::blocking::run_blocking;
 use kv_api::limits::VALUE_CHUNK_BYTES;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const WINDOW_BYTES: u64 = 1 << 20;
@@ -25,8 +21,6 @@ const WINDOW_BYTES: u64 = 1 << 20;
 const WINDOWS_MAX: usize = 3;
 /// Maximum number of windows of a node. Without a window, each piece has a read of its own.
 const NODE_WINDOWS_MAX: usize = 64;
-/// Minimum rest of a download for which a second thread pays, if its bytes are in memory.
-const IDLE_CORE_BYTES_MIN: u64 = 8 << 20;
 
 /// Reads a range of a value, and waits for the disk. `None` if that fails.
 type ReadRange = Arc<dyn Fn(Range<u64>) -> Option<Bytes> + Send + Sync>;
@@ -110,17 +104,6 @@ impl ReadAhead {
     /// Returns a piece that a window has, and starts the next window. Call this for each piece.
     pub(super) fn take(&self, piece: &Range<u64>) -> Option<BoxFuture<'_, Option<Bytes>>> {
         self.take_from(&mut self.state.lock(), piece)
-    }
-
-    /// Like [`Self::start_at`], for a piece that may be in memory. The node has so many downloads, this one included.
-    pub(super) fn start_on_idle_core(
-        &self,
-        piece: &Range<u64>,
-        open_downloads: usize,
-    ) -> Option<BoxFuture<'_, Option<Bytes>>> {
-        let has_idle_core = 2 * open_downloads <= Handle::current().metrics().num_workers();
-        let is_long = self.end.saturating_sub(piece.end) >= IDLE_CORE_BYTES_MIN;
-        (has_idle_core && is_long).then(|| self.start_at(piece))?
     }
 
     /// Starts to read ahead at a piece that is not in memory, and returns the piece. `None` if that would not pay.

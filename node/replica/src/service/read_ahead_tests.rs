@@ -62,18 +62,6 @@ async fn single_pieces_and_long_ones_start_no_window() {
     }
 }
 
-/// Catches: a lone download that leaves a core idle; changes of threads for a short one, or on a busy node.
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn long_download_is_read_ahead_while_cores_are_idle() {
-    for (end, open_downloads, is_read_ahead) in [(9 * MIB, 2, true), (9 * MIB, 3, false), (8 * MIB, 1, false)]
-    {
-        let download = TestDownload::new(end, end, &ReadAheadMemory::default());
-        assert!(download.ahead.take(&(0..PIECE)).is_none());
-        let piece = download.ahead.start_on_idle_core(&(0..PIECE), open_downloads);
-        assert_eq!(piece.is_some(), is_read_ahead, "{end} bytes, {open_downloads} downloads");
-    }
-}
-
 /// Catches: stalled clients that take memory without a bound, or that make others wait.
 #[tokio::test]
 async fn pieces_that_are_not_sent_yet_count_towards_the_limit() {
