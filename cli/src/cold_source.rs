@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::cold::DiskSet;
-use kv_lsm::offline::{KnownDisks, Problem, StoppedDisks};
+use kv_tools::offline::{KnownDisks, Problem, StoppedDisks};
 use kv_vfs::{Objects, RealVfs};
 
 use crate::args::{ColdPlaces, CopiedValues};

@@ -6,9 +6,10 @@ use std::path::Path;
 use bytes::Bytes;
 use kv_api::buckets::{BucketExtras, BucketSettings};
 use kv_api::cause::texts::ON_HOLD;
+use kv_api::system_keys::{ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{ScanRange, VersionUse};
-use kv_vlog::{ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, OWNERSHIP_KEY, USER_PREFIX};
+use kv_vlog::OWNERSHIP_KEY;
 
 use crate::keys;
 use crate::offline::OfflineDirectory;

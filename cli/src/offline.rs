@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
 use kv_api::members::Membership;
-use kv_lsm::offline::{ReplayedDirectory, change_set_after, missing_change_sets, segment_input};
 use kv_lsm::table::TableError;
 use kv_lsm::{Environment, StoreError};
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{DirectoryIdentity, ManifestDump, ManifestState, SalvagedManifest, SegmentMeta};
+use kv_tools::offline::{ReplayedDirectory, change_set_after, missing_change_sets, segment_input};
 use kv_vfs::{
     DirEntry, DirLock, LockError, ObjectErrorKind, RealVfs, SystemClock, ThreadExecutor, Vfs, resolved,
 };

@@ -157,7 +157,7 @@ impl MergeCursor {
     }
 
     /// Returns the number of the source that has the current version.
-    pub(crate) fn source_rank(&self) -> usize {
+    pub fn source_rank(&self) -> usize {
         self.heap.peek().map_or(0, |source| source.rank)
     }
 

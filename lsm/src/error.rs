@@ -221,7 +221,7 @@ impl StoreError {
 const KEY_SHOWN_BYTES: usize = 64;
 
 /// Returns the beginning of a key as text, in quotes.
-pub(crate) fn quoted(key: &[u8]) -> String {
+pub fn quoted(key: &[u8]) -> String {
     match key.split_at_checked(KEY_SHOWN_BYTES) {
         Some((start, [_, ..])) => format!("\"{}\"...", start.escape_ascii()),
         _ => format!("\"{}\"", key.escape_ascii()),

@@ -260,8 +260,9 @@ impl From<VersionMetadata> for VersionExtras {
 }
 
 /// A version as memtables and tables have it.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredVersion {
+pub struct StoredVersion {
     pub seq: Seq,
     pub value: InternalValue,
     pub extras: VersionExtras,
@@ -286,7 +287,3 @@ impl StoredVersion {
         (self.seq, self.value)
     }
 }
-
-#[cfg(test)]
-#[path = "extras_tests.rs"]
-mod tests;

@@ -52,7 +52,7 @@ impl<'a> Fork<'a> {
 
     /// Marks `dir` as a copy that may lack writes of its original. It has at least the entries up to `applied`. Durable
     /// on return.
-    pub(crate) fn mark(vfs: &dyn Vfs, dir: &Path, applied: Option<Position>) -> io::Result<()> {
+    pub fn mark(vfs: &dyn Vfs, dir: &Path, applied: Option<Position>) -> io::Result<()> {
         let path = dir.join(names::FORK);
         if !vfs.exists(&path)? {
             let file = vfs.create(&path, IoMode::Buffered)?;
@@ -63,7 +63,7 @@ impl<'a> Fork<'a> {
     }
 
     /// Returns the index of an entry that the copy in `dir` had when it was marked, if that can be read.
-    pub(crate) fn marked_entry(vfs: &dyn Vfs, dir: &Path) -> Option<u64> {
+    pub fn marked_entry(vfs: &dyn Vfs, dir: &Path) -> Option<u64> {
         let text = vfs.read_all(&dir.join(names::FORK), MARK_BYTES_MAX).ok()?;
         std::str::from_utf8(&text).ok()?.strip_suffix('\n')?.parse().ok()
     }

@@ -206,12 +206,12 @@ pub(crate) fn value_pointer(Pointer { segment, offset, length }: Pointer, value_
 }
 
 /// Converts a pointer to the type that the log uses.
-pub(crate) fn pointer(p: &ValuePointer) -> Pointer {
+pub fn pointer(p: &ValuePointer) -> Pointer {
     Pointer { segment: p.segment, offset: p.offset, length: p.length }
 }
 
 /// Returns the highest sequence number that reads see once the entry `index` is applied, and no later one.
-pub(crate) fn visible_after(index: u64) -> Seq {
+pub fn visible_after(index: u64) -> Seq {
     seq_of(index, u16::MAX)
 }
 

@@ -12,25 +12,25 @@ pub(crate) const PREFIX: &[u8] = b"\0kv/space/";
 /// First key after those with [`PREFIX`].
 pub(crate) const PREFIX_END: &[u8] = b"\0kv/space0";
 /// Bytes before the key in its stored form.
-pub(crate) const HEAD_BYTES: usize = PREFIX.len() + size_of::<u32>();
+pub const HEAD_BYTES: usize = PREFIX.len() + size_of::<u32>();
 
 /// Returns the stored form of a key of the key space with this number.
-pub(crate) fn stored_key(number: u32, key: &[u8]) -> Vec<u8> {
+pub fn stored_key(number: u32, key: &[u8]) -> Vec<u8> {
     [PREFIX, &number.to_be_bytes(), key].concat()
 }
 
 /// Returns the number of the key space in a stored key.
-pub(crate) fn number_in(stored: &[u8]) -> Option<u32> {
+pub fn number_in(stored: &[u8]) -> Option<u32> {
     stored.strip_prefix(PREFIX)?.first_chunk().copied().map(u32::from_be_bytes)
 }
 
 /// Returns true for a stored key that a user has written, in a key space or outside of one.
-pub(crate) fn is_of_user(stored: &[u8]) -> bool {
+pub fn is_of_user(stored: &[u8]) -> bool {
     !stored.starts_with(RESERVED_PREFIX) || number_in(stored).is_some()
 }
 
 /// Returns true if a stored key belongs to a key space that was dropped or cleared.
-pub(crate) fn is_dropped(spaces: &KeySpaces, stored: &[u8]) -> bool {
+pub fn is_dropped(spaces: &KeySpaces, stored: &[u8]) -> bool {
     number_in(stored).is_some_and(|number| spaces.is_dropped(number))
 }
 
@@ -41,7 +41,7 @@ const KEPT_KEYS: HiddenRange = (KEPT_PREFIX, b"\0kv/kept0");
 
 /// Keys that a reader or a writer addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum KeyScope {
+pub enum KeyScope {
     /// All keys, as they are stored.
     #[default]
     All,

@@ -216,28 +216,17 @@ mod key_space;
 mod log_clock;
 #[doc(hidden)]
 pub mod memtable;
-#[doc(hidden)]
-pub mod offline;
 mod options;
 mod parts;
 mod range;
-mod read;
 #[doc(hidden)]
-pub mod repair;
+pub mod raw;
+mod read;
 mod store;
 #[doc(hidden)]
 pub mod table;
 #[doc(hidden)]
 pub mod transfer;
-
-/// Restore: makes a copied data directory independent of the node and the cluster that it was copied from.
-#[doc(hidden)]
-pub mod restore {
-    pub use crate::cold::restore::ColdRestore;
-    pub use crate::repair::{
-        RestoreOptions, RestoreOutcome, Restored, make_independent, open_copy, restore_copy,
-    };
-}
 
 /// A value with its revision and expiry, under the name that the client of a cluster has for it.
 pub type Value = Found;
@@ -299,7 +288,6 @@ pub use read::cold_ahead::ColdReadAhead;
 pub use read::held::{HeldCensus, HeldValue};
 #[doc(hidden)]
 pub use read::versions::{KeptVersion, VersionUse};
-#[doc(hidden)]
 #[doc(hidden)]
 pub use store::{
     COUNTER_BYTES_END, Census, ChangeListStats, DiskMap, DiskPart, DiskParts, DiskSpace, EntryEffect,

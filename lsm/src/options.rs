@@ -520,7 +520,7 @@ pub(crate) fn check_recorded(recorded: &Recorded) -> Result<(), StoreError> {
 ///
 /// # Errors
 /// Those of [`check_recorded`].
-pub(crate) fn options_for_replacement(recorded: &Recorded, options: Options) -> Result<Options, StoreError> {
+pub fn options_for_replacement(recorded: &Recorded, options: Options) -> Result<Options, StoreError> {
     check_recorded(recorded)?;
     let number = |name: &str| recorded.get(name).and_then(|value| value.parse().ok());
     if options.accept_level_options {

@@ -92,7 +92,7 @@ impl PartPointers {
     }
 
     /// Returns the parts from the one at this position of the list on.
-    pub(crate) fn from(&self, first: usize) -> impl Iterator<Item = PartPointer> {
+    pub fn from(&self, first: usize) -> impl Iterator<Item = PartPointer> {
         let Inner { list, places } = &*self.0;
         (first..).map_while(move |position| {
             let PartName { number, seq, bytes } = *list.parts.get(position)?;
@@ -121,7 +121,7 @@ impl PartPointers {
 
     /// Returns the parts that have bytes of `range`, and the empty ones between them. Each comes with the range of these
     /// bytes in the part.
-    pub(crate) fn within(&self, range: Range<u64>) -> impl Iterator<Item = (PartPointer, Range<u64>)> {
+    pub fn within(&self, range: Range<u64>) -> impl Iterator<Item = (PartPointer, Range<u64>)> {
         self.from(self.position_of(range.start)).map_while(move |part| {
             let (start, end) = (part.range.start.max(range.start), part.range.end.min(range.end));
             let in_part = (start < range.end).then(|| start - part.range.start..end - part.range.start)?;

@@ -3,6 +3,7 @@
 mod compaction;
 mod disks;
 mod engine;
+mod extras;
 mod gc;
 mod model;
 mod reads;

@@ -62,25 +62,10 @@ pub enum Payload {
     Membership(Bytes),
 }
 
-/// Beginning of the keys that contain the users of a cluster. Their values are in tables, so that they never move to
-/// object storage: a node that cannot read its users refuses all tokens.
-pub const USER_PREFIX: &[u8] = b"\0kv/user/";
-
-/// Key of the access record: the role of callers without credentials, as a word. It lies among the users, so that it
-/// reaches all groups with them. No name of a user has a blank.
-pub const ACCESS_KEY: &[u8] = b"\0kv/user/ access";
-/// Value of [`ACCESS_KEY`] that gives these callers no right.
-pub const ACCESS_CLOSED: &[u8] = b"none";
-/// Key that exists while a repaired store is on hold. Its value is empty.
-pub const HOLD_KEY: &[u8] = b"\0kv/user/ hold";
-
-/// Beginning of the keys that contain the settings of buckets. Their values are in tables, like those of users.
+/// Beginnings of the keys whose values are in tables, however long they are. So they never move to object storage, and a
+/// node can always read them. The list is a part of the format: recovery must separate the same values as the writer.
 #[doc(hidden)]
-pub const BUCKET_PREFIX: &[u8] = b"\0kv/bucket/";
-
-/// Beginning of the keys that contain the records of feeds. Their values are in tables, like those of users.
-#[doc(hidden)]
-pub const FEED_PREFIX: &[u8] = b"\0kv/feed/";
+pub const INLINE_PREFIXES: [&[u8]; 3] = [b"\0kv/user/", b"\0kv/bucket/", b"\0kv/feed/"];
 
 /// Key that says which keys a group owns. Its value is in tables, because applying an entry reads no segment.
 #[doc(hidden)]

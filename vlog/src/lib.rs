@@ -53,12 +53,12 @@ mod tests;
 #[doc(hidden)]
 pub use chunks::CHUNK_BYTES as VALUE_CHUNK_BYTES;
 pub use compression::Compression;
-pub use entry::{
-    ACCESS_CLOSED, ACCESS_KEY, BUCKET_PREFIX, Entry, Expect, FEED_PREFIX, HOLD_KEY, OWNERSHIP_KEY, Op,
-    OpValue, Payload, Pointer, Position, RangeCheck, USER_PREFIX, ValueRecord, Vote, seq_of, with_seqs,
-};
 #[doc(hidden)]
 pub use entry::{ATTRIBUTES_BYTES_MAX, KEEP_RULES_KEY, KEPT_PREFIX};
+pub use entry::{
+    Entry, Expect, INLINE_PREFIXES, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck,
+    ValueRecord, Vote, seq_of, with_seqs,
+};
 pub use error::VlogError;
 pub use format::footer::{RemapCache, RemapEntry, SegmentSummary};
 pub use format::header::{GroupHeader, HardState, SegmentHeader, SegmentIdentity};

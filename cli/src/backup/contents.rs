@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use kv_lsm::offline::segment_input;
 use kv_lsm::table::TableReader;
 use kv_lsm::{ManifestError, StoreError, TableError, VlogError};
 use kv_manifest::{Manifest, names};
+use kv_tools::offline::segment_input;
 use kv_vfs::{DirEntry, DirLock, File, IoMode, LockError, ManualClock, Space, Vfs};
 use kv_vlog::{SegmentDescriptor, walk_segment};
 use tokio::runtime::Handle;

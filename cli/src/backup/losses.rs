@@ -7,7 +7,7 @@ use kv_api::ranges::{KeySpan, SpanSet};
 use kv_lsm::ScanRange;
 use kv_lsm::keeping::{kept_range, object_of};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::repair::{RepairReport, RepairedKeys};
+use kv_tools::repair::{RepairReport, RepairedKeys};
 
 use crate::stored::kept::key_text;
 
@@ -85,7 +85,7 @@ fn last_if_cut_short(keys: &RepairedKeys) -> Option<&Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use kv_lsm::repair::RepairedKey;
+    use kv_tools::repair::RepairedKey;
 
     use super::*;
 

@@ -79,10 +79,13 @@ pub async fn files_of(dir: Option<&Path>, node: &Admin) -> Result<BTreeMap<u64, 
             let state = directory.state();
             let verdicts = match state.cold.is_empty() {
                 true => Vec::new(),
-                false => {
-                    kv_lsm::offline::cold_report(&directory.vfs, &directory.path, state, &Default::default())
-                        .map_err(failure)?
-                }
+                false => kv_tools::offline::cold_report(
+                    &directory.vfs,
+                    &directory.path,
+                    state,
+                    &Default::default(),
+                )
+                .map_err(failure)?,
             };
             // The reasons why other files stay depend on the settings of the node.
             let file = |ColdVerdict { file, object, decision }| ColdFileStatus {

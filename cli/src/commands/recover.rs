@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use kv_api::members::{Directory, Membership};
-use kv_lsm::offline::{self, segment_input};
-use kv_lsm::repair::HoldRule;
+use kv_tools::offline::{self, segment_input};
+use kv_tools::repair::HoldRule;
 use kv_vfs::RealVfs;
 use kv_vlog::{Payload, Position, Record, walk_segment};
 use serde::{Deserialize, Serialize};

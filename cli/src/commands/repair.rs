@@ -2,15 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
+use kv_api::system_keys::{BUCKET_PREFIX, FEED_PREFIX};
 use kv_lsm::ScanRange;
 use kv_lsm::cold::{ColdOptions, home_name};
-use kv_lsm::offline::StoppedDisks;
-use kv_lsm::repair::{
+use kv_manifest::names;
+use kv_tools::offline::StoppedDisks;
+use kv_tools::repair::{
     HoldRule, LostRange, RepairOptions, RepairReport, RepairedKey, RepairedKeys, repair_from,
 };
-use kv_manifest::names;
 use kv_vfs::{RealVfs, Vfs as _};
-use kv_vlog::{BUCKET_PREFIX, FEED_PREFIX, KEPT_PREFIX};
+use kv_vlog::KEPT_PREFIX;
 use serde_json::{Value, json};
 
 use crate::args::Repair;
@@ -110,7 +111,7 @@ fn copy_intact(
         store: kv_lsm::Options { cold, hold, ..RepairOptions::default().store },
     };
     let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
-    let advance = |step: kv_lsm::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
+    let advance = |step: kv_tools::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);
     repair_from(&environment(), args.at.path(), source.objects(), into, options, sole_voter_of, &advance)
         .map_err(failure)
 }
@@ -163,7 +164,7 @@ fn repair_to_disks(
 
 /// Returns a report as a JSON object.
 pub fn report_json(report: &RepairReport) -> Value {
-    let problem = |problem: &kv_lsm::offline::Problem| json!({ "file": problem.file, "offset": problem.offset, "why": problem.why });
+    let problem = |problem: &kv_tools::offline::Problem| json!({ "file": problem.file, "offset": problem.offset, "why": problem.why });
     let mut json = json!({
         "complete": report.is_complete(),
         "by_manifest": report.by_manifest,

@@ -7,11 +7,12 @@ use futures::future::LocalBoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kv_api::ranges::{FIRST_GROUP, GroupId};
 use kv_lsm::cold::ColdOptions;
-use kv_lsm::repair::HoldRule;
-use kv_lsm::restore::{ColdRestore, RestoreOptions, RestoreOutcome, restore_copy};
+use kv_lsm::raw::ColdRestore;
 use kv_lsm::{ClockOffsets, Environment, Options, StoreError};
 use kv_manifest::Manifest;
 use kv_manifest::names;
+use kv_tools::repair::HoldRule;
+use kv_tools::repair::{RestoreOptions, RestoreOutcome, restore_copy};
 use kv_vfs::{DirLock, IoMode, LockError, RealVfs, Vfs as _};
 use serde_json::json;
 

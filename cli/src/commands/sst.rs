@@ -4,10 +4,10 @@ use std::path::Path;
 
 use kv_api::overview::short_size;
 use kv_lsm::key::InternalValue;
-use kv_lsm::offline::{DistinctValues, table_identity};
 use kv_lsm::table::{BlockVersion, DamagedTableBytes, Properties, TableInspector, TableReader};
 use kv_manifest::names::{self, FileName};
 use kv_manifest::{SegmentRef, TableMeta};
+use kv_tools::offline::{DistinctValues, table_identity};
 use kv_vlog::UploadId;
 use serde_json::{Value, json};
 

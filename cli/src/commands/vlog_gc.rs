@@ -11,7 +11,7 @@ use kv_api::report;
 use kv_client::Admin;
 use kv_lsm::Options;
 use kv_lsm::gc::{Candidate, FileDecision, FileGarbage, Plan, Priority};
-use kv_lsm::offline::gc_report;
+use kv_tools::offline::gc_report;
 use serde::Serialize;
 use serde_json::json;
 

@@ -19,8 +19,8 @@ use kv_api::versions::{
 use kv_api::{KvError, Limits};
 use kv_lsm::keeping::{NULL_VERSION, VersionStamp, VersionStep, kept_range, object_of};
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::offline::{KeyLoss, StoppedStore};
 use kv_lsm::{ScanItem, ScanOrder, ScanRange, StoreError, VersionUse};
+use kv_tools::offline::{KeyLoss, StoppedStore};
 
 use super::omissions::Omissions;
 use crate::keys;

@@ -2,7 +2,7 @@
 //! this process. So the commands have one code for both.
 //!
 //! ```text
-//! command -> kv-client -> StoppedNode -> answers -> kv_lsm::offline::StoppedStore
+//! command -> kv-client -> StoppedNode -> answers -> kv_tools::offline::StoppedStore
 //!                                          `-> omissions: standard error, and the exit code
 //! ```
 
@@ -17,7 +17,7 @@ use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::ranges::RecordedGroup;
 use kv_api::transport::Welcome;
 use kv_client::{Builder, Client, OwnNode, RequestHandler, Token};
-use kv_lsm::offline::StoppedStore;
+use kv_tools::offline::StoppedStore;
 use kv_vfs::DirLock;
 use tarpc::ServerError;
 

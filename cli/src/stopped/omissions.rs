@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use kv_api::ranges::{KeySpan, SpanSet};
 use kv_lsm::keeping::object_of;
-use kv_lsm::offline::KeyLoss;
+use kv_tools::offline::KeyLoss;
 
 use crate::exit::Exit;
 use crate::keys;

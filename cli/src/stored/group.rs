@@ -3,7 +3,7 @@
 use kv_api::ranges::{KeySpan, RecordedGroup, SpanSet};
 use kv_lsm::keeping::KeepRules;
 use kv_lsm::key::RESERVED_PREFIX;
-use kv_lsm::offline::SessionsSummary;
+use kv_tools::offline::SessionsSummary;
 use serde_json::{Value, json};
 
 use super::UNKNOWN_FORMAT;

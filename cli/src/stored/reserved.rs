@@ -3,15 +3,13 @@
 use bytes::Bytes;
 use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
+use kv_api::system_keys::{ACCESS_KEY, BUCKET_PREFIX, FEED_PREFIX, HOLD_KEY, USER_PREFIX};
 use kv_api::users::Grant;
 use kv_api::users::record::{UserRecord, UserRights};
 use kv_lsm::Fork;
 use kv_lsm::keeping::KeepRules;
-use kv_lsm::offline::ownership_detail;
-use kv_vlog::{
-    ACCESS_KEY, BUCKET_PREFIX, FEED_PREFIX, HOLD_KEY, KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY,
-    PART_PREFIX, USER_PREFIX, UploadId,
-};
+use kv_tools::offline::ownership_detail;
+use kv_vlog::{KEEP_RULES_KEY, KEPT_PREFIX, OWNERSHIP_KEY, PART_PREFIX, UploadId};
 
 use super::UNKNOWN_FORMAT;
 use super::group::group_lines;

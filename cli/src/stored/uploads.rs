@@ -7,8 +7,8 @@ use kv_api::multipart::{PiecePlace, RECEIPT, is_multipart};
 use kv_api::uploads::{LEASE_PART, UploadName, is_leased};
 use kv_lsm::keeping::object_of;
 use kv_lsm::key::InternalValue;
-use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::{KeptVersion, ScanRange, StoreError, VersionUse};
+use kv_tools::offline::ReplayedDirectory;
 use kv_vlog::{Expiry, UploadId};
 
 use super::kept::ranges_of;

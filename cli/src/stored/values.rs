@@ -5,9 +5,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use kv_lsm::StoreError;
-use kv_lsm::offline::{DistinctValues, table_identity};
 use kv_lsm::table::TableReader;
 use kv_manifest::TableMeta;
+use kv_tools::offline::{DistinctValues, table_identity};
 
 use super::reserved::without_secret;
 use crate::exit::{Exit, Failure};

@@ -27,7 +27,7 @@ pub(super) type FileLengths = BTreeMap<Seq, u64>;
 
 /// The directory with the files, and their owner.
 #[derive(Clone, Debug)]
-pub(crate) struct ChangeDirectory {
+pub struct ChangeDirectory {
     pub vfs: Arc<dyn Vfs>,
     pub dir: PathBuf,
     pub incarnation: u64,
@@ -50,7 +50,7 @@ impl ChangeDirectory {
 
     /// Returns the names of the files that cannot be read completely. The end of the newest one may be torn by a crash, and
     /// does not count.
-    pub(crate) fn damaged_files(&self) -> io::Result<Vec<String>> {
+    pub fn damaged_files(&self) -> io::Result<Vec<String>> {
         let listed = self.vfs.list(&self.dir)?.into_iter().filter(|entry| !entry.is_dir);
         let lengths: FileLengths =
             listed.filter_map(|entry| Some((names::changes_start(&entry.name)?, entry.len))).collect();

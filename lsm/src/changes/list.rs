@@ -72,7 +72,7 @@ impl ChangeBlock {
 
 /// Invariant: has all changes after the revision `oldest`, in order.
 #[derive(Debug, Default)]
-pub(crate) struct ChangeList {
+pub struct ChangeList {
     blocks: VecDeque<ChangeBlock>,
     pub(crate) oldest: Seq,
     /// Length of the changes without compression.

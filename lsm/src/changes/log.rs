@@ -23,7 +23,7 @@ type DecodedFile = ((Seq, u64), Arc<[FoundBlock]>);
 
 /// The changes of a store that may write files. Lock order: `files`, then `state`.
 #[derive(Debug)]
-pub(crate) struct ChangeLog {
+pub struct ChangeLog {
     is_on: bool,
     directory: ChangeDirectory,
     /// Held during file operations, so neither the applier nor a reader takes it.

@@ -108,10 +108,10 @@ pub struct ColdFailure {
 
 /// Failure of one kind of work, until that work succeeds again.
 #[derive(Debug, Default)]
-pub(crate) struct FailureSlot(Mutex<Option<ColdFailure>>);
+pub struct FailureSlot(Mutex<Option<ColdFailure>>);
 
 impl FailureSlot {
-    pub(crate) fn get(&self) -> Option<ColdFailure> {
+    pub fn get(&self) -> Option<ColdFailure> {
         self.0.lock().clone()
     }
 
@@ -128,7 +128,7 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The object store of a directory. Denies all requests if there is none, and fails them after [`ObjectAccess::stop`].
 #[derive(Debug)]
-pub(crate) struct ObjectAccess {
+pub struct ObjectAccess {
     objects: Option<Arc<dyn Objects>>,
     state: Mutex<AccessState>,
     /// Signals the end of a request.
@@ -149,7 +149,7 @@ impl ObjectAccess {
     }
 
     /// Returns the object store, or the error of all requests if there is none.
-    pub(crate) fn configured(&self) -> Result<&dyn Objects, ObjectError> {
+    pub fn configured(&self) -> Result<&dyn Objects, ObjectError> {
         self.objects.as_deref().ok_or_else(|| ObjectError {
             kind: ObjectErrorKind::Denied,
             request: "access to cold files".into(),

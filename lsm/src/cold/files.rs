@@ -72,7 +72,7 @@ pub struct ColdCounters {
 
 /// A file whose contents are in the object store.
 #[derive(Debug)]
-pub(crate) struct ColdFile {
+pub struct ColdFile {
     pub number: u64,
     /// The object, by the manifest.
     pub object: u128,
@@ -107,8 +107,9 @@ struct RequestKey {
 }
 
 /// The files of a directory that have a stub, including obsolete ones that are still read.
+#[doc(hidden)]
 #[derive(Debug)]
-pub(crate) struct ColdFiles {
+pub struct ColdFiles {
     /// File system on which stubs have their own names. Deleting a segment file may truncate it.
     pub(super) vfs: Arc<dyn Vfs>,
     /// The same, but it never truncates a file that it deletes.
@@ -163,7 +164,7 @@ impl ColdFiles {
     }
 
     /// Reads the stubs of the cold files that the manifest names.
-    pub(crate) fn open(
+    pub fn open(
         vfs: [Arc<dyn Vfs>; 2],
         dir: &Path,
         clock: Arc<dyn Clock>,
@@ -228,7 +229,7 @@ impl ColdFiles {
     }
 
     /// Returns true if there is an object store.
-    pub(crate) fn is_enabled(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.access.configured().is_ok()
     }
 
@@ -263,11 +264,11 @@ impl ColdFiles {
         Ok(is_whole)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.index.lock().count() == 0
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<ColdFile>> {
+    pub fn all(&self) -> Vec<Arc<ColdFile>> {
         self.index.lock().all().cloned().collect()
     }
 

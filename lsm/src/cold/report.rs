@@ -88,7 +88,8 @@ impl StoreError {
 }
 
 /// Facts about a store that only the running store has.
-pub(crate) struct LiveFacts<'a> {
+#[doc(hidden)]
+pub struct LiveFacts<'a> {
     pub is_on: bool,
     /// True if automatic GC runs.
     pub collects: bool,
@@ -100,7 +101,7 @@ pub(crate) struct LiveFacts<'a> {
 }
 
 /// Decides on the files of a GC report.
-pub(crate) fn verdicts(
+pub fn verdicts(
     report: GcReport,
     files: &ColdFiles,
     options: &Options,

@@ -153,7 +153,7 @@ impl Stub {
     }
 
     /// Reads and verifies all that follows the header.
-    pub(crate) fn read_body(&self, vfs: &dyn Vfs, dir: &Path, file: u64) -> Result<Vec<u8>, StoreError> {
+    pub fn read_body(&self, vfs: &dyn Vfs, dir: &Path, file: u64) -> Result<Vec<u8>, StoreError> {
         let body =
             Some(unverified_body(vfs, dir, file)?).filter(|body| crc32fast::hash(body) == self.body_crc);
         body.ok_or_else(|| damaged(&names::stub_name(file), "the checksum of the stub does not match".into()))

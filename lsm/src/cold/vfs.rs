@@ -35,7 +35,7 @@ pub fn readable(
 
 impl ColdFiles {
     /// Finds the cold files of a directory without its manifest. A segment file beside a stub is complete, and is used.
-    pub(crate) fn offline(
+    pub fn offline(
         vfs: &Arc<dyn Vfs>,
         dir: &Path,
         objects: Option<Arc<dyn Objects>>,
@@ -57,7 +57,7 @@ impl ColdFiles {
 
     /// Lets a repair read the objects of damaged and missing stubs. Returns number and damage of these stubs. `catalog` may
     /// be outdated unless `is_current`.
-    pub(crate) fn salvage(
+    pub fn salvage(
         &self,
         catalog: &ColdCatalog,
         is_current: bool,
@@ -96,7 +96,7 @@ impl ColdFiles {
     }
 
     /// Returns the file system for the log. It is the plain one if no file is cold, and none can become so.
-    pub(crate) fn as_vfs(self: &Arc<Self>) -> Arc<dyn Vfs> {
+    pub fn as_vfs(self: &Arc<Self>) -> Arc<dyn Vfs> {
         if !self.is_enabled() && self.is_empty() {
             return self.vfs.clone();
         }

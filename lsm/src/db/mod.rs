@@ -374,7 +374,7 @@ fn check_no_foreign_files(environment: &Environment, dir: &Path) -> Result<(), S
 }
 
 /// Returns a random identity for a new embedded store.
-pub(crate) fn new_identity(environment: &Environment) -> StoreIdentity {
+pub fn new_identity(environment: &Environment) -> StoreIdentity {
     // The numbers must be unique, so that directories are not confused. They need not be secret.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
     let mixed = now ^ (u64::from(std::process::id()) << 40) ^ environment.clock.unix_ms();

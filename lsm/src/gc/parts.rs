@@ -66,7 +66,7 @@ impl PartSum {
 
 /// References to parts in a set of tables. The default knows none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CountedParts {
+pub struct CountedParts {
     segments: BTreeMap<u64, PartSum>,
     all: PartSum,
     /// References within each table that has any. Only an open store has them.
@@ -77,7 +77,7 @@ pub(crate) struct CountedParts {
 
 impl CountedParts {
     /// Reads the tables of a directory that is not open. Skips tables that cannot be read.
-    pub(crate) fn of_directory(vfs: &Arc<dyn Vfs>, dir: &Path, state: &ManifestState) -> Self {
+    pub fn of_directory(vfs: &Arc<dyn Vfs>, dir: &Path, state: &ManifestState) -> Self {
         let read = |id: &u64| {
             read_references(&TableReader::open_without_manifest(vfs, &dir.join(names::table_name(*id)))?)
         };
@@ -228,7 +228,7 @@ impl PartCounter {
 }
 
 /// Reads the references of a table to parts. Of a table without joined values, reads only the keys of parts.
-pub(crate) fn read_references(table: &Arc<TableReader>) -> Result<PartReferences, TableError> {
+pub fn read_references(table: &Arc<TableReader>) -> Result<PartReferences, TableError> {
     let (mut references, properties) = (PartReferences::new(), table.properties());
     let (from, to) = if table.has_parts() { (&[][..], None) } else { (PART_PREFIX, Some(PART_PREFIX_END)) };
     if *properties.largest < *from || to.is_some_and(|to| *to <= *properties.smallest) {

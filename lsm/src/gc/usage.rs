@@ -57,7 +57,7 @@ pub fn file_usage(state: &ManifestState) -> Vec<FileUsage> {
 }
 
 /// Returns [`file_usage`], with each of these parts counted once.
-pub(crate) fn file_usage_with(state: &ManifestState, parts: &CountedParts) -> Vec<FileUsage> {
+pub fn file_usage_with(state: &ManifestState, parts: &CountedParts) -> Vec<FileUsage> {
     debug_assert_eq!(state.live_bytes(), recounted_live_bytes(state), "references were counted wrong");
     // The values of a remapped segment are in a file that another segment owns.
     let owners = state.segments.values().filter(|segment| !segment.remapped);

@@ -368,12 +368,8 @@ pub struct GcReport {
 
 impl GcReport {
     /// Makes a report for a store that is not open, from the manifest alone.
-    pub(crate) fn of(
-        candidates: Vec<Candidate>,
-        options: &Options,
-        space: Space,
-        at_least: Priority,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn of(candidates: Vec<Candidate>, options: &Options, space: Space, at_least: Priority) -> Self {
         let limits = limits(&candidates, options, space);
         let local = candidates.iter().filter(|file| file.obstacle != Some(IneligibleReason::Cold));
         let options = options_for_size(&options.gc, local.map(|file| file.usage.live_bytes).sum(), space);

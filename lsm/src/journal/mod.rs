@@ -29,7 +29,7 @@ const KEY_BYTES: usize = 48;
 
 /// The open journals of a tree. Lock order: before `read_points`. Views are dropped outside of the lock: that may delete files.
 #[derive(Debug, Default)]
-pub(crate) struct Journals(Mutex<AllJournals>);
+pub struct Journals(Mutex<AllJournals>);
 
 #[derive(Debug, Default)]
 struct AllJournals {

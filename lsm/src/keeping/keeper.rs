@@ -28,7 +28,7 @@ const QUICK_OPS_MAX: usize = 256;
 
 /// Applies entries under keep rules. Only the applier changes the rules.
 #[derive(Debug, Default)]
-pub(crate) struct Keeper {
+pub struct Keeper {
     /// False if there never was a rule. Writes then take no lock here.
     is_used: AtomicBool,
     rules: RwLock<Arc<KeepRules>>,
@@ -37,7 +37,7 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    pub(crate) fn rules(&self) -> Arc<KeepRules> {
+    pub fn rules(&self) -> Arc<KeepRules> {
         self.rules.read().clone()
     }
 

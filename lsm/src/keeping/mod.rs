@@ -32,7 +32,7 @@ mod rules;
 mod scan;
 mod sharing;
 mod stamp;
-mod stand_in;
+pub(crate) mod stand_in;
 
 pub use keys::{
     KEPT_KEY_BYTES_MAX, NULL_VERSION, history_of, kept_key, kept_range, object_of, record_name, version_in,
@@ -44,6 +44,5 @@ pub use rules::{KeepRule, KeepRules};
 pub use scan::{ScannedVersion, VersionScan, VersionStep, can_read, find_version};
 pub use sharing::{PartRepeats, list_to_share};
 pub use stamp::{RetainUntil, RetentionMode, VersionLock, VersionStamp};
-pub(crate) use stand_in::stand_in_marker;
 
 pub use crate::store::visit_changes_with_kept;

@@ -48,7 +48,7 @@ pub(crate) fn pointers_taken_by(rows: &PlannedRows) -> Vec<ValuePointer> {
 
 /// An entry whose conditions hold.
 #[derive(Clone, Copy)]
-pub(crate) struct AdmittedEntry<'a> {
+pub struct AdmittedEntry<'a> {
     pub entry: &'a Entry,
     pub sums: &'a [Sum],
     /// Parts of its joins.
@@ -74,7 +74,7 @@ impl AdmittedEntry<'_> {
 }
 
 /// Returns the rows of an entry, or the outcome with which the rules refuse it.
-pub(crate) fn plan(
+pub fn plan(
     keys: &dyn KeysBefore,
     rules: &KeepRules,
     admitted: AdmittedEntry<'_>,

@@ -33,7 +33,7 @@ const RUN_BYTES: usize = 128;
 
 /// The runs of one tree. Any thread may search.
 #[derive(Debug, Default)]
-pub(crate) struct RemovedRuns(Mutex<RunState>);
+pub struct RemovedRuns(Mutex<RunState>);
 
 #[derive(Debug, Default)]
 struct RunState {

@@ -68,7 +68,7 @@ impl KeepRules {
     }
 
     /// Adds a rule in place of a lost one. Returns false if the prefix is the start of another one.
-    pub(crate) fn add_lost(&mut self, prefix: &[u8]) -> bool {
+    pub fn add_lost(&mut self, prefix: &[u8]) -> bool {
         let is_free = !self.by_prefix.keys().any(|other| other.starts_with(prefix));
         if is_free {
             self.by_prefix.insert(Bytes::copy_from_slice(prefix), KeepRule::default());
@@ -79,7 +79,7 @@ impl KeepRules {
 
     /// Returns true if an entry with these operations needs a [plan](super::plan).
     #[inline]
-    pub(crate) fn concern(&self, ops: &[Op]) -> bool {
+    pub fn concern(&self, ops: &[Op]) -> bool {
         let is_ruled =
             |op: &Op| op.is_change() && (self.rule_of(op.key()).is_some() || self.protects(op.key()));
         has_orders(ops) || !Ownership::is_move(ops) && ops.iter().any(is_ruled)
@@ -91,7 +91,7 @@ impl KeepRules {
     }
 
     /// Returns the rules that an entry sets if it takes effect.
-    pub(crate) fn set_by(entry: &Entry) -> Option<Self> {
+    pub fn set_by(entry: &Entry) -> Option<Self> {
         let set = with_seqs(entry.at.index, entry.payload.ops()).filter_map(|(seq, op)| match op {
             Op::Put { key, value: OpValue::Full(value) } if key == KEEP_RULES_KEY => {
                 Self::decode(seq, &value.decode().ok()?)
@@ -129,7 +129,7 @@ impl KeepRules {
     }
 
     /// Decodes the result of [`KeepRules::store_with`].
-    pub(crate) fn load(stored: &[u8]) -> Result<(Self, &[u8]), String> {
+    pub fn load(stored: &[u8]) -> Result<(Self, &[u8]), String> {
         let Some(mut rest) = stored.strip_prefix(&[WITH_RULES]) else { return Ok((Self::default(), stored)) };
         let rules = take_number(&mut rest).and_then(|seq| Self::decode(seq, take_bytes(&mut rest)?));
         Ok((rules.ok_or("the rules for keeping versions cannot be decoded")?, rest))

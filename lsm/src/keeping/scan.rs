@@ -228,7 +228,7 @@ impl VersionScan {
     }
 
     /// [`VersionScan::for_clients`] over the stored keys that `scan` returns. `needs_history`: see [`VersionScan::for_page`].
-    pub(crate) fn over(
+    pub fn over(
         scan: &dyn Fn(ScanRange) -> Result<Scan, StoreError>,
         range: ScanRange,
         needs_history: bool,

@@ -132,7 +132,7 @@ impl VersionStamp {
         Self::of_row(item.revision, item.metadata())
     }
 
-    pub(crate) fn of_row(seq: Seq, metadata: &VersionMetadata) -> Self {
+    pub fn of_row(seq: Seq, metadata: &VersionMetadata) -> Self {
         let unstamped = Self { id: metadata.revision().unwrap_or(seq), is_null: true, ..Self::default() };
         metadata.stamp().copied().unwrap_or(unstamped)
     }

@@ -11,7 +11,7 @@ use crate::key::{InternalValue, Seq};
 
 /// Returns the hidden key and the row of the marker; `None` unless the newest remaining version is a hidden value. `seq` and
 /// `newest` are of that version. `written_at`: the write time of the lost one, if that is known.
-pub(crate) fn stand_in_marker(
+pub fn stand_in_marker(
     object: &[u8],
     seq: Seq,
     newest: &VersionMetadata,

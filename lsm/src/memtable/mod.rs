@@ -129,7 +129,7 @@ impl Memtable {
     }
 
     /// Adds a version with its extras. If it exists, and `row` has none, it keeps its own.
-    pub(crate) fn insert_row(&self, key: &[u8], row: StoredVersion) {
+    pub fn insert_row(&self, key: &[u8], row: StoredVersion) {
         if key.starts_with(KEPT_PREFIX) && row.extras != NO_EXTRAS {
             let bytes = self.map.write().extras.set_hidden(key, row.seq, row.extras);
             self.bytes.fetch_add(bytes, atomic::Ordering::Relaxed);
@@ -199,7 +199,7 @@ impl Memtable {
 
     /// [`Memtable::get`] with the extras of the version.
     #[inline]
-    pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Option<StoredVersion> {
+    pub fn find(&self, key: &[u8], seq: Seq) -> Option<StoredVersion> {
         let map = self.map.read();
         let found @ (seq, value) = map.find(key, seq)?;
         Some(StoredVersion { seq: *seq, value: value.clone(), extras: map.extras.of(key, found) })
@@ -323,7 +323,7 @@ impl ExpiryTimes {
 /// This takes 0.2 s for a million entries. Without the worker, the last user of a memtable would free them, and a
 /// read or write would take that much longer.
 #[derive(Debug, Default)]
-pub(crate) struct Disposal(Mutex<DisposalState>);
+pub struct Disposal(Mutex<DisposalState>);
 
 #[derive(Debug, Default)]
 struct DisposalState {

@@ -35,11 +35,8 @@ pub struct ScanItem {
 impl ScanItem {
     /// Makes an item from a version that was found in a view. `pin` is the pin of this view.
     #[inline]
-    pub(crate) fn new(
-        key: Bytes,
-        StoredVersion { seq: revision, value, extras }: StoredVersion,
-        pin: &Pin,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn new(key: Bytes, StoredVersion { seq: revision, value, extras }: StoredVersion, pin: &Pin) -> Self {
         let pin = matches!(value, InternalValue::Pointer(..)).then(|| pin.clone());
         Self { key, revision, slot: value, _pin: pin, extras, key_space: None }
     }
@@ -104,7 +101,8 @@ impl ScanItem {
 
     /// Returns the key and the sequence number in the record of the value.
     #[inline]
-    pub(crate) fn record_name(&self) -> (Cow<'_, [u8]>, Seq) {
+    #[doc(hidden)]
+    pub fn record_name(&self) -> (Cow<'_, [u8]>, Seq) {
         match self.key_space {
             Some(_) => (self.stored_key(), self.revision),
             None => record_name(&self.key, self.revision, self.metadata()),

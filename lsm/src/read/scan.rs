@@ -32,7 +32,8 @@ pub struct Scan {
     order: ScanOrder,
 }
 
-pub(crate) fn scan(
+#[doc(hidden)]
+pub fn scan(
     view: &TreeView,
     range: ScanRange,
     order: ScanOrder,
@@ -43,7 +44,8 @@ pub(crate) fn scan(
 }
 
 impl Scan {
-    pub(crate) fn new(mut cursor: UserKeyCursor, order: ScanOrder) -> Result<Self, StoreError> {
+    #[doc(hidden)]
+    pub fn new(mut cursor: UserKeyCursor, order: ScanOrder) -> Result<Self, StoreError> {
         match order {
             ScanOrder::Ascending => cursor.seek_first()?,
             ScanOrder::Descending => cursor.seek_last()?,
@@ -152,7 +154,8 @@ pub(super) fn cursors(
 ///
 /// Each seek sets a direction. Until the next seek, only [`UserKeyCursor::forward`] or only
 /// [`UserKeyCursor::backward`] may be called.
-pub(crate) struct UserKeyCursor {
+#[doc(hidden)]
+pub struct UserKeyCursor {
     pin: Pin,
     merge: BidirectionalMergeCursor,
     read_point: ReadPoint,
@@ -168,7 +171,7 @@ pub(crate) struct UserKeyCursor {
 }
 
 impl UserKeyCursor {
-    pub(crate) fn new(
+    pub fn new(
         view: &TreeView,
         scope: ReadScope,
         range: ScanRange,

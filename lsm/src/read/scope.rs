@@ -9,8 +9,9 @@ use crate::key_space::{KeyScope, stored_key};
 use crate::range::ScanRange;
 
 /// Ties a snapshot or an iterator to its [`Db`](crate::Db). Readers of a [`Store`](crate::Store) have the default.
+#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReadScope {
+pub struct ReadScope {
     pub keys: KeyScope,
     /// Keeps the directory locked. The next open would delete files that the reader still needs.
     pub _lock: Option<Arc<dyn DirLock>>,

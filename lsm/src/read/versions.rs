@@ -72,7 +72,8 @@ impl KeptVersion<'_> {
 }
 
 /// State for one step of a pass.
-pub(crate) struct PassState {
+#[doc(hidden)]
+pub struct PassState {
     pub view: Arc<TreeView>,
     pub newest: ReadPoint,
     /// Oldest state that can be read; `None`: only the newest one.
@@ -94,7 +95,7 @@ impl PassState {
     }
 
     /// Calls `each` for whole keys, until about `versions_max` versions. Returns the key with which to continue.
-    pub(crate) fn visit(
+    pub fn visit(
         &self,
         range: &ScanRange,
         versions_max: u64,

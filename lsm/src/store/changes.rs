@@ -27,7 +27,7 @@ pub struct ChangeListStats {
 }
 
 /// Returns the index of the last applied entry, if the file shows that the store with this incarnation has stopped cleanly.
-pub(crate) fn stopped_at(vfs: &dyn Vfs, dir: &Path, incarnation: u64) -> Option<u64> {
+pub fn stopped_at(vfs: &dyn Vfs, dir: &Path, incarnation: u64) -> Option<u64> {
     let mut head = [[0; 8]; 4];
     vfs.open_read(&dir.join(CHANGES), IoMode::Buffered)
         .ok()?

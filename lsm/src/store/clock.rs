@@ -11,7 +11,7 @@ use crate::log_clock::ClockOffsets;
 
 /// Offsets in the file `CLOCK`.
 #[derive(Debug, Default)]
-pub(crate) struct ClockRecord {
+pub struct ClockRecord {
     recorded: Mutex<Option<ClockOffsets>>,
     /// Held while the file is written. Lock order: before `recorded`.
     writing: Mutex<()>,
@@ -20,7 +20,7 @@ pub(crate) struct ClockRecord {
 impl ClockRecord {
     /// Reads the offsets in `dir`. If they are missing, the manifest gives them approximately: log time may
     /// continue too low, but not too high. Missing are those of older versions, and of restored backups.
-    pub(crate) fn open(vfs: &dyn Vfs, dir: &Path, manifest: &Manifest) -> Result<Self, StoreError> {
+    pub fn open(vfs: &dyn Vfs, dir: &Path, manifest: &Manifest) -> Result<Self, StoreError> {
         let by_manifest = |RecordedLogTime { unix_ms, time }| {
             let wall_offset_ms = i64::try_from(unix_ms).unwrap_or(i64::MAX) - i64::from(time) * 1000;
             ClockOffsets { wall_offset_ms, ..ClockOffsets::default() }
@@ -31,7 +31,7 @@ impl ClockRecord {
     }
 
     /// Returns the offsets that were recorded last.
-    pub(crate) fn offsets(&self) -> Option<ClockOffsets> {
+    pub fn offsets(&self) -> Option<ClockOffsets> {
         *self.recorded.lock()
     }
 

@@ -125,6 +125,7 @@ impl DiskParts {
 }
 
 /// Result of a pass over all versions: the use of the values in each segment.
+#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Census {
     segments: BTreeMap<u64, Counted>,
@@ -189,7 +190,7 @@ impl Census {
         FileValues { live, versions, past, unseen, dead: needed_max - live - versions - past - unseen }
     }
 
-    pub(crate) fn add(&mut self, tree: &LsmTree, version: &KeptVersion<'_>) {
+    pub fn add(&mut self, tree: &LsmTree, version: &KeptVersion<'_>) {
         let replaced_by = std::mem::replace(&mut self.last_revision, version.revision);
         self.keys += u64::from(
             version.usage == VersionUse::Live && !version.key.starts_with(crate::key::RESERVED_PREFIX),
@@ -258,7 +259,8 @@ pub struct DiskMap {
 }
 
 /// End of the open segment.
-pub(crate) struct OpenEnd {
+#[doc(hidden)]
+pub struct OpenEnd {
     pub bytes: u64,
     pub last_index: Option<u64>,
 }
@@ -294,7 +296,7 @@ impl DiskMap {
     }
 
     /// Returns the map of a directory with these files.
-    pub(crate) fn of(
+    pub fn of(
         state: &ManifestState,
         parts: &CountedParts,
         listed: &[DirEntry],

@@ -57,7 +57,7 @@ pub struct Evaluation {
 
 /// Result of an entry that another replica has evaluated, and the locations of its parts in this store.
 #[derive(Debug)]
-pub(crate) struct KnownResult {
+pub struct KnownResult {
     pub evaluation: Evaluation,
     pub parts: JoinedParts,
     /// Empty unless a keep rule concerns the entry.
@@ -93,7 +93,7 @@ pub fn parse_counter(value: &[u8]) -> Option<i64> {
 }
 
 /// Keys as they are before an entry. A damaged block is an error, never "absent": replicas must not decide differently.
-pub(crate) trait KeysBefore {
+pub trait KeysBefore {
     /// Returns the newest version of a key.
     fn newest(&self, key: &[u8]) -> Result<Option<(Seq, InternalValue)>, StoreError>;
 
@@ -158,7 +158,7 @@ impl KeysBefore for ViewAt<'_> {
 /// Evaluates the checks and computes the sums of the entry `index`, at the log time `time`. Changes nothing.
 // Each write runs it, and the call would cost 1 % of a batched put.
 #[cfg_attr(not(debug_assertions), inline(always))]
-pub(crate) fn evaluate(
+pub fn evaluate(
     keys: &impl KeysBefore,
     ownership: Option<&Ownership>,
     index: u64,
@@ -288,7 +288,7 @@ fn counter_in(
 }
 
 /// Returns the versions that an entry writes if it is not refused.
-pub(crate) fn versions<'a>(
+pub fn versions<'a>(
     entry: &'a Entry,
     sums: &'a [Sum],
 ) -> impl Iterator<Item = Result<(&'a Bytes, Seq, InternalValue), StoreError>> {

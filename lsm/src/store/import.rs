@@ -38,6 +38,7 @@ const DEEPEST_LEVEL: u8 = LEVELS as u8 - 1;
 /// While the disk is nearly full, each complete segment moves to the object store at once, if there is one.
 ///
 /// If it is dropped before the install, it deletes its files. After a crash, the next open deletes them.
+#[doc(hidden)]
 pub struct StateImport {
     shared: Arc<StoreInner>,
     last_key: Bytes,
@@ -51,9 +52,9 @@ pub struct StateImport {
     joining: Option<Joining>,
     parts: ImportedParts,
     log_checksum: Option<u64>,
-    pub(crate) sessions: Sessions,
-    pub(crate) ownership: Option<Arc<Ownership>>,
-    pub(crate) rules: KeepRules,
+    pub sessions: Sessions,
+    pub ownership: Option<Arc<Ownership>>,
+    pub rules: KeepRules,
     failed: bool,
 }
 

@@ -60,7 +60,7 @@ pub(super) fn find_named_source(
 }
 
 /// Returns the keys of parts that an entry deletes unless it is refused, each with the number of its tombstone.
-pub(crate) fn joined_keys(entry: &Entry) -> impl Iterator<Item = (PartKey, Seq)> {
+pub fn joined_keys(entry: &Entry) -> impl Iterator<Item = (PartKey, Seq)> {
     let of_uploads = joins(entry).filter(|(.., list)| list.source == PartSource::Upload);
     of_uploads.flat_map(|(seq, _, list)| list.keys().map(move |(key, _)| (key, seq)))
 }

@@ -27,7 +27,7 @@ impl Store {
     /// Records edits of key spaces in one change-set, and makes reads use them. Durable on return.
     ///
     /// The caller excludes other changes, and writes to the key spaces that it drops.
-    pub(crate) fn change_key_spaces(&self, cause: &str, edits: Vec<Edit>) -> Result<(), StoreError> {
+    pub fn change_key_spaces(&self, cause: &str, edits: Vec<Edit>) -> Result<(), StoreError> {
         let (shared, tree) = (&self.shared, &self.shared.tree);
         shared.check()?;
         let is_drop = edits.iter().any(|edit| matches!(edit, Edit::KeySpace { name: None, .. }));

@@ -29,7 +29,7 @@ use crate::options::Options;
 
 /// Manifest with a lock, and the log that it informs.
 #[derive(Debug)]
-pub(crate) struct SharedManifest {
+pub struct SharedManifest {
     vfs: Arc<dyn Vfs>,
     pub(super) clock: Arc<dyn Clock>,
     dir: PathBuf,
@@ -356,13 +356,14 @@ pub(crate) fn to_manifest(at: Position) -> LogPosition {
     LogPosition { term: at.term, index: at.index }
 }
 
-pub(crate) fn from_manifest(at: &LogPosition) -> Position {
+#[doc(hidden)]
+pub fn from_manifest(at: &LogPosition) -> Position {
     Position { term: at.term, index: at.index }
 }
 
 /// Describes the file that holds the values of a segment. After value GC has moved them, this is the file of
 /// another segment, its owner.
-pub(crate) fn segment_input(dir: &Path, state: &ManifestState, segment: &SegmentMeta) -> SegmentDescriptor {
+pub fn segment_input(dir: &Path, state: &ManifestState, segment: &SegmentMeta) -> SegmentDescriptor {
     let owner = state.owner_of(segment.file).unwrap_or(segment);
     let kind = match owner.kind {
         kv_manifest::SegmentKind::Log => SegmentKind::Log,
@@ -402,7 +403,7 @@ fn encode_membership(membership: Option<&(Position, Bytes)>) -> Vec<u8> {
 }
 
 /// Decodes the result of [`encode_membership`].
-pub(crate) fn decode_membership(bytes: &[u8]) -> Result<Option<(Position, Bytes)>, StoreError> {
+pub fn decode_membership(bytes: &[u8]) -> Result<Option<(Position, Bytes)>, StoreError> {
     if bytes.is_empty() {
         return Ok(None);
     }

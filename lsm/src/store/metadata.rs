@@ -11,7 +11,7 @@ use crate::extras::VersionMetadata;
 use crate::key::Seq;
 
 /// Metadata in one log entry. If an operation is repeated, the last one counts.
-pub(crate) struct EntryMetadata<'a> {
+pub struct EntryMetadata<'a> {
     /// Write time of all versions.
     pub written_at: Option<u32>,
     shift: u64,
@@ -29,7 +29,7 @@ struct PutMetadata<'a> {
 impl<'a> EntryMetadata<'a> {
     /// `shift`: difference between the revisions for clients and the sequence numbers.
     #[inline]
-    pub(crate) fn of(entry: &'a Entry, shift: u64) -> Self {
+    pub fn of(entry: &'a Entry, shift: u64) -> Self {
         let (ops, mut written_at) = (entry.payload.ops(), None);
         let mut of_puts = BTreeMap::<Seq, PutMetadata<'a>>::new();
         let is_put = |op: &u16| matches!(ops.get(usize::from(*op)), Some(Op::Put { .. }));
@@ -55,7 +55,7 @@ impl<'a> EntryMetadata<'a> {
     }
 
     /// Returns the metadata of a version that the entry writes.
-    pub(crate) fn of_version(&self, seq: Seq) -> VersionMetadata {
+    pub fn of_version(&self, seq: Seq) -> VersionMetadata {
         let PutMetadata { attributes, kept } = self.of_puts.get(&seq).copied().unwrap_or_default();
         let shifted = if self.shift == 0 { 0 } else { seq + self.shift };
         let (revision, written_at) = kept.unwrap_or((shifted, self.written_at));

@@ -11,7 +11,7 @@
 
 mod apply;
 mod bursts;
-mod changes;
+pub(crate) mod changes;
 mod checkpoint;
 pub(crate) mod clock;
 mod contents;
@@ -85,7 +85,6 @@ use crate::transfer::staging::Staging;
 
 pub use crate::changes::StoredChange;
 pub(crate) use crate::key::visible_after;
-pub(crate) use changes::stopped_at;
 pub use changes::{ChangeListStats, visit_changes_with_kept};
 pub use contents::RangeHash;
 pub use disk_map::{Census, DiskMap, DiskPart, DiskParts, FileParts};
@@ -96,9 +95,7 @@ pub use files_export::{ExportedFile, FilesExport};
 pub(crate) use import::INSTALL_CAUSE;
 pub use import::StateImport;
 pub use log_garbage::LogGarbage;
-pub(crate) use manifest::{decode_membership, segment_input};
 pub use open::{Environment, StoreIdentity};
-pub(crate) use open::{later_change_set, recover, recover_input, recover_up_to_damage};
 pub use ownership::Ownership;
 pub use pins::{PinOwner, PinnedFile};
 pub use progress::WorkProgress;

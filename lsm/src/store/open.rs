@@ -78,7 +78,7 @@ impl Store {
     }
 
     /// [`Store::open`]. A read-only store changes no file: it is stopped from the beginning, and only answers reads.
-    pub(crate) fn open_as(
+    pub fn open_as(
         environment: &Environment,
         dir: &Path,
         options: Options,
@@ -301,7 +301,7 @@ fn open_manifest(
 ///
 /// A segment is recorded in the manifest before its first group is written. So if the manifest is complete
 /// and does not name `orphan`, a crash has left the segment empty, or it was dropped later.
-pub(crate) fn later_change_set(
+pub fn later_change_set(
     vfs: &dyn Vfs,
     dir: &Path,
     state: &ManifestState,
@@ -328,7 +328,7 @@ pub(crate) fn later_change_set(
 /// older ones are flushed on the way. Without one, changes nothing on disk.
 ///
 /// Returns the state of the log, and the entries that are not known to be committed.
-pub(crate) fn recover(
+pub fn recover(
     tree: &LsmTree,
     applier: &mut Applier,
     manifest: Option<&Arc<SharedManifest>>,
@@ -349,7 +349,7 @@ pub(crate) fn recover(
 
 /// Does the same as [`recover`] without a manifest, for a log that it refuses. Returns the index below which entries are
 /// committed, the entries that are not applied, and the damage that has ended the replay early.
-pub(crate) fn recover_up_to_damage(
+pub fn recover_up_to_damage(
     tree: &LsmTree,
     applier: &mut Applier,
     input: &RecoverInput,
@@ -373,7 +373,7 @@ pub(crate) fn recover_up_to_damage(
 }
 
 /// Returns the input of a recovery that changes nothing.
-pub(crate) fn recover_input(tree: &LsmTree, dir: &Path, state: &ManifestState) -> RecoverInput {
+pub fn recover_input(tree: &LsmTree, dir: &Path, state: &ManifestState) -> RecoverInput {
     RecoverInput {
         segments: state.segments.values().map(|segment| recovery_input(dir, state, segment)).collect(),
         replay_from: state.replay_from.unwrap_or_default(),

@@ -113,7 +113,7 @@ impl Ownership {
 
     /// Returns the shift of the versions that an entry writes.
     #[inline]
-    pub(crate) fn shift_of(ownership: Option<&Self>, index: u64) -> u64 {
+    pub fn shift_of(ownership: Option<&Self>, index: u64) -> u64 {
         ownership.map_or(0, |ownership| ownership.shift_at(seq_of(index, 0)))
     }
 
@@ -123,12 +123,12 @@ impl Ownership {
 
     /// Returns true if the operations belong to a move.
     #[inline]
-    pub(crate) fn is_move(ops: &[Op]) -> bool {
+    pub fn is_move(ops: &[Op]) -> bool {
         matches!(ops.first(), Some(Op::Check { key, .. }) if key == OWNERSHIP_KEY)
     }
 
     /// Returns false if an entry with these operations is refused.
-    pub(crate) fn admits(&self, ops: &[Op]) -> bool {
+    pub fn admits(&self, ops: &[Op]) -> bool {
         let is_writable = |op: &Op| match op {
             // With this, a leader makes the session of a write remember a refusal.
             Op::Owned { key } if key.is_empty() => false,
@@ -154,7 +154,7 @@ impl Ownership {
 
     /// Returns the ownership that an entry sets if it takes effect.
     #[inline]
-    pub(crate) fn set_by(entry: &Entry) -> Option<Arc<Self>> {
+    pub fn set_by(entry: &Entry) -> Option<Arc<Self>> {
         match entry.payload.ops() {
             ops @ [_, Op::Put { key, value: OpValue::Full(value) }, ..]
                 if Self::is_move(ops) && key == OWNERSHIP_KEY =>
@@ -166,7 +166,7 @@ impl Ownership {
     }
 
     /// Decodes the record that the put `seq` has stored.
-    pub(crate) fn decode(seq: Seq, record: &[u8]) -> Option<Arc<Self>> {
+    pub fn decode(seq: Seq, record: &[u8]) -> Option<Arc<Self>> {
         let number = |bytes| varint::get(bytes).filter(|(number, _)| *number < SHIFT_END);
         let record = Bytes::copy_from_slice(record);
         let (floor, rest) = number(record.strip_prefix(&[VERSION])?)?;
@@ -207,7 +207,7 @@ impl Ownership {
     }
 
     /// Decodes the result of [`Ownership::store_with`]. Skips keep rules before it.
-    pub(crate) fn load(stored: &[u8]) -> Result<(Option<Arc<Self>>, Sessions), String> {
+    pub fn load(stored: &[u8]) -> Result<(Option<Arc<Self>>, Sessions), String> {
         let (_, stored) = KeepRules::load(stored)?;
         let Some(rest) = stored.strip_prefix(&[WITH_OWNERSHIP]) else {
             return Ok((None, Sessions::decode(stored)?));

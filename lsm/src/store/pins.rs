@@ -21,7 +21,7 @@ use super::holds::SegmentHolds;
 
 /// Reference that keeps obsolete files from being deleted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pin {
+pub struct Pin {
     link: Arc<PinLink>,
     /// All clones share the registration, so they count as one owner.
     _registration: Option<Arc<PinOwnerGuard>>,

@@ -59,7 +59,7 @@ impl EntryEffect {
 
 /// All sessions of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sessions {
+pub struct Sessions {
     /// Includes expired sessions that were not removed yet.
     by_id: BTreeMap<SessionId, Session>,
     /// Sum of the units in `by_id`.
@@ -135,7 +135,7 @@ fn issued(id: &SessionId) -> LogTime {
 
 impl Sessions {
     /// Returns a table in which all sessions that were issued until `time` are dead.
-    pub(crate) fn forgotten_until(time: LogTime) -> Self {
+    pub fn forgotten_until(time: LogTime) -> Self {
         Self { stored_floor: time, is_used: true, ..Self::default() }
     }
 
@@ -144,7 +144,7 @@ impl Sessions {
     }
 
     /// Returns the effect of a write at the log time `time`; `None` if the write is new.
-    pub(crate) fn find(&self, id: &[u8], number: u64, time: LogTime) -> Option<EntryEffect> {
+    pub fn find(&self, id: &[u8], number: u64, time: LogTime) -> Option<EntryEffect> {
         let Ok(id) = SessionId::try_from(id) else { return Some(EntryEffect::Dead) };
         let floor = self.floor(time);
         let is_known = |session: &&Session| session.used > floor;
@@ -161,7 +161,7 @@ impl Sessions {
     }
 
     /// Records the answer to a write that [`Sessions::find`] has found to be new.
-    pub(crate) fn record(&mut self, id: &[u8], number: u64, time: LogTime, answer: &Evaluation) {
+    pub fn record(&mut self, id: &[u8], number: u64, time: LogTime, answer: &Evaluation) {
         let Ok(id) = SessionId::try_from(id) else { return };
         let used = time.max(issued(&id));
         let session = Session { number, used, answer: answer.clone().into() };
@@ -198,7 +198,7 @@ impl Sessions {
     }
 
     /// Returns the number of sessions in memory.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.by_id.len()
     }
 
@@ -215,7 +215,7 @@ impl Sessions {
 
     /// Encodes the sessions that are known at `time`, as `docs/dev/format/manifest.md` describes. The bytes are equal on
     /// all replicas, and empty if there never was a session.
-    pub(crate) fn encode(&self, time: LogTime) -> Vec<u8> {
+    pub fn encode(&self, time: LogTime) -> Vec<u8> {
         if !self.is_used {
             return Vec::new();
         }

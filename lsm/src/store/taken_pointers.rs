@@ -25,7 +25,7 @@ use crate::key::ValuePointer;
 
 /// The list. Each element has a row or a part in a memtable, so the limits of memtables bound it.
 #[derive(Debug, Default)]
-pub(crate) struct TakenPointers(Mutex<Vec<TakenPointer>>);
+pub struct TakenPointers(Mutex<Vec<TakenPointer>>);
 
 #[derive(Debug)]
 struct TakenPointer {

@@ -39,7 +39,7 @@ use crate::table::{TableCaches, TableIdentity, TableOptions, TableReader, TableS
 /// Right to apply entries. Functions that only one thread at a time may call take it as `&mut`. Recovery owns
 /// it first, later `StoreInner::applier`.
 #[derive(Debug)]
-pub(crate) struct Applier {
+pub struct Applier {
     /// Part of the log's padding that counts for applied entries.
     padding_bytes: u64,
 }
@@ -59,7 +59,7 @@ impl Applier {
 
 /// State that only the applier changes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AppliedState {
+pub struct AppliedState {
     /// The last entry applied.
     pub applied: Option<Position>,
     /// The newest membership applied.
@@ -82,8 +82,9 @@ pub(crate) struct AppliedState {
 }
 
 /// Memtables, tables, and the read points of a store.
+#[doc(hidden)]
 #[derive(Debug)]
-pub(crate) struct LsmTree {
+pub struct LsmTree {
     pub vfs: Arc<dyn Vfs>,
     pub dir: PathBuf,
     pub options: Options,
@@ -119,7 +120,7 @@ pub(crate) struct LsmTree {
 
 impl LsmTree {
     /// Opens the tables that the manifest names. Also returns the right to apply entries.
-    pub(crate) fn open(
+    pub fn open(
         vfs: Arc<dyn Vfs>,
         dir: &Path,
         options: Options,
@@ -129,7 +130,7 @@ impl LsmTree {
     }
 
     /// [`LsmTree::open`] with another function that opens each table.
-    pub(crate) fn open_with(
+    pub fn open_with(
         vfs: Arc<dyn Vfs>,
         dir: &Path,
         options: Options,
@@ -201,7 +202,7 @@ impl LsmTree {
         Ok((tree, Applier { padding_bytes: 0 }))
     }
 
-    pub(crate) fn table_identity(&self, table_id: u64) -> TableIdentity {
+    pub fn table_identity(&self, table_id: u64) -> TableIdentity {
         TableIdentity { table_id, ..self.identity }
     }
 
@@ -216,7 +217,7 @@ impl LsmTree {
 
     /// Opens a table. If the current view has the table, at any level, shares its reader. A reader deletes an
     /// obsolete file when it is dropped, so a file must have only one reader.
-    pub(crate) fn open_table(&self, meta: TableMeta) -> Result<Arc<Table>, StoreError> {
+    pub fn open_table(&self, meta: TableMeta) -> Result<Arc<Table>, StoreError> {
         self.open_table_of_age(meta, TableAge::default())
     }
 
@@ -240,12 +241,12 @@ impl LsmTree {
     }
 
     /// Returns the state that reads use now.
-    pub(crate) fn view(&self) -> Arc<TreeView> {
+    pub fn view(&self) -> Arc<TreeView> {
         self.view.read().clone()
     }
 
     /// Returns the state and the read point for a read of the newest values.
-    pub(crate) fn current_read(&self) -> (Arc<TreeView>, ReadPoint) {
+    pub fn current_read(&self) -> (Arc<TreeView>, ReadPoint) {
         // Get the view first, then the read point. So any version that the view lacks was written after this
         // read began. In the other order, a flush between the two could drop the version that the read point
         // sees, because a newer one has overwritten it. The key would look absent.
@@ -266,18 +267,18 @@ impl LsmTree {
         drop(old);
     }
 
-    pub(crate) fn progress(&self) -> AppliedState {
+    pub fn progress(&self) -> AppliedState {
         self.progress.lock().clone()
     }
 
     /// Returns keep rules, ownership and sessions as a flush stores them. The bytes are equal on all replicas.
-    pub(crate) fn encode_sessions(&self, time: LogTime) -> Vec<u8> {
+    pub fn encode_sessions(&self, time: LogTime) -> Vec<u8> {
         let sessions = self.sessions.lock().encode(time);
         self.keeper.rules().store_with(Ownership::store_with(self.ownership.read().as_deref(), sessions))
     }
 
     /// Returns the last entry applied.
-    pub(crate) fn applied(&self) -> Option<Position> {
+    pub fn applied(&self) -> Option<Position> {
         self.progress.lock().applied
     }
 
@@ -287,7 +288,7 @@ impl LsmTree {
     }
 
     /// Returns the newest read point.
-    pub(crate) fn newest_read_point(&self) -> ReadPoint {
+    pub fn newest_read_point(&self) -> ReadPoint {
         self.read_points.lock().newest()
     }
 
@@ -375,7 +376,7 @@ impl LsmTree {
     }
 
     /// Returns the log time as of this entry; 0 if it is unknown.
-    pub(crate) fn time_at(&self, index: u64) -> LogTime {
+    pub fn time_at(&self, index: u64) -> LogTime {
         self.read_points.lock().history.time_at(index)
     }
 
@@ -534,7 +535,7 @@ impl LsmTree {
     /// Applies the next entry. Does nothing for an entry that was applied before. `padding_bytes` of the log
     /// belong to this entry. `record_checksum` is only needed if [`LsmTree::needs_checksum`] returns true. `known`:
     /// see [`Store::apply_as`](crate::Store::apply_as).
-    pub(crate) fn apply(
+    pub fn apply(
         &self,
         _: &mut Applier,
         entry: &Entry,

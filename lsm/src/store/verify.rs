@@ -8,9 +8,10 @@ use kv_manifest::{Edit, ManifestState, names};
 use kv_vfs::{Patience, Vfs, is_bad_sector};
 use kv_vlog::{Verified, VlogError};
 
+use super::manifest::segment_input;
 use super::stats::Verification;
 use super::view::Table;
-use super::{Store, StoreInner, segment_input};
+use super::{Store, StoreInner};
 use crate::cold::access::{may_wait, waiting};
 use crate::error::StoreError;
 
@@ -85,7 +86,7 @@ impl Store {
     }
 
     /// Reads and checks all tables and segments, without caches, while the store is in use. Does not check
-    /// whether each pointer leads to its value: [`offline::check`](crate::offline::check) does that for a
+    /// whether each pointer leads to its value: `kvadmin check` does that for a
     /// closed directory.
     ///
     /// # Errors

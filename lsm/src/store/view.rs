@@ -20,7 +20,7 @@ use crate::table::TableReader;
 
 /// Monotonic times since which the versions of a table wait for merges. `None`: since before this process.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct TableAge {
+pub struct TableAge {
     /// All tombstones of the table were written at this time or later.
     pub tombstones_since: Option<Duration>,
     /// Time of the oldest write that no merge has brought into the deepest level. In that level: time of the last merge.
@@ -28,8 +28,9 @@ pub(crate) struct TableAge {
 }
 
 /// A table, with its level. An obsolete table's file is deleted when `reader` is dropped by its last owner.
+#[doc(hidden)]
 #[derive(Debug)]
-pub(crate) struct Table {
+pub struct Table {
     /// Record in the manifest, but `refs` has only their sum: a large store has millions of them.
     pub meta: TableMeta,
     pub reader: Arc<TableReader>,
@@ -39,7 +40,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn new(mut meta: TableMeta, reader: Arc<TableReader>, age: TableAge) -> Self {
+    pub fn new(mut meta: TableMeta, reader: Arc<TableReader>, age: TableAge) -> Self {
         let sum = meta.refs.iter().copied().reduce(|sum, refs| SegmentRef {
             segment: 0,
             count: sum.count.saturating_add(refs.count),
@@ -65,7 +66,7 @@ impl Table {
 
 /// All tables, by level.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Levels {
+pub struct Levels {
     /// Level 0: newest first. Deeper levels: by key, disjoint.
     pub levels: [Vec<Arc<Table>>; LEVELS],
     /// Tables of an unfinished transfer. Only their references count: reads and compactions ignore them.
@@ -102,7 +103,7 @@ impl Levels {
     }
 
     /// All tables with contents of the store.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Table>> {
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.levels.iter().flatten()
     }
 
@@ -135,7 +136,7 @@ impl Levels {
 
 /// A memtable that takes no more writes and waits for its flush.
 #[derive(Debug)]
-pub(crate) struct ImmutableMemtable {
+pub struct ImmutableMemtable {
     pub memtable: Arc<Memtable>,
     /// The last entry applied to the memtable.
     pub last_entry: Position,
@@ -155,7 +156,7 @@ pub(crate) struct ImmutableMemtable {
 
 /// Memtables and tables as of one time, for reads, and a pin that keeps their files.
 #[derive(Clone, Debug)]
-pub(crate) struct TreeView {
+pub struct TreeView {
     pub active: Arc<Memtable>,
     /// Oldest first.
     pub frozen: Vec<Arc<ImmutableMemtable>>,
@@ -196,7 +197,7 @@ impl TreeView {
     }
 
     /// [`TreeView::get`] with the extras of the version.
-    pub(crate) fn find(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, StoreError> {
+    pub fn find(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, StoreError> {
         if let Some(found) = self.active.find(key, seq) {
             return Ok(Some(found));
         }
@@ -210,7 +211,7 @@ impl TreeView {
 
     /// Returns true if a memtable holds a version of the key that is not newer than `seq`: finding it needs
     /// no disk.
-    pub(crate) fn is_in_memtable(&self, key: &[u8], seq: Seq) -> bool {
+    pub fn is_in_memtable(&self, key: &[u8], seq: Seq) -> bool {
         self.active.get(key, seq).is_some()
             || self.frozen.iter().any(|frozen| frozen.memtable.get(key, seq).is_some())
     }

@@ -438,7 +438,7 @@ impl TableReader {
     }
 
     /// Returns a table that stands for a lost file: each read between its smallest and its largest key fails with `why`.
-    pub(crate) fn lost(
+    pub fn lost(
         vfs: &Arc<dyn Vfs>,
         dir: &Path,
         identity: &TableIdentity,

@@ -20,7 +20,7 @@ pub fn parts(list: PartList, pointers: Vec<Pointer>) -> Option<PartPointers> {
 /// Reads a table as a repair does. Returns the number of readable versions, and that of the lost ranges.
 pub fn salvage(vfs: &Arc<dyn Vfs>, path: &Path, table_id: u64) -> Result<(usize, usize), TableError> {
     let mut versions = 0;
-    let lost = super::salvage(vfs, path, table_id, &mut |_, _, _, _| {
+    let lost = super::salvage::salvage(vfs, path, table_id, &mut |_, _, _, _| {
         versions += 1;
         Ok(())
     })?;

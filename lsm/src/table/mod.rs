@@ -22,9 +22,9 @@ mod index;
 mod inspector;
 mod properties;
 mod reader;
-mod salvage;
+pub(crate) mod salvage;
 mod search;
-mod skipping;
+pub(crate) mod skipping;
 mod stored_block;
 mod verify;
 mod writer;
@@ -47,9 +47,8 @@ pub use properties::{ExpiryHistogram, Properties, SegmentOffsets};
 pub use reader::TableReader;
 #[doc(hidden)]
 pub use salvage::BlockVersion;
-pub(crate) use salvage::{LostKeys, read_despite_bad_sectors, salvage};
+pub(crate) use salvage::read_despite_bad_sectors;
 pub use skipping::KeyLoss;
-pub(crate) use skipping::KeyLosses;
 pub use writer::{TableOptions, TableSummary, TableWriter};
 
 pub use crate::cursor::Gap;

@@ -46,7 +46,7 @@ pub struct TableReader {
     /// Offset and description of the first damage that a read has found.
     pub(super) damage: OnceLock<(u64, String)>,
     /// Receives the damaged blocks, if cursors pass over them.
-    pub(super) skipped: OnceLock<Arc<super::KeyLosses>>,
+    pub(super) skipped: OnceLock<Arc<super::skipping::KeyLosses>>,
     sectors: BadSectors,
     /// True if the file must be deleted when this reader is dropped.
     obsolete: AtomicBool,
@@ -198,7 +198,7 @@ impl TableReader {
     }
 
     /// [`TableReader::get`] with the extras of the version.
-    pub(crate) fn find_version(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, TableError> {
+    pub fn find_version(&self, key: &[u8], seq: Seq) -> Result<Option<StoredVersion>, TableError> {
         // In a table with gaps (blocks for versions that a compaction could not read), a search for
         // `Seq::MAX` could find a gap that ends just before the key.
         let search_seq = self.search_seq(seq);

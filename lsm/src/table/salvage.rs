@@ -36,7 +36,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Range of keys in which versions are missing. Both ends are inclusive: some versions of these two keys may
 /// be missing, too.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LostKeys {
+pub struct LostKeys {
     /// First key; `None`: the smallest possible key.
     pub from: Option<Bytes>,
     /// Last key; `None`: the largest possible key.
@@ -51,7 +51,7 @@ type EachVersion<'a> = dyn FnMut(&[u8], Seq, &InternalValue, &VersionExtras) -> 
 ///
 /// # Errors
 /// Those of `each`; a failed read.
-pub(crate) fn salvage(
+pub fn salvage(
     vfs: &Arc<dyn Vfs>,
     path: &Path,
     table_id: u64,
@@ -223,7 +223,7 @@ pub(super) fn block_end(file: &[u8], at: usize) -> Option<usize> {
     at.checked_add(BLOCK_HEADER_BYTES)?.checked_add(length).filter(|end| *end <= file.len())
 }
 
-pub(super) fn versions(content: Bytes) -> Option<Vec<BlockVersion>> {
+pub fn versions(content: Bytes) -> Option<Vec<BlockVersion>> {
     let mut cursor = BlockCursor::new(Block::parse(content).ok()?);
     cursor.seek_first().ok()?;
     let mut versions = Vec::new();
@@ -254,7 +254,7 @@ impl TableReader {
     }
 
     /// Verifies the table like [`Self::verify`], and returns the references computed from the versions.
-    pub(crate) fn verify_counting(self: &Arc<Self>) -> Result<Vec<SegmentRef>, TableError> {
+    pub fn verify_counting(self: &Arc<Self>) -> Result<Vec<SegmentRef>, TableError> {
         let mut builder = self.count()?;
         builder.end();
         let counted = builder.refs.totals();

@@ -28,11 +28,11 @@ pub struct KeyLoss {
 
 /// All losses that are known so far.
 #[derive(Debug, Default)]
-pub(crate) struct KeyLosses(Mutex<Vec<KeyLoss>>);
+pub struct KeyLosses(Mutex<Vec<KeyLoss>>);
 
 impl KeyLosses {
     /// Adds a loss. Neighbouring blocks of a table become one interval.
-    pub(crate) fn add(&self, keys: ScanRange, newest: Seq, why: &dyn std::fmt::Display) {
+    pub fn add(&self, keys: ScanRange, newest: Seq, why: &dyn std::fmt::Display) {
         let mut losses = self.0.lock();
         let continues = |known: &KeyLoss| {
             known.newest == newest && (known.keys.contains(&keys.from) || keys.contains(&known.keys.from))
@@ -47,14 +47,14 @@ impl KeyLosses {
         known.newest = known.newest.max(newest);
     }
 
-    pub(crate) fn all(&self) -> Vec<KeyLoss> {
+    pub fn all(&self) -> Vec<KeyLoss> {
         self.0.lock().clone()
     }
 }
 
 impl TableReader {
     /// Makes all cursors pass over damaged blocks from now on, and add them to `losses`. A lookup of a key still fails there.
-    pub(crate) fn skip_damage(&self, losses: &Arc<KeyLosses>) {
+    pub fn skip_damage(&self, losses: &Arc<KeyLosses>) {
         self.skipped.get_or_init(|| losses.clone());
     }
 

@@ -84,7 +84,7 @@ pub(crate) fn version(key: &[u8], seq: Seq) -> InternalKey {
     InternalKey { key: Bytes::copy_from_slice(key), seq }
 }
 
-pub(crate) fn pointer(segment: u64, offset: u32, length: u32) -> InternalValue {
+pub fn pointer(segment: u64, offset: u32, length: u32) -> InternalValue {
     // Uncompressed length: any number other than `length`, as for a compressed value.
     let value_bytes = u64::from(length) * 2;
     InternalValue::Pointer(ValuePointer { segment, offset, length, value_bytes }, Expiry::NEVER)

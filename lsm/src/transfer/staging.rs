@@ -15,7 +15,7 @@ use crate::store::view::{Levels, Table};
 use crate::store::{LsmTree, Store, StoreInner, purge};
 
 /// Cause in the properties of a staged run. By it, a repair recognises a run without the manifest.
-pub(crate) const RUN_CAUSE: &str = "stage";
+pub const RUN_CAUSE: &str = "stage";
 
 /// State of the staged tables besides the manifest. It changes only under `StoreInner::file_set_lock`.
 #[derive(Debug, Default)]

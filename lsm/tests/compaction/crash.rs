@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
-use kv_lsm::offline::check;
 use kv_lsm::{Db, Options, ScanRange, WriteBatch};
 use kv_manifest::cross_check;
+use kv_tools::offline::check;
 use kv_vfs::{MemVfs, OpKind, PendingOperation, Survival, Vfs};
 use parking_lot::Mutex;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
-use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Db, Expect, Options, ScanRange};
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::OpKind;
 use kv_vfs::fault::{Fault, Rule, Times};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kv_lsm::cold::DiskState::{Absent, InUse};
 use kv_lsm::cold::{DiskSet, DiskSetOptions, Presence, home_name, homes, open_disks};
-use kv_lsm::offline::StoppedDisks;
+use kv_tools::offline::StoppedDisks;
 use kv_vfs::{MemVfs, ObjectErrorKind, Objects, Patience, Vfs};
 
 use super::world::*;

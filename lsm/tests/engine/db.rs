@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
-use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{
     Db, Durability, Environment, Found, IterOptions, Options, ScanOrder, ScanRange, ScanStep, Snapshot,
     Store, StoreError, StoreIdentity, WriteBatch, WriteOutcome,
 };
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::{RealVfs, SystemClock, ThreadExecutor};
 use kv_vlog::{Expect, Vote};
 

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use kv_lsm::key::InternalValue;
-use kv_lsm::{Census, Db, DiskMap, DiskPart, Options, ScanRange, Snapshot, VersionUse, offline};
+use kv_lsm::{Census, Db, DiskMap, DiskPart, Options, ScanRange, Snapshot, VersionUse};
+use kv_tools::offline;
 use kv_vfs::Vfs as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};

@@ -4,8 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kv_lsm::repair::{RepairOptions, repair};
-use kv_lsm::{Batch, Compression, Db, Durability, Expect, Options, ScanRange, offline};
+use kv_lsm::{Batch, Compression, Db, Durability, Expect, Options, ScanRange};
+use kv_tools::offline;
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::{Survival, Vfs};
 
 use super::world::{DIR, World, keys};

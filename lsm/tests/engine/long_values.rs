@@ -9,8 +9,9 @@ use std::time::Duration;
 use kv_fixture::dice::noise;
 use kv_lsm::gc::{Eligibility, GcOptions, Priority, file_usage};
 use kv_lsm::key::InternalValue;
-use kv_lsm::repair::{RepairOptions, repair};
-use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError, offline};
+use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError};
+use kv_tools::offline;
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::{Survival, Vfs};
 use kv_vlog::{PART_PREFIX, PARTS_MAX};
 

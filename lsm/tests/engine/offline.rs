@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use kv_fixture::dice::Dice;
 use kv_fixture::{small, stepped, write_rounds};
-use kv_lsm::offline::{CheckReport, Problem, check};
 use kv_lsm::{Db, Options, ScanRange, StoreError};
 use kv_manifest::{Edit, Manifest, ManifestDump, names};
 use kv_testkit::damage::{flip, linked_copy, listing, replace, truncate};
+use kv_tools::offline::{CheckReport, Problem, check};
 use kv_vfs::{ManualClock, RealVfs, Vfs};
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_128;

@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Db, Environment, Options, StoreError};
 use kv_manifest::{Identity, Manifest};
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::mem::Survival;
 use kv_vfs::{MemVfs, SystemClock, ThreadExecutor, Vfs as _};
 
@@ -134,7 +134,7 @@ fn another_comparator_is_refused_by_open_check_and_repair() {
 
     let accepting = Options { accept_level_options: true, ..Options::default() };
     let opened = open(&disk, &accepting).map(drop);
-    let checked = kv_lsm::offline::check(&vfs, Path::new(DIR), &|_| {}).map(drop);
+    let checked = kv_tools::offline::check(&vfs, Path::new(DIR), &|_| {}).map(drop);
     let into = Path::new("/new");
     let repaired =
         repair(&environment(&disk), Path::new(DIR), into, RepairOptions::default(), &|_| {}).map(drop);

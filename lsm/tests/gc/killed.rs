@@ -18,8 +18,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kv_lsm::gc::GcOptions;
-use kv_lsm::offline::check;
 use kv_lsm::{Db, IterOptions, Options, StoreError};
+use kv_tools::offline::check;
 use kv_vfs::{RealVfs, Vfs};
 
 use super::fire::{self, KEYS, Turns, WRITERS, assert_one_of, key, position, turn_of};

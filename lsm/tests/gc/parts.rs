@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use kv_lsm::gc::{GcOptions, Priority, file_usage};
-use kv_lsm::{Census, Db, DiskPart, GcReport, Options, ScanRange, list_segments, offline};
+use kv_lsm::{Census, Db, DiskPart, GcReport, Options, ScanRange, list_segments};
+use kv_tools::offline;
 
 use super::node::*;
 

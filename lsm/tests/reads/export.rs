@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::offline::{CheckReport, check};
-use kv_lsm::restore::make_independent;
 use kv_lsm::{Db, Environment, FilesExport, ScanRange};
+use kv_tools::offline::{CheckReport, check};
+use kv_tools::repair::make_independent;
 use kv_vfs::{IoMode, ManualClock, MemVfs, SteppedExecutor, Vfs};
 
 use super::world::{contents, fill, open, small};
@@ -65,7 +65,7 @@ fn exported_files_form_a_store_with_the_contents_at_the_export() {
 fn embedded_copies_continue_far_ahead() {
     let repair = |environment: &Environment| {
         let (from, into) = (Path::new(DATA), Path::new(COPY));
-        kv_lsm::repair::repair(environment, from, into, Default::default(), &|_| {}).unwrap();
+        kv_tools::repair::repair(environment, from, into, Default::default(), &|_| {}).unwrap();
     };
     for is_repaired in [false, true] {
         let vfs: Arc<dyn Vfs> = Arc::new(MemVfs::new());
@@ -131,7 +131,7 @@ fn keys_of_a_repaired_directory_expire_on_time() {
     db.close().unwrap();
     vfs.remove(&Path::new(DATA).join("CLOCK")).unwrap();
     let later = environment_at(&vfs, day(1));
-    kv_lsm::repair::repair(&later, Path::new(DATA), Path::new(COPY), Default::default(), &|_| {}).unwrap();
+    kv_tools::repair::repair(&later, Path::new(DATA), Path::new(COPY), Default::default(), &|_| {}).unwrap();
     assert!(!Db::open_in(&later, Path::new(COPY), small()).unwrap().contains_key("session").unwrap());
 }
 

@@ -131,7 +131,7 @@ fn a_new_value_needs_no_read() {
     let (_db, held) = hold(vfs, Options { tail_cache_bytes: 16 << 20, ..in_files(6 * CHUNK) }, &value);
     reads.lock().clear();
     assert!(held.read(0..u64::MAX).unwrap().value == value);
-    assert_eq!(*reads.lock(), []);
+    assert!(reads.lock().is_empty());
 }
 
 /// Catches: a first download that fills the page cache; a value that never gets there, however often it is read.

@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use kv_lsm::repair::{RepairOptions, RepairedKeys};
 use kv_lsm::{Db, ScanRange};
 use kv_manifest::{SegmentKind, names};
 use kv_testkit::damage::{flip, replace, swap, truncate};
+use kv_tools::repair::{RepairOptions, RepairedKeys};
 
 use super::fixture::*;
 

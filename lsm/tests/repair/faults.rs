@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kv_lsm::offline::{CheckReport, check};
-use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Db, Environment, StoreError};
 use kv_testkit::damage::listing;
+use kv_tools::offline::{CheckReport, check};
+use kv_tools::repair::{RepairOptions, RepairReport, repair};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::mem::Survival;
 use kv_vfs::{FaultVfs, ManualClock, MemVfs, OpKind, RealVfs, SteppedExecutor, Vfs};

@@ -1,8 +1,8 @@
 //! Repair of a log whose first entries are damaged.
 
 use kv_lsm::Db;
-use kv_lsm::repair::RepairOptions;
 use kv_testkit::damage::flip;
+use kv_tools::repair::RepairOptions;
 use kv_vfs::RealVfs;
 use kv_vlog::{Record, SegmentScanner};
 

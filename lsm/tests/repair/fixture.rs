@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use kv_fixture::{CLOSED, COLLECTED, Fixture, Version, contents, small, stepped};
-use kv_lsm::offline::{CheckReport, check};
-use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Db, StoreError};
 use kv_testkit::damage::listing;
+use kv_tools::offline::{CheckReport, check};
+use kv_tools::repair::{RepairOptions, RepairReport, repair};
 use kv_vfs::{RealVfs, Vfs};
 use tempfile::TempDir;
 

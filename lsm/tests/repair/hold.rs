@@ -3,14 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
 use kv_fixture::dice::Dice;
-use kv_lsm::repair::{HoldRule, RepairOptions, repair};
 use kv_lsm::{Options, ScanRange, Store};
+use kv_tools::repair::{HoldRule, RepairOptions, repair};
 use kv_vfs::{MemVfs, Vfs as _};
-use kv_vlog::{
-    ACCESS_CLOSED, ACCESS_KEY, BUCKET_PREFIX, Compression, Entry, HOLD_KEY, Op, OpValue, Payload, Position,
-    StoredValue, USER_PREFIX,
-};
+use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue};
 
 use super::histories::{Contents, DIR, environment, open_node, options};
 

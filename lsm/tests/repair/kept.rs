@@ -2,7 +2,7 @@
 
 use kv_lsm::Expect;
 use kv_lsm::keeping::{KeepOrder, KeepRule, KeepRules, NULL_VERSION, history_of};
-use kv_lsm::repair::RepairReport;
+use kv_tools::repair::RepairReport;
 use kv_vlog::Op;
 
 use super::histories::DIR;

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use kv_lsm::repair::RepairOptions;
 use kv_lsm::{Batch, Db, Expect, Options, Store, StoreIdentity};
 use kv_manifest::names;
 use kv_testkit::damage::{flip, replace};
+use kv_tools::repair::RepairOptions;
 use kv_vfs::RealVfs;
 use kv_vlog::{Compression, Entry, GroupHeader, Op, Payload, Position, Record, SegmentScanner};
 
@@ -194,7 +194,8 @@ fn writes_that_depend_on_a_lost_table_are_doubtful() {
     }
     let into = home.path().join("new");
     let report =
-        kv_lsm::repair::repair(&environment, copy.path(), &into, RepairOptions::default(), &|_| {}).unwrap();
+        kv_tools::repair::repair(&environment, copy.path(), &into, RepairOptions::default(), &|_| {})
+            .unwrap();
     let doubtful: Vec<_> = report.doubtful_keys.listed.iter().map(|listed| &listed.key).collect();
     assert_eq!(doubtful, ["count", "result"], "{report:?}");
 }

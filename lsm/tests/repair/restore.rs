@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use kv_lsm::offline::unflushed_key;
-use kv_lsm::restore::{RestoreOptions, RestoreOutcome, make_independent, restore_copy};
 use kv_lsm::{Batch, Db, Durability, ScanRange};
+use kv_tools::offline::unflushed_key;
+use kv_tools::repair::{RestoreOptions, RestoreOutcome, make_independent, restore_copy};
 use kv_vfs::{MemVfs, Vfs};
 
 use super::histories::{DIR, environment, options};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Expect, ScanRange, Store, WriteOutcome};
+use kv_tools::repair::{RepairOptions, RepairReport, repair};
 use kv_vfs::{MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{
     Compression, Entry, Expiry, KEPT_PREFIX, LogTime, Op, OpValue, PartList, PartName, PartSource, Payload,

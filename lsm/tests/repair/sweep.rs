@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
-use kv_lsm::repair::{RepairOptions, RepairReport, RepairedKeys, repair};
 use kv_lsm::{Db, ScanRange};
 use kv_manifest::{Edit, LoggedChangeSet, dump_manifest, names};
+use kv_tools::repair::{RepairOptions, RepairReport, RepairedKeys, repair};
 use kv_vfs::{MemVfs, Vfs};
 
 use super::histories::*;

@@ -1,8 +1,8 @@
 //! Entries whose outcome depends on lost data. Each test also checks that no key has a version that it never had.
 
 use bytes::Bytes;
-use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Batch, Db, Expect, Ownership, SESSION_ID_BYTES, ScanRange, WriteOutcome};
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::MemVfs;
 use kv_vlog::{Entry, OWNERSHIP_KEY, Op, PartList, PartSource, Payload, Position, RangeCheck};
 

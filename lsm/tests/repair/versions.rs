@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_api::system_keys::BUCKET_PREFIX;
 use kv_fixture::dice::Dice;
 use kv_lsm::keeping::{
     KeepOrder, KeepRule, KeepRules, RetainUntil, RetentionMode, VersionLock, VersionScan, VersionStamp,
     VersionStep, history_of, object_of,
 };
-use kv_lsm::repair::{RepairOptions, RepairReport, repair};
 use kv_lsm::{Ownership, ScanRange, Store};
+use kv_tools::repair::{RepairOptions, RepairReport, repair};
 use kv_vfs::{MemVfs, Vfs};
-use kv_vlog::{BUCKET_PREFIX, Op, PartList, PartSource};
+use kv_vlog::{Op, PartList, PartSource};
 
 use super::histories::{DIR, environment, options};
 use super::script::*;
@@ -327,6 +328,6 @@ fn parts_that_versions_share_are_stored_once() {
     };
     assert_eq!(files(&script.disk, "/new", ".seg").iter().map(copies).sum::<usize>(), 1);
     let vfs: Arc<dyn Vfs> = Arc::new(script.disk.clone());
-    let checked = kv_lsm::offline::check(&vfs, Path::new("/new"), &|_| {}).unwrap();
+    let checked = kv_tools::offline::check(&vfs, Path::new("/new"), &|_| {}).unwrap();
     assert_eq!((checked.problems, checked.content_hash), (Vec::new(), Some(found.report.content_hash)));
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use kv_lsm::Db;
-use kv_lsm::repair::{RepairOptions, repair};
+use kv_tools::repair::{RepairOptions, repair};
 
 use super::fixture::*;
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
-use kv_lsm::offline::{CheckReport, check};
 use kv_lsm::{
     Environment, ExportRecord, Options, ScanRange, StateExport, StateImport, Store, StoreError, StoreIdentity,
 };
 use kv_manifest::cross_check;
+use kv_tools::offline::{CheckReport, check};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue};
 

@@ -49,6 +49,8 @@ mod reason;
 pub mod refill;
 mod report;
 pub mod stats;
+#[doc(hidden)]
+pub mod system_keys;
 pub mod transport;
 pub mod units;
 pub mod uploads;

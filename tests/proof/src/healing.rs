@@ -4,8 +4,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use kv_lsm::{ScanRange, Store, StoreError, offline};
+use kv_lsm::{ScanRange, Store, StoreError};
 use kv_manifest::names;
+use kv_tools::offline;
 use kv_vfs::fault::Rule;
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 use kv_vlog::{Expiry, Op, OpValue, Payload, Position, Vote};

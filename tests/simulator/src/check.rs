@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use kv_api::admin::Role;
 use kv_lsm::cold::DiskSet;
-use kv_lsm::offline::{self, StoppedDisks};
 use kv_replica::raft::Observed;
 use kv_replica::service::Shared;
+use kv_tools::offline::{self, StoppedDisks};
 use kv_vfs::{Objects, Vfs};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};

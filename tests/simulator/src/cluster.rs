@@ -475,7 +475,7 @@ impl Cluster {
             let executor = Arc::new(TaskExecutor::new(rng, machine.step_time.clone()));
             let environment =
                 Environment { vfs: machine.disk.vfs(), clock: Arc::new(machine.clock.clone()), executor };
-            kv_lsm::restore::make_independent(&environment, Path::new(DATA_DIR), id)
+            kv_tools::repair::make_independent(&environment, Path::new(DATA_DIR), id)
                 .expect("an intact backup");
             self.declare_moved(id);
         }

@@ -5,13 +5,14 @@ use std::time::Duration;
 use kv_api::admin::{AdminRequest, AdminResponse};
 use kv_api::kv::{KvRequest, KvResponse, WriteOp, WriteRequest};
 use kv_api::ranges::{KeySpan, RangeCommand};
+use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY};
 use kv_api::transport::client::connect;
 use kv_api::transport::{ClusterSecret, ConnectionRefusal, PreambleError, Service};
 use kv_client::{Cause, Client, Error, Principal, Token, UserRole};
 use kv_simulator::{SimulatedCluster, World, simulate};
 use kv_tests::calls::{ask, open};
 use kv_tests::{PassedBytes, cluster_secret, next_node, noise, wait};
-use kv_vlog::{ACCESS_CLOSED, ACCESS_KEY, Compression, Op, OpValue, StoredValue};
+use kv_vlog::{Compression, Op, OpValue, StoredValue};
 use tokio::time::timeout;
 
 use crate::ranges::Groups;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use kv_lsm::repair::{RepairOptions, repair};
 use kv_lsm::{Db, Environment, Options, ScanRange};
 use kv_manifest::names;
 use kv_tests::{Launch, NO_NODE, Node, files, kvadmin};
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::{ManualClock, MemVfs, OpKind, SteppedExecutor};
 use parking_lot::Mutex;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use kv_tests::{cargo, files};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 17] = [
+const LAYERS: [(&str, &[&str], &[&str]); 18] = [
     ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
@@ -18,6 +18,7 @@ const LAYERS: [(&str, &[&str], &[&str]); 17] = [
     ("kv-lsm", &["kv-vfs", "kv-disks", "kv-vlog", "kv-manifest"], &["openraft", "tarpc", "tokio"]),
     ("kv-md5", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-api", &[], &["openraft"]),
+    ("kv-tools", &["kv-api", "kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-vfs"], &["openraft"]),
     (
         "kv-fixture",
         &["kv-lsm", "kv-disks", "kv-manifest", "kv-testkit", "kv-vfs", "kv-vlog"],
@@ -27,13 +28,23 @@ const LAYERS: [(&str, &[&str], &[&str]); 17] = [
     ("kv-client", &["kv-api"], &["openraft"]),
     (
         "kvadmin",
-        &["kv-api", "kv-client", "kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-objects", "kv-vfs"],
+        &[
+            "kv-api",
+            "kv-client",
+            "kv-tools",
+            "kv-lsm",
+            "kv-disks",
+            "kv-vlog",
+            "kv-manifest",
+            "kv-objects",
+            "kv-vfs",
+        ],
         &["openraft"],
     ),
     (
         "kv-proof",
-        &["kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-vfs"],
-        &["openraft", "tarpc", "tokio"],
+        &["kv-api", "kv-tools", "kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-vfs"],
+        &["openraft"],
     ),
     ("kv-gateway", &["kv-api", "kv-client", "kv-md5"], &["openraft"]),
     (

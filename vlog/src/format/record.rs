@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kv_vfs::AlignedBuf;
 
 use crate::entry::{
-    BUCKET_PREFIX, Entry, Expect, FEED_PREFIX, KEEP_RULES_KEY, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer,
-    Position, RangeCheck, USER_PREFIX, ValueRecord, Vote, with_seqs,
+    Entry, Expect, INLINE_PREFIXES, KEEP_RULES_KEY, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position,
+    RangeCheck, ValueRecord, Vote, with_seqs,
 };
 use crate::format::header::{decode_vote, encode_vote};
 use crate::format::{
@@ -531,13 +531,11 @@ pub(crate) fn parse_op(bytes: &Bytes) -> Result<(OpHeader, Op), String> {
 
 /// Returns true if the operation sets a large value: one of at least `separate_bytes_min` bytes. Large values
 /// stay in the segment, and the tables have pointers to them. So do parts and their lists, however short they are.
-/// Users, bucket settings, feeds, keep rules and the ownership never do, however long they are.
+/// The keys of [`INLINE_PREFIXES`], keep rules and the ownership never do, however long they are.
 pub(crate) fn is_large(op: &Op, separate_bytes_min: u64) -> bool {
     let Op::Put { key, value: OpValue::Full(value) } = op else { return false };
     let is_setting = || {
-        key.starts_with(USER_PREFIX)
-            || key.starts_with(BUCKET_PREFIX)
-            || key.starts_with(FEED_PREFIX)
+        INLINE_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             || key == OWNERSHIP_KEY
             || key == KEEP_RULES_KEY
     };

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kv_lsm::repair::ReportedKey;
+use kv_tools::repair::ReportedKey;
 use serde_json::json;
 
 use crate::commands::repair::{key_fields, key_line};

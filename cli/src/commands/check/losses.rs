@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use kv_lsm::offline::{CheckProgress, CheckReport};
-use kv_lsm::repair::{LostRange, PreviewInput, RepairPreview, RepairReport, ReportedKey, preview};
+use kv_tools::offline::{CheckProgress, CheckReport};
+use kv_tools::repair::{LostRange, PreviewInput, RepairPreview, RepairReport, ReportedKey, preview};
 use kv_vfs::Vfs;
 use serde_json::{Value, json};
 

@@ -5,8 +5,8 @@ mod losses;
 
 use std::sync::Arc;
 
-use kv_lsm::offline::{CheckProgress, CheckReport, Problem, check_except};
-use kv_lsm::repair::ReportedKey;
+use kv_tools::offline::{CheckProgress, CheckReport, Problem, check_except};
+use kv_tools::repair::ReportedKey;
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::{Value, json};
 

@@ -10,8 +10,8 @@ mod view;
 use bytes::Bytes;
 use kv_lsm::keeping::record_name;
 use kv_lsm::key::InternalValue;
-use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::{PartPointers, VersionExtras, VersionMetadata};
+use kv_tools::offline::ReplayedDirectory;
 use kv_vlog::{Codec, Expiry, Op, OpValue, Record, SegmentDamage, SegmentInspector, StoredValue, with_seqs};
 
 use self::places::{RecordLocation, RecordLocator, missing_record};

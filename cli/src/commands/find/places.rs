@@ -1,8 +1,8 @@
 //! Follows pointers to the files that have their records now.
 
 use kv_lsm::cold::Stub;
-use kv_lsm::offline::segment_input;
 use kv_manifest::names;
+use kv_tools::offline::segment_input;
 use kv_vfs::RealVfs;
 use kv_vlog::{RemapEntry, read_moves};
 use serde::Serialize;

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use kv_api::versions::{NULL_ID, VersionFacts};
 use kv_lsm::keeping::history_of;
-use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::{StoreError, VersionUse};
+use kv_tools::offline::ReplayedDirectory;
 
 use crate::stored::kept::{facts_of, ranges_of};
 

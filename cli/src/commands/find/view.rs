@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use kv_lsm::offline::ReplayedDirectory;
 use kv_lsm::{PartPointers, StoreError};
 use kv_manifest::names;
+use kv_tools::offline::ReplayedDirectory;
 use kv_vlog::StoredValue;
 use serde::Serialize;
 use serde_json::json;

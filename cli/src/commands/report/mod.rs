@@ -10,8 +10,8 @@ use std::sync::Arc;
 use kv_api::admin::Problem;
 use kv_api::overview::page_with;
 use kv_lsm::DiskMap;
-use kv_lsm::offline::{CheckProgress, check_except, disk_map};
 use kv_manifest::names;
+use kv_tools::offline::{CheckProgress, check_except, disk_map};
 use kv_vfs::{RealVfs, Vfs};
 use serde_json::json;
 

@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use kv_api::ranges::{KeySpan, SpanSet};
 use kv_lsm::keeping::KeepRules;
-use kv_lsm::restore::RestoreOptions;
 use kv_lsm::{Environment, Ownership, ScanRange};
+use kv_tools::repair::RestoreOptions;
 use kv_vfs::RealVfs;
 use tokio::sync::OnceCell;
 
@@ -130,7 +130,7 @@ async fn restore_cluster(
     let copied = catalogue.clone();
     let open = move || -> Result<_, Failure> {
         let outcome = finish(&environment, &copied, &dir, options)?;
-        Ok((outcome, kv_lsm::restore::open_copy(&environment, &dir).map_err(failure)?))
+        Ok((outcome, kv_tools::repair::open_copy(&environment, &dir).map_err(failure)?))
     };
     let (outcome, store) = blocking(move || Ok(open())).await?.map_err(explain)?;
     let ownership = Ownership::of(&store);

@@ -13,13 +13,13 @@ use kv_api::buckets::{AclMark, BucketSettings, ObjectLabels, split_key};
 use kv_api::listing::ListedKey;
 use kv_api::names::shell_word;
 use kv_api::ranges::{KeySpan, STILL_LOST};
+use kv_api::system_keys::BUCKET_PREFIX;
 use kv_api::versions::{NULL_ID, VersionChoice, VersionEdit, VersionFacts, VersionTerms};
 use kv_client::{
     Batch, BrowseVersions, BucketCalls, Cause, Error, Expect, Ttl, UserRole, VersionCalls, own_user,
 };
 use kv_lsm::keeping::{VersionScan, VersionStep, history_of, kept_key};
 use kv_lsm::{PartsName, ScanRange};
-use kv_vlog::BUCKET_PREFIX;
 
 use super::copier::{ATTEMPTS, BUSY, Copier, now};
 use super::merge::{ComparedVersion, PAGE_VERSIONS, UNUSED_ID, VersionMerge, VersionPlace, lock_edits};

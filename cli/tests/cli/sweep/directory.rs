@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_api::system_keys::USER_PREFIX;
 use kv_fixture::dice::Dice;
 use kv_fixture::stepped;
 use kv_lsm::cold::ColdOptions;
@@ -18,7 +19,7 @@ use kv_objects::BlockingObjects;
 use kv_vfs::{FileIdentity, RealVfs};
 use kv_vlog::{
     Compression, Entry, Expiry, Op, OpValue, PartList, PartName, PartSource, Payload, Position, StoredValue,
-    USER_PREFIX, UploadId, Vote,
+    UploadId, Vote,
 };
 use tempfile::TempDir;
 

@@ -14,6 +14,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use bytes::Bytes;
+use kv_api::system_keys::USER_PREFIX;
 use kv_fixture::dice::Dice;
 use kv_lsm::ScanRange;
 use kv_lsm::keeping::{history_of, object_of};
@@ -21,8 +22,8 @@ use kv_lsm::key::RESERVED_PREFIX;
 use kv_manifest::names::{self, FileName};
 use kv_testkit::damage::{linked_copy, listing, replace, truncate};
 use kv_testkit::quick_or_long;
+use kv_vlog::SegmentScanner;
 use kv_vlog::format::OP_HEADER_BYTES;
-use kv_vlog::{SegmentScanner, USER_PREFIX};
 use serde_json::Value;
 
 use directory::{SECRET, SweptNode, USER};
@@ -268,7 +269,7 @@ impl Sweep {
             });
         }
         let (environment, _executor) = kv_fixture::stepped();
-        let store = match kv_lsm::repair::open_copy(&environment, &tools.out.path().join("repaired")) {
+        let store = match kv_tools::repair::open_copy(&environment, &tools.out.path().join("repaired")) {
             Ok(store) => store,
             Err(error) => return tools.require(false, || format!("repair fails with {repaired}: {error}")),
         };

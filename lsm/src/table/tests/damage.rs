@@ -13,11 +13,12 @@ use crate::key::{InternalValue, compare};
 use crate::table::block::{Block, BlockBuilder, BlockCursor, MalformedBlock};
 use crate::table::format::{BLOCK_HEADER_BYTES, BlockHandle, FOOTER_BYTES, FOOTER_CRC_AT, Footer};
 use crate::table::reader::EXTRA_REFS_MAX;
+use crate::table::salvage::salvage;
 use crate::table::stored_block::BlockEncoder;
 use crate::table::testing::{
     TestDir, Versions, any_value, collect, example_versions, identity, inline, lookup, pointer, version,
 };
-use crate::table::{GapCursor, TableCaches, TableError, TableIdentity, TableOptions, TableReader, salvage};
+use crate::table::{GapCursor, TableCaches, TableError, TableIdentity, TableOptions, TableReader};
 
 /// Checks that every read returns either the right answer or an error.
 fn check_answers(table: &Arc<TableReader>, versions: &Versions) {

@@ -506,7 +506,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     && op.key().starts_with(RESERVED_PREFIX)
                     && !op.key().starts_with(kv_vlog::PART_PREFIX)
                     && !op.key().starts_with(kv_vlog::KEPT_PREFIX)
-                    && !op.key().starts_with(kv_vlog::FEED_PREFIX)
+                    && !op.key().starts_with(kv_api::system_keys::FEED_PREFIX)
                     && !op.key().starts_with(PROGRESS_PREFIX)
             };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);

@@ -1,8 +1,9 @@
 //! Copies of the users. They change in the first group, and each group checks tokens by itself.
 
 use kv_api::KvError;
+use kv_api::system_keys::USER_PREFIX;
 use kv_lsm::ScanRange;
-use kv_vlog::{Op, USER_PREFIX};
+use kv_vlog::Op;
 
 use super::group::{OwnGroup, put};
 use super::wire::{SharedUsers, hash_of};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_vlog::USER_PREFIX;
+use kv_api::system_keys::USER_PREFIX;
 
 use crate::raft::PROGRESS_PREFIX;
 use crate::raft::cluster_version::MARK_PREFIX;
@@ -11,7 +11,7 @@ use crate::raft::cluster_version::MARK_PREFIX;
 pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
     if key.starts_with(USER_PREFIX) {
         Some("a user of the cluster: see `kvadmin user`")
-    } else if key.starts_with(kv_vlog::BUCKET_PREFIX) {
+    } else if key.starts_with(kv_api::system_keys::BUCKET_PREFIX) {
         Some("the settings of a bucket: see `kvadmin bucket`")
     } else if key.starts_with(MARK_PREFIX) {
         Some("the version of the cluster or one of its marks, and cannot be read or changed")
@@ -31,7 +31,7 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("the progress of the lifecycle in a bucket, and cannot be read or changed")
     } else if key.starts_with(kv_api::backups::RECORD_PREFIX) {
         Some("the record of the last backup to a target: see `kvadmin backup forget`")
-    } else if key.starts_with(kv_vlog::FEED_PREFIX) {
+    } else if key.starts_with(kv_api::system_keys::FEED_PREFIX) {
         Some("the record of a feed: see `kvadmin feed`")
     } else {
         None

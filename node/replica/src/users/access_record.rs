@@ -6,9 +6,10 @@
 //! 3. Only `kvadmin access set` gives these callers a right that they lack.
 
 use bytes::Bytes;
+use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, HOLD_KEY, USER_PREFIX};
 use kv_api::users::{StoreAccess, UserRole};
 use kv_lsm::{Store, StoreError};
-use kv_vlog::{ACCESS_CLOSED, ACCESS_KEY, HOLD_KEY, Op, USER_PREFIX};
+use kv_vlog::Op;
 use serde::{Deserialize, Serialize};
 
 use super::{StoredUsers, provision};

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
+use kv_api::system_keys::USER_PREFIX;
 use kv_api::users::record::UserRecord;
 use kv_lsm::{ScanRange, Store, StoreError};
-use kv_vlog::USER_PREFIX;
 
 pub use self::access_record::TokenRule;
 pub(crate) use self::access_record::{lacks_access_record, set_anonymous};

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use kv_lsm::offline;
 use kv_lsm::{ScanRange, Store, StoreError};
+use kv_tools::offline;
 use kv_vfs::{MemVfs, Survival};
 use kv_vlog::VlogError;
 

@@ -35,15 +35,13 @@ const CALLS: [&str; 19] = [
 /// Files that are not searched: tests, and code that only offline tools use. These tools write nothing, or
 /// only to a new directory. `lsm/tests/repair` tests failures during a repair, and `lsm/tests/snapshot/fork.rs`
 /// those during the first start of a copy.
-const NOT_SEARCHED: [&str; 12] = [
+const NOT_SEARCHED: [&str; 10] = [
     "lsm/src/fork.rs",
     "/tests/",
     "tests.rs",
     "/testing.rs",
-    "lsm/src/offline",
     "manifest/src/tools.rs",
     "manifest/src/history/reader.rs",
-    "lsm/src/repair",
     "lsm/src/table/inspector.rs",
     "lsm/src/table/salvage.rs",
     "vlog/src/salvage",

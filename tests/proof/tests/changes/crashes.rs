@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use kv_lsm::{Batch, Db, Expect, Options, ScanRange, offline};
+use kv_lsm::{Batch, Db, Expect, Options, ScanRange};
 use kv_proof::world::{TestProcess, dir, shared};
+use kv_tools::offline;
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, Survival, Vfs};
 use parking_lot::Mutex;

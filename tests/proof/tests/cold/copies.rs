@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_lsm::cold::{self, ColdDecision, ColdOptions, Stub, home_name};
-use kv_lsm::offline::{check, check_with_objects, cold_report};
-use kv_lsm::repair::{RepairOptions, repair};
-use kv_lsm::restore::{ColdRestore, make_independent};
+use kv_lsm::raw::ColdRestore;
 use kv_lsm::{Options, StoreError};
 use kv_manifest::{Edit, Manifest, dump_manifest, names};
 use kv_proof::cold::ColdNode;
@@ -15,6 +13,9 @@ use kv_proof::cold::ColdStep::{
     Checkpoint, Copy, Put, Read, Recall, Restart, Settle, Thin, ToggleReader, Wait,
 };
 use kv_proof::world::{dir, shared};
+use kv_tools::offline::{check, check_with_objects, cold_report};
+use kv_tools::repair::make_independent;
+use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::{ManualClock, MemVfs, ObjectService, Objects, Patience, Survival, Vfs};
 
 use super::{FILL, cold_node, empty_node};

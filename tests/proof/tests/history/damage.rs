@@ -1,9 +1,9 @@
 //! Damaged and missing files: the store does not notice, and the reader goes on.
 
-use kv_lsm::offline;
 use kv_manifest::history::{HistoryChangeSet, HistoryItem, HistoryReader, HistoryStart};
 use kv_manifest::{dump_manifest, names};
 use kv_proof::world::{dir, shared};
+use kv_tools::offline;
 use kv_vfs::{Survival, Vfs as _};
 
 use super::{HOUR, Machine, changes, numbers, options};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use kv_lsm::restore::make_independent;
 use kv_lsm::{Db, Options};
 use kv_manifest::history::{HistoryItem, HistoryReader, HistoryStart};
 use kv_manifest::{Edit, Manifest, ManifestState, dump_manifest, names};
 use kv_proof::dice::Dice;
 use kv_proof::manifest_history::check_history;
 use kv_proof::world::{dir, shared};
+use kv_tools::repair::make_independent;
 use kv_vfs::{Clock as _, Survival, Vfs as _};
 
 use super::{HOUR, Machine, changes, numbers, options};

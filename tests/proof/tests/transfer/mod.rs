@@ -13,12 +13,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_lsm::transfer::RoundLimits;
-use kv_lsm::{ManifestState, Options, TableMeta, offline};
+use kv_lsm::{ManifestState, Options, TableMeta};
 use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::leader::SoleVoter;
 use kv_proof::node::{Contents, assert_parts_are_stored_once, contents, put};
 use kv_proof::transfer::{LocalRound, transfer};
 use kv_proof::world::{TestProcess, dir, shared};
+use kv_tools::offline;
 use kv_vfs::{FaultVfs, MemVfs, Patience, Survival, Vfs};
 use kv_vlog::Op;
 

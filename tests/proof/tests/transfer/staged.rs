@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_lsm::repair::{RepairOptions, repair};
-use kv_lsm::restore::{RestoreOptions, restore_copy};
 use kv_lsm::{ScanRange, StoreError};
 use kv_manifest::names::{self, FileName};
 use kv_proof::leader::SoleVoter;
 use kv_proof::node::contents;
 use kv_proof::world::{TestProcess, dir, options, shared};
+use kv_tools::repair::{RepairOptions, repair};
+use kv_tools::repair::{RestoreOptions, restore_copy};
 use kv_vfs::{MemVfs, Survival, Vfs};
 use parking_lot::Mutex;
 

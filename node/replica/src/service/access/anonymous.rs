@@ -8,8 +8,9 @@ use futures::future::BoxFuture;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::cause::texts;
+use kv_api::system_keys::HOLD_KEY;
 use kv_api::users::{Principal, StoreAccess, UserRole};
-use kv_vlog::{HOLD_KEY, Op};
+use kv_vlog::Op;
 use tokio::time::{sleep, timeout};
 
 use super::changes::{newest_users, write_to_all_groups};

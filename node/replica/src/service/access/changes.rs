@@ -6,10 +6,11 @@ use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
 use kv_api::ranges::KeySpan;
+use kv_api::system_keys::USER_PREFIX;
 use kv_api::users::record::{UserFlags, UserRecord, UserRights};
 use kv_api::users::{OwnUser, Principal, SecretKey, TokenHash, UserChange, UserRole};
 use kv_lsm::WriteOutcome;
-use kv_vlog::{Entry, Expect, Op, USER_PREFIX};
+use kv_vlog::{Entry, Expect, Op};
 
 use super::current_users;
 use super::expiry::check_new_expiry;

@@ -14,8 +14,8 @@ use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::names::shell_word;
 use kv_api::ranges::KeySpan;
+use kv_api::system_keys::BUCKET_PREFIX;
 use kv_api::transport::run_to_end;
-use kv_vlog::BUCKET_PREFIX;
 
 use super::table::PUBLIC_IS_OFF;
 use super::{BucketTable, closing};

@@ -19,8 +19,9 @@ use std::sync::Arc;
 use kv_api::KvError;
 use kv_api::feeds::{ALL_BYTES_MAX, FEEDS_MAX, FeedRecord, POSITION_BYTES_MAX, SHORT_POSITION_BYTES_MAX};
 use kv_api::ranges::KeySpan;
+use kv_api::system_keys::FEED_PREFIX;
 use kv_lsm::WriteOutcome;
-use kv_vlog::{Entry, Expect, FEED_PREFIX, Op};
+use kv_vlog::{Entry, Expect, Op};
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockWriteGuard};
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::feeds::{FeedRecord, FeedState};
 use kv_api::kv::Revision;
+use kv_api::system_keys::FEED_PREFIX;
 use kv_lsm::{Fork, ScanItem, ScanRange, Store, StoreError};
-use kv_vlog::FEED_PREFIX;
 
 /// All feeds, by name.
 pub(super) type FeedTable = BTreeMap<String, Arc<StoredFeed>>;

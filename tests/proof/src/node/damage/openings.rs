@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::offline::StoppedDisks;
-use kv_lsm::repair::{LostRange, RepairOptions, RepairReport, RepairedKeys, repair_from};
-use kv_lsm::restore::{RestoreOptions, restore_copy};
 use kv_lsm::{Options, StoreError};
+use kv_tools::offline::StoppedDisks;
+use kv_tools::repair::{LostRange, RepairOptions, RepairReport, RepairedKeys, repair_from};
+use kv_tools::repair::{RestoreOptions, restore_copy};
 use kv_vfs::{MemVfs, Objects, Survival, Vfs};
 
 use super::flip::FlipKind;

@@ -113,7 +113,7 @@ impl DailyBackups {
             disk.write_file(&dir.join(name), content).expect("a file");
         }
         let disk: Arc<dyn Vfs> = Arc::new(disk);
-        let report = kv_lsm::offline::check(&disk, dir, &|_| {}).expect("a store");
+        let report = kv_tools::offline::check(&disk, dir, &|_| {}).expect("a store");
         assert!(report.problems.is_empty(), "the last backup is damaged: {:?}", report.problems);
     }
 }

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use kv_api::system_keys::BUCKET_PREFIX;
 use kv_api::versions::ObjectLock;
 use kv_client::Batch;
 use kv_lsm::keeping::history_of;
 use kv_tests::{ProcessResult, files, noise};
-use kv_vlog::BUCKET_PREFIX;
 use serde_json::Value;
 
 use super::backups::attach;

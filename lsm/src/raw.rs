@@ -1,0 +1,35 @@
+//! Internals that kv-tools needs to check and repair a stopped directory. They may change with each version.
+
+pub use crate::changes::files::ChangeDirectory;
+pub use crate::cold::files::ColdFiles;
+pub use crate::cold::report::{ColdVerdict, LiveFacts, verdicts};
+pub use crate::cold::restore::ColdRestore;
+pub use crate::cold::stub::Stub;
+pub use crate::cold::vfs::readable;
+pub use crate::db::new_identity;
+pub use crate::error::quoted;
+pub use crate::extras::StoredVersion;
+pub use crate::gc::parts::{CountedParts, read_references};
+pub use crate::gc::usage::file_usage_with;
+pub use crate::keeping::plan::{AdmittedEntry, plan};
+pub use crate::keeping::stand_in::stand_in_marker;
+pub use crate::key::{pointer, visible_after};
+pub use crate::key_space::{HEAD_BYTES, KeyScope, is_dropped, is_of_user, number_in, stored_key};
+pub use crate::options::{HoldRule, options_for_replacement};
+pub use crate::read::scan::{UserKeyCursor, scan};
+pub use crate::read::scope::ReadScope;
+pub use crate::read::versions::PassState;
+pub use crate::store::changes::stopped_at;
+pub use crate::store::clock::ClockRecord;
+pub use crate::store::disk_map::OpenEnd;
+pub use crate::store::entry::{KeysBefore, evaluate, versions};
+pub use crate::store::join::joined_keys;
+pub use crate::store::manifest::{decode_membership, from_manifest, segment_input};
+pub use crate::store::metadata::EntryMetadata;
+pub use crate::store::open::{later_change_set, recover, recover_input, recover_up_to_damage};
+pub use crate::store::sessions::Sessions;
+pub use crate::store::tree::{Applier, LsmTree};
+pub use crate::store::view::{Table, TableAge};
+pub use crate::table::salvage::{LostKeys, salvage};
+pub use crate::table::skipping::KeyLosses;
+pub use crate::transfer::staging::RUN_CAUSE;
