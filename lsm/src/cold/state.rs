@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::access::FailureSlot;
 use super::files::ColdFiles;
-use super::on_disks::ColdWorkers;
+use super::on_disks::state::ColdWorkers;
 use super::options::ColdOptions;
 
 /// State of cold files.

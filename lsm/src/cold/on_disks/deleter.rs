@@ -12,17 +12,17 @@
 //! stays released, so that it is not unknown when the disk returns. A disk that was given up has no such protection, so its
 //! unknown objects are released at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_disks::{DiskSet, Presence};
 use kv_manifest::object_names::object_name;
 use kv_manifest::{ColdClaim, ColdObjectState, Edit};
 use kv_vfs::{Objects, Step, Worker};
-use parking_lot::Mutex;
 
+use super::state::DeletionState;
 use super::{SetSpace, WorkerPause, pause_for, rest};
 use crate::cold::homes::{claim_name, holds, list_objects};
 use crate::cold::tidy::edits_for_deleted;
@@ -38,54 +38,6 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 const PAUSE_PER_RELEASED: Duration = Duration::from_micros(100);
 /// Claim in the manifest of a home that may have a hold. It has no file.
 const HOLD_CLAIM: ColdClaim = ColdClaim { current: 1, previous: 0 };
-
-/// Reasons for which objects stay, as of the last round.
-#[derive(Debug, Default)]
-pub(super) struct DeletionState {
-    unknown: Mutex<UnknownObjects>,
-    held: Mutex<Arc<BTreeSet<u128>>>,
-    /// True if no object at all is deleted.
-    is_suspended: AtomicBool,
-    /// Number of checkpoints that have announced a hold.
-    begun_holds: AtomicU64,
-    /// Number of those that have written it, or have failed.
-    ended_holds: AtomicU64,
-}
-
-impl DeletionState {
-    /// Returns true if a release of the object would free its space. Only for plans: each round decides anew.
-    pub(super) fn would_delete(&self, object: u128) -> bool {
-        !self.is_suspended() && !self.held.lock().contains(&object)
-    }
-
-    pub(super) fn is_suspended(&self) -> bool {
-        self.is_suspended.load(Ordering::Acquire)
-    }
-
-    /// Returns the number of announced holds; `None` while a checkpoint has still to write one.
-    fn settled_holds(&self) -> Option<u64> {
-        let ended = self.ended_holds.load(Ordering::SeqCst);
-        (self.begun_holds.load(Ordering::SeqCst) == ended).then_some(ended)
-    }
-}
-
-/// Objects in the home that the manifest does not have. All times are monotonic ones.
-#[derive(Debug, Default)]
-struct UnknownObjects {
-    /// Time of the first listing that has shown each one.
-    since: BTreeMap<u128, Duration>,
-    /// True once a listing has had all disks that were there.
-    is_listed: bool,
-    /// Time of the first such listing during which no disk was absent.
-    complete_at: Option<Duration>,
-}
-
-impl UnknownObjects {
-    /// Returns true unless the listings have shown that the data directory knows all objects of its start.
-    fn may_be_outdated(&self) -> bool {
-        !self.is_listed || self.since.values().any(|since| self.complete_at.is_none_or(|at| *since <= at))
-    }
-}
 
 /// A hold that a checkpoint is about to write. While this exists, the manifest keeps its claim, and nothing is deleted.
 pub(crate) struct AnnouncedHold<'a>(&'a DeletionState);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use kv_disks::{DiskSet, Presence};
 use kv_manifest::names;
 use kv_manifest::object_names::object_name;
-use parking_lot::Mutex;
 
 use super::pause_for;
+use super::state::MissingFiles;
 use crate::store::{Store, StoreInner};
 
 /// Time between two passes over all files, for each file.
@@ -19,20 +19,6 @@ const REPEAT_AFTER: Duration = Duration::from_secs(1);
 const SUMMED_FILES_MAX: usize = 1_000;
 /// Time for which the sum of more files is used, for each of them.
 const SUM_AGE_PER_FILE: Duration = Duration::from_micros(100);
-
-/// Cold files whose objects are missing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct MissingFiles {
-    /// Number of files.
-    pub files: u64,
-    /// Length of the values in them that tables point to, in bytes.
-    pub live_bytes: u64,
-}
-
-/// Last sum of many missing files, and the monotonic time at which it is outdated.
-#[derive(Debug, Default)]
-pub(super) struct MissingSum(Mutex<(MissingFiles, Duration)>);
 
 /// Returns the cold files whose objects are missing. Uses no disk. A sum of over 1,000 files may be some seconds old.
 #[must_use]

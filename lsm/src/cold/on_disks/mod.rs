@@ -22,59 +22,27 @@ mod planner;
 mod queue;
 pub(super) mod read;
 mod space;
+pub(super) mod state;
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_disks::DiskSet;
-use kv_vfs::{Executor, Step, WorkerHandle};
+use kv_vfs::{Executor, Step};
 
 pub(super) use adoption::copy_objects_on_disks;
 pub(crate) use collector::collect_on_request;
 pub(crate) use deleter::AnnouncedHold;
 pub(super) use deleter::DeletionRound;
-pub use missing::{MissingFiles, missing};
+pub use missing::missing;
 pub(crate) use space::SetSpace;
 pub use space::put_margin;
 pub(super) use space::{takes_objects, why_disks_take_no_file};
+pub use state::MissingFiles;
 
 use super::worker::{RETRY_DELAY_MAX, RETRY_DELAY_MIN};
 use crate::error::StoreError;
 use crate::store::StoreInner;
-
-/// State that the workers for value disks share.
-#[derive(Debug, Default)]
-pub(crate) struct ColdWorkers {
-    queue: queue::MoveQueue,
-    deletions: deleter::DeletionState,
-    missing: missing::MissingSum,
-    /// Has one further reference for each running move.
-    moves: Arc<()>,
-    is_collecting: AtomicBool,
-    /// True from a failed move to the next one that succeeds.
-    has_move_failed: AtomicBool,
-    /// All but the planner.
-    workers: OnceLock<Vec<Arc<dyn WorkerHandle>>>,
-}
-
-impl ColdWorkers {
-    pub(crate) fn workers(&self) -> &[Arc<dyn WorkerHandle>] {
-        self.workers.get().map_or(&[], Vec::as_slice)
-    }
-
-    fn wake_workers(&self) {
-        self.workers().iter().for_each(|worker| worker.wake());
-    }
-
-    fn is_moving(&self) -> bool {
-        Arc::strong_count(&self.moves) > 1
-    }
-
-    fn is_collecting(&self) -> bool {
-        self.is_collecting.load(Ordering::Acquire)
-    }
-}
 
 /// Starts the workers of a store with value disks.
 pub(crate) fn start_workers(store: &Arc<StoreInner>, disks: &Arc<DiskSet>, executor: &dyn Executor) {

@@ -81,7 +81,9 @@ impl DiskMover {
             return Ok(Step::After(self.measure_at - now));
         }
         let needs_moves = space.needs_moves(store.tree.options.cold.disk_percent);
-        let Some(file) = needs_moves.then(|| work.queue.take(&space, &self.disks)).flatten() else {
+        let Some(file) =
+            needs_moves.then(|| work.queue.take(space.is_data_nearly_full(), &self.disks)).flatten()
+        else {
             self.pause.note_success(&store);
             return Ok(Step::Idle);
         };

@@ -127,14 +127,14 @@ impl MovePlanner {
         let is_due = self.last_plan.as_ref().is_none_or(|last| {
             let waited = now.saturating_sub(last.at);
             let has_changed = last.inputs != inputs && waited >= pause_for(local_files, PAUSE_AFTER_CHANGE);
-            let lacks_files = needs_moves && !work.queue.has_next(&space, &self.disks);
+            let lacks_files = needs_moves && !work.queue.has_next(space.is_data_nearly_full(), &self.disks);
             lacks_files && (has_changed || last.is_cut && work.queue.is_empty())
                 || waited >= store.tree.options.gc.interval.max(pause_for(inputs.segments, PAUSE_AT_REST))
         });
         if is_due {
             self.last_plan = Some(self.plan(inputs, now)?);
         }
-        let has_next = needs_moves && work.queue.has_next(&space, &self.disks);
+        let has_next = needs_moves && work.queue.has_next(space.is_data_nearly_full(), &self.disks);
         if has_next {
             work.wake_workers();
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use kv_disks::DiskSet;
 use parking_lot::Mutex;
 
-use super::SetSpace;
 use crate::gc::FileUsage;
 
 /// Maximum number of files in the queue.
@@ -38,14 +37,14 @@ impl MoveQueue {
     }
 
     /// Returns true if [`Self::take`] would return a file.
-    pub(super) fn has_next(&self, space: &SetSpace, disks: &DiskSet) -> bool {
-        self.files.lock().iter().any(|file| file.can_move(space, disks))
+    pub(super) fn has_next(&self, is_data_nearly_full: bool, disks: &DiskSet) -> bool {
+        self.files.lock().iter().any(|file| file.can_move(is_data_nearly_full, disks))
     }
 
     /// Removes the first file that can move now.
-    pub(super) fn take(&self, space: &SetSpace, disks: &DiskSet) -> Option<QueuedFile> {
+    pub(super) fn take(&self, is_data_nearly_full: bool, disks: &DiskSet) -> Option<QueuedFile> {
         let mut files = self.files.lock();
-        let position = files.iter().position(|file| file.can_move(space, disks))?;
+        let position = files.iter().position(|file| file.can_move(is_data_nearly_full, disks))?;
         files.remove(position)
     }
 
@@ -58,8 +57,7 @@ impl MoveQueue {
 }
 
 impl QueuedFile {
-    fn can_move(&self, space: &SetSpace, disks: &DiskSet) -> bool {
-        (self.is_long != Some(false) || space.is_data_nearly_full())
-            && disks.free_for(self.usage.file_bytes) > 0
+    fn can_move(&self, is_data_nearly_full: bool, disks: &DiskSet) -> bool {
+        (self.is_long != Some(false) || is_data_nearly_full) && disks.free_for(self.usage.file_bytes) > 0
     }
 }
