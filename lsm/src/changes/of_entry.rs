@@ -11,7 +11,7 @@ use crate::extras::StoredVersion;
 use crate::keeping::plan::PlannedRows;
 use crate::keeping::{KEPT_KEY_BYTES_MAX, KeepOrder, KeepRules, NULL_VERSION, VersionStamp, kept_key};
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq};
-use crate::store::entry::{KeysBefore, Sum};
+use crate::store::apply::entry::{KeysBefore, Sum};
 use crate::store::ownership::Ownership;
 
 /// An entry that has taken effect.

@@ -19,8 +19,8 @@ use crate::keeping::keys::RecordName;
 use crate::key::{InternalValue, RESERVED_PREFIX, Seq, value_pointer};
 use crate::memtable::Memtable;
 use crate::parts::PartPointers;
+use crate::store::import::values::ReceivedValues;
 use crate::store::lost_records::{find_lost_records, records_of};
-use crate::store::received_values::ReceivedValues;
 use crate::store::view::Table;
 use crate::store::{ExportRecord, ExportValue, StoreInner};
 

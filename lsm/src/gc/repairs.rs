@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use super::copies::ValueCopies;
 use crate::error::StoreError;
 use crate::key::{Seq, ValuePointer, pointer};
-use crate::store::export_record::{ExportRecord, ExportValue};
+use crate::store::export::record::{ExportRecord, ExportValue};
 
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;

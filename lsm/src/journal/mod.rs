@@ -19,7 +19,7 @@ pub use self::reader::{ChangedKeys, KeyJournal, KeysState};
 use crate::keeping::object_of;
 use crate::keeping::plan::PlannedRows;
 use crate::key::{ReadPoint, visible_after};
-use crate::store::join::joined_keys;
+use crate::store::apply::join::joined_keys;
 use crate::store::view::TreeView;
 
 /// Memory of the keys in all journals, in bytes. Beyond it, the longest journal loses its keys.

@@ -10,7 +10,7 @@ use super::plan::PlannedRows;
 use super::removed_runs::key_after;
 use crate::error::StoreError;
 use crate::range::ScanRange;
-use crate::store::entry::KeysBefore;
+use crate::store::apply::entry::KeysBefore;
 
 /// Hidden keys that exist, as far as the plan has read or written them.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use kv_vlog::{ATTRIBUTES_BYTES_MAX, Op};
 use super::stamp::{
     RetainUntil, VersionLock, VersionStamp, put_retention, take_flag, take_number, take_retention,
 };
-use crate::store::entry::WriteOutcome;
+use crate::store::apply::entry::WriteOutcome;
 
 /// Content of an [`Op::Keeping`]. `Lock`, `Restore`, `Insert` and `Mend` are for a put, the others for an [`Op::EditVersion`].
 #[derive(Clone, Debug, PartialEq, Eq)]

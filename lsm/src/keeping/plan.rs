@@ -26,8 +26,8 @@ use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::{PartPointers, pointers_of};
-use crate::store::entry::{KeysBefore, Sum, WriteOutcome, versions};
-use crate::store::metadata::EntryMetadata;
+use crate::store::apply::entry::{KeysBefore, Sum, WriteOutcome, versions};
+use crate::store::apply::metadata::EntryMetadata;
 use crate::store::ownership::Ownership;
 
 /// Seconds by which the leader's clock may be ahead of log time when it ends a lock.

@@ -20,7 +20,7 @@ use crate::key::{InternalValue, ReadPoint, Seq};
 use crate::range::ScanRange;
 use crate::read::item::{ScanItem, ScanStep};
 use crate::read::scan::{ScanOrder, scan};
-use crate::store::entry::{KeysBefore, ViewAt};
+use crate::store::apply::entry::{KeysBefore, ViewAt};
 use crate::store::tree::LsmTree;
 use crate::table::CacheUse;
 

@@ -10,7 +10,7 @@ use super::stamp::{take_bytes, take_number};
 use crate::extras::{StoredVersion, VersionExtras, VersionMetadata};
 use crate::key::{InternalValue, MAX_KEY, Seq};
 use crate::parts::PartPointers;
-use crate::store::entry::Evaluation;
+use crate::store::apply::entry::Evaluation;
 
 /// First byte of a result with rows. No encoded [`Evaluation`] begins with it.
 pub(super) const WITH_ROWS: u8 = 0xff;

@@ -14,7 +14,7 @@ use crate::parts::PartPointers;
 use crate::read::item::ScanItem;
 use crate::read::versions::KeptVersion;
 use crate::store::Store;
-use crate::store::entry::{KeysBefore as _, ViewAt};
+use crate::store::apply::entry::{KeysBefore as _, ViewAt};
 
 /// Number of different long values of one object that a pass remembers. After more, it begins anew.
 const VALUES_MAX: usize = 1 << 16;

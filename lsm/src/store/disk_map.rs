@@ -8,7 +8,7 @@ use kv_manifest::names::{self, FileName};
 use kv_vfs::DirEntry;
 use kv_vlog::{KEPT_PREFIX, UploadId};
 
-use super::entry::ViewAt;
+use super::apply::entry::ViewAt;
 use super::{LsmTree, Store, visible_after};
 use crate::error::StoreError;
 use crate::gc::parts::CountedParts;

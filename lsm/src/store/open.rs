@@ -493,7 +493,14 @@ impl Replayer<'_> {
         let record_checksum = record_checksum.filter(|_| self.tree.needs_checksum(self.applier, entry));
         let known = None;
         self.tree
-            .apply(self.applier, entry, super::entry::log_bytes(entry), record_checksum, padding_bytes, known)
+            .apply(
+                self.applier,
+                entry,
+                super::apply::entry::log_bytes(entry),
+                record_checksum,
+                padding_bytes,
+                known,
+            )
             .map(drop)
     }
 }

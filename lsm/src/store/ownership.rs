@@ -15,7 +15,7 @@ use bytes::Bytes;
 use kv_vfs::varint;
 use kv_vlog::{Compression, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, StoredValue, seq_of};
 
-use super::sessions::Sessions;
+use super::apply::sessions::Sessions;
 use crate::keeping::KeepRules;
 use crate::key::{RESERVED_PREFIX, Seq};
 use crate::range::ScanRange;

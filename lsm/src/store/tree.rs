@@ -12,14 +12,14 @@ use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Entry, LogTime, Payload, Position, Vlog};
 use parking_lot::{Mutex, RwLock};
 
-use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, insert};
-use super::join::{find_joined, pointers_of_joins};
+use super::apply::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, insert};
+use super::apply::join::{find_joined, pointers_of_joins};
+use super::apply::sessions::{EntryEffect, Sessions, session_of};
 use super::log_checksum::{self, KeptChecksums};
 use super::manifest::{checksum_edit, decode_membership, flushed_edit, from_manifest};
 use super::ownership::Ownership;
 use super::pins::Pin;
 use super::read_points::{History, HistoryRetention, ReplacedState, SnapshotTracker};
-use super::sessions::{EntryEffect, Sessions, session_of};
 use super::taken_pointers::TakenPointers;
 use super::view::{ImmutableMemtable, Levels, Table, TableAge, TreeView};
 use crate::changes::list::ChangeList;

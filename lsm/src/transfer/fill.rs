@@ -13,7 +13,7 @@ use crate::gc::repairs::{ValueName, is_lost};
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::shared_key;
 use crate::range::ScanRange;
-use crate::store::missing_ahead::MissingAhead;
+use crate::store::export::missing_ahead::MissingAhead;
 
 /// Maximum number of values in a page.
 const PAGE_VALUES_MAX: usize = 1 << 14;

@@ -8,7 +8,7 @@ use crate::extras::VersionMetadata;
 use crate::key::{InternalValue, ValuePointer};
 use crate::parts::PartPointers;
 use crate::range::ScanRange;
-use crate::store::replication::StateExport;
+use crate::store::export::StateExport;
 
 /// Approximate size of a page of versions, in bytes.
 const PAGE_BYTES: usize = 1 << 20;

@@ -8,9 +8,9 @@ use kv_vfs::planted_bug;
 use parking_lot::Mutex;
 
 use crate::error::StoreError;
+use crate::store::import::tables::ReceivedTables;
+use crate::store::import::values::{ReceivedValues, remove_unrecorded};
 use crate::store::manifest::SharedManifest;
-use crate::store::received_tables::ReceivedTables;
-use crate::store::received_values::{ReceivedValues, remove_unrecorded};
 use crate::store::view::{Levels, Table};
 use crate::store::{LsmTree, Store, StoreInner, purge};
 

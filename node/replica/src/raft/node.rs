@@ -485,7 +485,7 @@ impl RaftNode {
 
     /// Returns the effect that an attempt of this write would have, as far as this node has applied the log; `None` if
     /// it would be new. An outdated result does no harm: "dead" and "overtaken" say nothing about other attempts, and
-    /// `None` only causes a needless entry. The rules of sessions are in `lsm/src/store/sessions.rs`.
+    /// `None` only causes a needless entry. The rules of sessions are in `lsm/src/store/apply/sessions.rs`.
     pub(crate) fn find_write(&self, id: &WriteId) -> Option<EntryEffect> {
         self.0.core.store().find_write(&id.session, id.number, self.0.core.time().stamp(None))
     }

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_vlog::{Entry, Expiry, PartList, PartSource, Pointer};
 
-use super::join::{JoinedParts, joins, named_version};
-use super::lost_records::{TakenValue, find_lost_records, records_of};
-use super::view::{Table, TreeView};
 use crate::error::StoreError;
 use crate::extras::StoredVersion;
 use crate::keeping::keys::RecordName;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::parts::PartPointers;
 use crate::store::StoreInner;
+use crate::store::apply::join::{JoinedParts, joins, named_version};
+use crate::store::lost_records::{TakenValue, find_lost_records, records_of};
+use crate::store::view::{Table, TreeView};
 
 /// Finds the parts of an entry's joins, although damaged tables may have lost their pointers. Another replica has applied
 /// the entry, so the parts exist. May wait for the object store.

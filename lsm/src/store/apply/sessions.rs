@@ -15,9 +15,9 @@ use bytes::{Buf as _, BufMut as _};
 use kv_vfs::planted_bug;
 use kv_vlog::{Expiry, LogTime, Op};
 
-use super::entry::{Evaluation, Sum, WriteOutcome};
 use crate::error::StoreError;
 use crate::key::Seq;
+use crate::store::apply::entry::{Evaluation, Sum, WriteOutcome};
 
 /// Length of a session id. Its first 4 bytes are the log time at which it was issued, little-endian.
 pub const SESSION_ID_BYTES: usize = 14;

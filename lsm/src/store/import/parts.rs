@@ -13,19 +13,19 @@ const VALUE_BYTES: usize = 80;
 
 /// Hidden keys come before the keys of their objects, so the locations are needed until the import ends.
 #[derive(Default)]
-pub(super) struct ImportedParts {
+pub(in crate::store) struct ImportedParts {
     by_name: BTreeMap<PartsName, Box<[Pointer]>>,
     bytes: usize,
 }
 
 impl ImportedParts {
     /// Returns the locations of these parts; none unless they are stored.
-    pub(super) fn find(&self, list: &PartList) -> Vec<Pointer> {
+    pub(in crate::store) fn find(&self, list: &PartList) -> Vec<Pointer> {
         self.by_name.get(&PartsName::of(list)).map(|pointers| pointers.to_vec()).unwrap_or_default()
     }
 
     /// Notes the parts of the version with this key.
-    pub(super) fn note(&mut self, key: &[u8], list: &PartList, pointers: &[Pointer]) {
+    pub(in crate::store) fn note(&mut self, key: &[u8], list: &PartList, pointers: &[Pointer]) {
         if !key.starts_with(KEPT_PREFIX) {
             return;
         }

@@ -4,15 +4,15 @@ use bytes::Bytes;
 use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Op, OpValue, PartKey, PartList, PartName, PartSource, UploadId, with_seqs};
 
-use super::entry::{KeysBefore, ViewAt};
-use super::metadata::EntryMetadata;
-use super::view::TreeView;
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
 use crate::keeping::plan::possible_keys;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::parts::PartPointers;
 use crate::range::ScanRange;
+use crate::store::apply::entry::{KeysBefore, ViewAt};
+use crate::store::apply::metadata::EntryMetadata;
+use crate::store::view::TreeView;
 
 impl ScanRange {
     /// Returns the range of all keys of an upload.
@@ -23,13 +23,13 @@ impl ScanRange {
 }
 
 /// Returns the range from the first part of a list to its last one. Other keys of the upload may lie between them.
-pub(super) fn keys_of_parts(list: &PartList) -> ScanRange {
+pub(in crate::store) fn keys_of_parts(list: &PartList) -> ScanRange {
     let key = |part: Option<&PartName>| list.upload.part_key(part.map_or(0, |part| part.number));
     ScanRange::through(&key(list.parts.first()), &key(list.parts.last()))
 }
 
 /// Returns the sequence number, the key and the list of each join of an entry.
-pub(super) fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Bytes, &PartList)> {
+pub(in crate::store) fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Bytes, &PartList)> {
     with_seqs(entry.at.index, entry.payload.ops()).filter_map(|(seq, op)| match op {
         Op::Put { key, value: OpValue::Parts { list, .. } } => Some((seq, key, &**list)),
         _ => None,
@@ -37,7 +37,7 @@ pub(super) fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Bytes, &PartLi
 }
 
 /// Returns the id of the version from which the join `seq` takes its parts, if an [`Op::PartsOf`] names one. The last one counts.
-pub(super) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
+pub(in crate::store) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
     ops.iter().rev().find_map(|op| match op {
         Op::PartsOf { op, id } if *op == seq as u16 => Some(*id),
         _ => None,
@@ -45,7 +45,7 @@ pub(super) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
 }
 
 /// Returns the row that has the value of the put `put`, under a key that the version `id` of an object may have.
-pub(super) fn find_named_source(
+pub(in crate::store) fn find_named_source(
     keys: &impl KeysBefore,
     object: &[u8],
     id: u64,
@@ -75,7 +75,12 @@ pub(crate) fn pointers_of_joins(joins: &JoinedParts) -> Vec<ValuePointer> {
 
 /// Adds the extras of the entry's joins to the memtable, and deletes the keys of their parts. The versions of the
 /// entry must follow.
-pub(super) fn insert_parts(view: &TreeView, entry: &Entry, metadata: &EntryMetadata<'_>, found: JoinedParts) {
+pub(in crate::store) fn insert_parts(
+    view: &TreeView,
+    entry: &Entry,
+    metadata: &EntryMetadata<'_>,
+    found: JoinedParts,
+) {
     for (seq, parts) in found {
         view.active.set_extras(seq, VersionExtras { parts: Some(parts), metadata: metadata.of_version(seq) });
     }

@@ -9,10 +9,6 @@ use kv_vlog::{
     Codec, Entry, Expect, Expiry, LogTime, Op, OpValue, PartList, PartSource, RangeCheck, with_seqs,
 };
 
-use super::join::{JoinedParts, find_named_source, insert_parts, keys_of_parts, named_version};
-use super::metadata::EntryMetadata;
-use super::ownership::Ownership;
-use super::view::TreeView;
 use crate::error::StoreError;
 use crate::extras::StoredVersion;
 use crate::keeping::KeepRefusal;
@@ -20,6 +16,10 @@ use crate::keeping::plan::PlannedRows;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
 use crate::range::ScanRange;
 use crate::read::scan::{ScanOrder, scan};
+use crate::store::apply::join::{JoinedParts, find_named_source, insert_parts, keys_of_parts, named_version};
+use crate::store::apply::metadata::EntryMetadata;
+use crate::store::ownership::Ownership;
+use crate::store::view::TreeView;
 use crate::table::CacheUse;
 
 /// Values of this length or more are no counters. A store that applies [`Op::Add`] must keep shorter values in its
@@ -305,7 +305,7 @@ fn version_of(op: &Op, sums: &mut std::slice::Iter<'_, Sum>) -> Result<Option<In
 }
 
 /// Returns true if a join of `key` finds its parts at the log time `time`. `id`: see [`named_version`].
-pub(super) fn has_all_parts(
+pub(in crate::store) fn has_all_parts(
     keys: &impl KeysBefore,
     key: &[u8],
     list: &PartList,
@@ -330,7 +330,7 @@ pub(super) fn has_all_parts(
 }
 
 /// Adds the [`versions`] of the entry to the active memtable. `find_parts` returns those of its joins.
-pub(super) fn insert(
+pub(in crate::store) fn insert(
     view: &TreeView,
     entry: &Entry,
     sums: &[Sum],
@@ -393,7 +393,7 @@ fn insert_extras(
 /// Returns the approximate bytes of the entry in the log, with its large values: recovery would read them,
 /// too.
 #[inline(always)]
-pub(super) fn log_bytes(entry: &Entry) -> u64 {
+pub(in crate::store) fn log_bytes(entry: &Entry) -> u64 {
     // Headers take about 40 bytes for an operation, and 32 for an entry.
     let op_bytes = |op: &Op| match op {
         Op::Put { value: OpValue::At { pointer, .. } | OpValue::Parts { pointer, .. }, .. } => {

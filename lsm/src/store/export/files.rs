@@ -13,14 +13,14 @@ use kv_vlog::format::{GROUP_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use kv_vlog::{GroupHeader, SegmentHeader};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
-use super::checkpoint::segment_files;
-use super::holds::SegmentHold;
-use super::manifest::CopyKind;
-use super::pins::PinOwner;
-use super::progress::WorkProgress;
-use super::view::Levels;
-use super::{Store, StoreInner};
 use crate::error::StoreError;
+use crate::store::checkpoint::segment_files;
+use crate::store::holds::SegmentHold;
+use crate::store::manifest::CopyKind;
+use crate::store::pins::PinOwner;
+use crate::store::progress::WorkProgress;
+use crate::store::view::Levels;
+use crate::store::{Store, StoreInner};
 
 /// A file of a [`FilesExport`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use kv_manifest::{Edit, names};
 
-use super::StoreInner;
-use super::received_values::remove_unrecorded;
-use super::view::Table;
 use crate::error::StoreError;
 use crate::extras::VersionExtras;
 use crate::key::{InternalValue, Seq};
 use crate::parts::pointers_of;
+use crate::store::StoreInner;
+use crate::store::import::values::remove_unrecorded;
+use crate::store::view::Table;
 use crate::table::{TableError, TableSummary, TableWriter};
 
 /// Tables that the manifest does not name yet. Needs memory for the index, the filter and the references of one table.

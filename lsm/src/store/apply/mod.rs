@@ -1,5 +1,11 @@
 //! Applies committed entries to the memtable, and throttles writes, so that they need not be stopped.
 
+pub(crate) mod entry;
+pub(crate) mod join;
+pub(crate) mod lost_parts;
+pub(crate) mod metadata;
+pub(crate) mod sessions;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -7,8 +13,10 @@ use std::time::Duration;
 use kv_vfs::{Latch, Step, Worker};
 use kv_vlog::{Entry, LogTime, Op, PART_PREFIX, PartList};
 
-use super::entry::{Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes};
-use super::sessions::{EntryEffect, session_of};
+use super::apply::entry::{
+    Evaluation, KnownResult, ViewAt, WriteOutcome, evaluate, has_all_parts, log_bytes,
+};
+use super::apply::sessions::{EntryEffect, session_of};
 use super::stalls::{
     CompactionBacklog, OutOfSpaceErrors, StallStats, in_micros, pressure, write_delay, write_delay_for_gc,
 };

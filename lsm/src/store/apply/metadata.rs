@@ -50,7 +50,7 @@ impl<'a> EntryMetadata<'a> {
     }
 
     /// Returns the sequence numbers of the puts with metadata of their own.
-    pub(super) fn single_puts(&self) -> impl Iterator<Item = Seq> {
+    pub(in crate::store) fn single_puts(&self) -> impl Iterator<Item = Seq> {
         self.of_puts.keys().copied()
     }
 

@@ -4,10 +4,6 @@ use bytes::Bytes;
 use kv_vlog::{Codec, Expiry, StoredValue};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::entry::ViewAt;
-use super::export_record::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES};
-use super::missing_ahead::MissingAhead;
-use super::replication::StateExport;
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
 use crate::gc::repairs::ValueName;
@@ -19,6 +15,10 @@ use crate::read::cold_ahead::{ColdReadAhead, ColdReader};
 use crate::read::item::ScanItem;
 use crate::read::scan::{Scan, ScanOrder, scan};
 use crate::read::versions::PassState;
+use crate::store::apply::entry::ViewAt;
+use crate::store::export::StateExport;
+use crate::store::export::missing_ahead::MissingAhead;
+use crate::store::export::record::{ExportPosition, ExportRecord, ExportValue, RECORD_BYTES};
 use crate::table::CacheUse;
 
 /// Cost of a key besides its bytes and those of its value, so that a range of short keys has a bound, too.
@@ -39,7 +39,7 @@ pub struct RangeHash {
 }
 
 /// The record of a value or of a part, before it is read.
-pub(super) struct FoundRecord {
+pub(in crate::store) struct FoundRecord {
     /// Key in the record.
     pub key: Bytes,
     pub seq: Seq,
@@ -218,13 +218,17 @@ impl StateExport {
         self.find_record(key, revision)?.map(|record| self.read_record(&record)).transpose()
     }
 
-    pub(super) fn read_record(&self, record: &FoundRecord) -> Result<ExportRecord, StoreError> {
+    pub(in crate::store) fn read_record(&self, record: &FoundRecord) -> Result<ExportRecord, StoreError> {
         let name = ValueName { key: &record.key, revision: record.seq, owner: &record.owner };
         Ok(ExportRecord { key: record.key.clone(), seq: record.seq, value: self.value(name, &record.slot)? })
     }
 
     /// Finds the record of [`StateExport::version`] in the tree.
-    pub(super) fn find_record(&self, key: &Bytes, revision: Seq) -> Result<Option<FoundRecord>, StoreError> {
+    pub(in crate::store) fn find_record(
+        &self,
+        key: &Bytes,
+        revision: Seq,
+    ) -> Result<Option<FoundRecord>, StoreError> {
         // The other replica may be at an earlier or a later entry, at which the version has another key.
         let key = &object_of(key).unwrap_or_else(|| key.clone());
         let record_in = |row: &StoredVersion| FoundRecord::in_row(key, row, revision);

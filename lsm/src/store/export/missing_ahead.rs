@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::replication::StateExport;
 use crate::error::StoreError;
 use crate::gc::repairs::ValueName;
 use crate::key::{InternalValue, ValuePointer, pointer};
 use crate::range::ScanRange;
 use crate::read::cold_ahead::ColdReader;
 use crate::read::item::ScanStep;
+use crate::store::export::StateExport;
 
 /// Maximum number of values that one failed read lists.
 const VALUES_MAX: usize = 1_024;
@@ -48,7 +48,7 @@ impl<'a> MissingAhead<'a> {
     }
 
     /// Lists what this reader needs from a part of this key on. The reader meets any error itself.
-    pub(super) fn list_keys(mut self, from: Bytes, mut first_part: usize, reader: ColdReader) {
+    pub(in crate::store) fn list_keys(mut self, from: Bytes, mut first_part: usize, reader: ColdReader) {
         let Ok(mut scan) = self.export.scan(ScanRange { from, to: None }) else { return };
         let mut versions = VERSIONS_MAX;
         while let Ok(ScanStep::Item(item)) = scan.next_within(&mut versions) {

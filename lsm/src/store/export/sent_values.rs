@@ -8,15 +8,15 @@ use bytes::Bytes;
 use kv_vfs::Patience;
 use kv_vlog::StoredValue;
 
-use super::contents::FoundRecord;
-use super::export_record::{ExportRecord, ExportValue};
-use super::replication::StateExport;
 use crate::cold::access::waiting;
 use crate::cold::fetch::{ColdRecord, DownloadQueue, QueuedRecord};
 use crate::cold::files::RECORD_BYTES_MAX;
 use crate::error::StoreError;
 use crate::gc::repairs::is_lost;
 use crate::key::{InternalValue, Seq, pointer};
+use crate::store::export::StateExport;
+use crate::store::export::contents::FoundRecord;
+use crate::store::export::record::{ExportRecord, ExportValue};
 
 /// Time after which a failed read of an object ends all such reads of a call. A stalled disk fails sooner, and so does not
 /// keep the values of other disks from being sent.

@@ -1,5 +1,9 @@
 //! Receives the state of another node, record by record, into new tables and segments, and installs it.
 
+mod parts;
+pub(crate) mod tables;
+pub(crate) mod values;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,13 +11,13 @@ use kv_manifest::Edit;
 use kv_vfs::planted_bug;
 use kv_vlog::{LogTime, PartList, Pointer, Position, StoredValue};
 
-use super::export_record::{ExportRecord, ExportValue};
-use super::imported_parts::ImportedParts;
+use super::apply::sessions::Sessions;
+use super::export::record::{ExportRecord, ExportValue};
+use super::import::parts::ImportedParts;
+use super::import::tables::ReceivedTables;
+use super::import::values::ReceivedValues;
 use super::manifest::{checksum_edit, flushed_edit, to_manifest};
 use super::ownership::Ownership;
-use super::received_tables::ReceivedTables;
-use super::received_values::ReceivedValues;
-use super::sessions::Sessions;
 use super::tree::Applier;
 use super::view::{Levels, Table};
 use super::{Store, StoreInner, purge};

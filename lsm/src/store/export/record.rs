@@ -7,7 +7,7 @@ use crate::extras::VersionMetadata;
 use crate::key::Seq;
 
 /// Approximate size of a record besides its key and value, in bytes.
-pub(super) const RECORD_BYTES: usize = 40;
+pub(in crate::store) const RECORD_BYTES: usize = 40;
 
 /// An existing key with its newest version and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl ExportRecord {
 /// Position after a record of an export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportPosition {
-    pub(super) key: Bytes,
+    pub(in crate::store) key: Bytes,
     /// Position of the next part of the key; `None` if it has no parts.
-    pub(super) next_part: Option<u32>,
+    pub(in crate::store) next_part: Option<u32>,
 }

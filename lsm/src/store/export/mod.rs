@@ -1,5 +1,11 @@
 //! Raft snapshots: export of the whole state to another node.
 
+pub(super) mod contents;
+pub(crate) mod files;
+pub(crate) mod missing_ahead;
+pub(crate) mod record;
+mod sent_values;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -11,11 +11,11 @@ use kv_vlog::{
     ValueSegmentWriter, Vlog,
 };
 
-use super::StoreInner;
-use super::manifest::SharedManifest;
 use crate::cold::transfer::TransferredFile;
 use crate::error::StoreError;
 use crate::key::Seq;
+use crate::store::StoreInner;
+use crate::store::manifest::SharedManifest;
 
 /// Value segments that the manifest does not name yet. Needs memory for one group of values.
 ///
