@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
-use kv_api::system_keys::{ACCESS_KEY, BUCKET_PREFIX, FEED_PREFIX, HOLD_KEY, USER_PREFIX};
+use kv_api::system_keys::{
+    ACCESS_KEY, BACKUP_PREFIX, BUCKET_PREFIX, FEED_PREFIX, HOLD_KEY, LIFECYCLE_PREFIX, MARK_PREFIX,
+    USER_PREFIX,
+};
 use kv_api::users::Grant;
 use kv_api::users::record::{UserRecord, UserRights};
 use kv_lsm::Fork;
@@ -29,14 +32,14 @@ type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
 const KINDS: &[(&[u8], Describe)] = &[
     (ACCESS_KEY, access),
     (HOLD_KEY, |_, _| Some("hold after a repair".into())),
-    (kv_api::backups::RECORD_PREFIX, backup),
+    (BACKUP_PREFIX, backup),
     (BUCKET_PREFIX, bucket),
-    (b"\0kv/feature/", mark),
+    (MARK_PREFIX, mark),
     (FEED_PREFIX, feed),
     (KEEP_RULES_KEY, keep_rules),
     (KEPT_PREFIX, |rest, _| Some(key_text(&[KEPT_PREFIX, rest].concat()))),
     (b"\0kv/leap", leap),
-    (b"\0kv/lifecycle/", |name, _| {
+    (LIFECYCLE_PREFIX, |name, _| {
         Some(format!("progress of the lifecycle in the bucket {}", keys::format(name)))
     }),
     (OWNERSHIP_KEY, ownership),

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Start of the keys of the records. The name of the target follows.
-pub const RECORD_PREFIX: &[u8] = b"\0kv/backup/";
 /// Maximum number of records in a group.
 pub const TARGETS_MAX: usize = 16;
 /// Maximum length of the name of a target, in bytes.

@@ -4,6 +4,7 @@
 //! This crate knows neither HTTP nor the settings of the program. The crate `kvnode` adds them.
 
 pub mod address;
+mod catalog;
 pub mod disk;
 pub mod fatal;
 mod fixed_limits;

@@ -36,8 +36,6 @@ use crate::members::facts::MemberFacts;
 
 const LOG: &str = "kvnode::raft::cluster_version";
 
-/// Start of the keys that mark a state of the group. Programs without a cluster version refuse one that they do not know.
-pub(crate) const MARK_PREFIX: &[u8] = b"\0kv/feature/";
 /// Key with the number of the group, in decimal digits.
 const VERSION_KEY: &[u8] = b"\0kv/feature/cluster-version";
 /// Key from whose revision on tables have all values that can be counters.

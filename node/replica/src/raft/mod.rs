@@ -66,6 +66,6 @@ pub(crate) use lag::CATCH_UP_PATIENCE;
 pub use node::RaftNode;
 pub(crate) use restored::DIFFERS;
 pub use start::{Join, NodeConfig};
-pub(crate) use storage::{PROGRESS_PREFIX, Undecided};
+pub(crate) use storage::Undecided;
 pub use types::Command;
 pub(crate) use types::to_vlog_entry;

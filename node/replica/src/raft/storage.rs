@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use kv_api::blocking::run_blocking;
+use kv_api::system_keys::RecordKind;
 use kv_lsm::keeping::EntryResult;
 use kv_lsm::key::RESERVED_PREFIX;
 use kv_lsm::{EntryEffect, Evaluation, LogTime, StateExport, StateImport, Store, StoreError, WriteOutcome};
@@ -32,9 +33,6 @@ use super::types::{
 use crate::healing::requests::{Healer, OUTAGE_INTERVAL};
 
 const LOG: &str = "kvnode::raft::storage";
-
-/// Start of the keys with the progress of the lifecycle. They change often, and no right or setting depends on them.
-pub(crate) const PROGRESS_PREFIX: &[u8] = b"\0kv/lifecycle/";
 
 /// Maximum size of the entries in one request to a follower. A single larger entry is sent alone.
 const REPLICATION_BYTES_MAX: u64 = 4 << 20;
@@ -506,8 +504,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     && op.key().starts_with(RESERVED_PREFIX)
                     && !op.key().starts_with(kv_vlog::PART_PREFIX)
                     && !op.key().starts_with(kv_vlog::KEPT_PREFIX)
-                    && !op.key().starts_with(kv_api::system_keys::FEED_PREFIX)
-                    && !op.key().starts_with(PROGRESS_PREFIX)
+                    && RecordKind::of(op.key()).is_none_or(RecordKind::invalidates_caches)
             };
             let has_system_key = entry.payload.ops().iter().any(is_system_change);
             if has_system_key {

@@ -17,7 +17,7 @@ use kv_api::cause::texts;
 use kv_api::erased::join_all;
 use kv_api::kv::Revision;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup, SpanSet};
-use kv_api::system_keys::BUCKET_PREFIX;
+use kv_api::system_keys::RecordKind;
 use kv_api::users::{SecretKey, Token};
 use kv_lsm::keeping::{KeepRule, KeepRules, kept_range};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
@@ -33,6 +33,7 @@ use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::state::GroupState;
 use super::status::REPORT_TIME;
 use super::wire::{BucketBytes, BucketReport, SharedBuckets};
+use crate::catalog::Catalog;
 
 const LOG: &str = "kvnode::ranges::buckets";
 
@@ -42,7 +43,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// Key that is written with the first head. If a repair loses the head, it shows that the records are settings.
 const IN_USE_KEY: &[u8] = b"\0kv/feature/buckets";
 
-/// Value of the key [`BUCKET_PREFIX`]. It exists from the first setting on. Each variant is a version of the format.
+/// The record with the empty name. It exists from the first setting on. Each variant is a version of the format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum SettingsHead {
     V1 {
@@ -72,28 +73,23 @@ pub(crate) struct StoredBuckets {
 impl StoredBuckets {
     pub(crate) fn read(store: &Arc<Store>) -> Result<Self, StoreError> {
         let mut stored = Self::default();
-        let snapshot = store.snapshot();
+        let catalog = Catalog::of(store);
+        let snapshot = catalog.snapshot();
         let rules = KeepRules::of(store);
         let has_rules = !rules.by_prefix().is_empty();
         let mut older_than_rules = BTreeSet::new();
-        for item in snapshot.scan(ScanRange::prefix(BUCKET_PREFIX))? {
-            let item = item?;
-            let value = store.read(&item, None)?.value;
-            // The oldest version let clients write any key. Without a head or a rule, such keys are no settings.
-            match item.key.strip_prefix(BUCKET_PREFIX).map(str::from_utf8) {
-                Some(Ok("")) => {
-                    stored.head =
-                        postcard::from_bytes(&value).ok().map(|head| (head, item.client_revision()));
+        for (name, record) in catalog.records(&RecordKind::BUCKETS)? {
+            if name.is_empty() {
+                stored.head = postcard::from_bytes(&record.value).ok().map(|head| (head, record.revision));
+            } else if stored.head.is_some() || has_rules {
+                // The upper 48 bits are the index of the entry.
+                if rules.seq().is_some_and(|seq| record.seq >> 16 < seq >> 16) {
+                    older_than_rules.insert(name.clone());
                 }
-                Some(Ok(name)) if stored.head.is_some() || has_rules => {
-                    stored.records.insert(name.into(), value);
-                    // The upper 48 bits are the index of the entry.
-                    if Some(item.revision >> 16) < rules.seq().map(|seq| seq >> 16) {
-                        older_than_rules.insert(name.to_owned());
-                    }
-                }
-                Some(Ok(_)) => stored.lacks_head = snapshot.find(&IN_USE_KEY.into())?.is_some(),
-                _ => {}
+                stored.records.insert(name, record.value);
+            } else {
+                // The oldest version let clients write any key. Without a head or a rule, such keys are no settings.
+                stored.lacks_head = snapshot.find(&IN_USE_KEY.into())?.is_some();
             }
         }
         stored.lacks_head |= has_rules && stored.head.is_none();
@@ -200,7 +196,7 @@ impl SettingsHead {
 }
 
 fn key_of(name: &str) -> Bytes {
-    [BUCKET_PREFIX, name.as_bytes()].concat().into()
+    RecordKind::BUCKETS.key(name)
 }
 
 /// Writes the settings, and exchanges them with the other groups.
@@ -476,11 +472,8 @@ impl BucketSharing {
     }
 
     async fn head_bytes(&self) -> Result<Bytes, KvError> {
-        let read = |store: &Arc<Store>| {
-            let head = store.find(&key_of(""))?;
-            head.map_or(Ok(Bytes::new()), |item| Ok(store.read(&item, None)?.value))
-        };
-        self.group.read(read).await
+        let head = self.group.read(|store| Catalog::of(store).record(&RecordKind::BUCKETS, "")).await?;
+        Ok(head.map(|head| head.value).unwrap_or_default())
     }
 
     /// A disk that is too full for puts takes the write, because a rule of expiry may be what makes space.

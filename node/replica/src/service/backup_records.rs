@@ -1,6 +1,6 @@
 //! The record of the last backup to each target, from which notes, overview and metrics show its age.
 //!
-//! Each group has its own records. Those from before the last [`Fork`] describe another cluster: readers skip them, and the
+//! Each group has its own records. Those from before the last [`Fork`](kv_lsm::Fork) describe another cluster: readers skip them, and the
 //! next change deletes them.
 
 use std::collections::BTreeMap;
@@ -9,14 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::Problem;
-use kv_api::backups::{
-    BackupAge, BackupEvent, BackupRecord, RECORD_PREFIX, TARGET_BYTES_MAX, TARGETS_MAX, target_id,
-};
-use kv_lsm::{Fork, ScanRange, Store, StoreError};
+use kv_api::backups::{BackupAge, BackupEvent, BackupRecord, TARGET_BYTES_MAX, TARGETS_MAX, target_id};
+use kv_api::system_keys::RecordKind;
+use kv_lsm::{Store, StoreError};
 use kv_vlog::{Entry, Op};
 use parking_lot::Mutex;
 
 use super::call::ClientCall;
+use crate::catalog::Catalog;
 use crate::metrics::Metrics;
 use crate::raft::RaftNode;
 use crate::ranges::put;
@@ -76,7 +76,7 @@ impl BackupRecords {
         self.raft.log_time().await?;
         let _one_at_a_time = self.changing.lock().await;
         self.raft.read_barrier().await?;
-        let (mut records, mut deleted) = call.read_store(|store| read_records(store)).await?;
+        let (mut records, mut deleted) = call.read_store(read_records).await?;
         let by_id = records.keys().find(|name| event == BackupEvent::Forgotten && target_id(name) == target);
         let target = by_id.cloned().unwrap_or(target);
         let before = records.remove(&target);
@@ -165,25 +165,18 @@ fn displaced(others: &RecordsByTarget) -> Result<Option<&str>, KvError> {
 }
 
 fn key_of(target: &str) -> Bytes {
-    [RECORD_PREFIX, target.as_bytes()].concat().into()
+    RecordKind::BACKUPS.key(target)
 }
 
 /// Returns the records of this cluster, and the keys of those that it has inherited.
-fn read_records(store: &Store) -> Result<(RecordsByTarget, Vec<Bytes>), StoreError> {
-    let mut forked_at = 0;
-    for fork in store.scan(ScanRange::prefix(Fork::KEY_PREFIX))? {
-        forked_at = forked_at.max(fork?.revision);
-    }
+fn read_records(store: &Arc<Store>) -> Result<(RecordsByTarget, Vec<Bytes>), StoreError> {
     let mut records = RecordsByTarget::new();
     let mut inherited = Vec::new();
-    for item in store.scan(ScanRange::prefix(RECORD_PREFIX))? {
-        let item = item?;
-        if item.revision < forked_at {
-            inherited.push(item.key.clone());
-        } else if let Some(Ok(target)) = item.key.strip_prefix(RECORD_PREFIX).map(str::from_utf8)
-            && let Some(record) = BackupRecord::decode(&store.read(&item, None)?.value)
-        {
-            records.insert(target.to_owned(), record);
+    for (target, stored) in Catalog::of(store).records(&RecordKind::BACKUPS)? {
+        if stored.is_inherited {
+            inherited.push(key_of(&target));
+        } else if let Some(record) = BackupRecord::decode(&stored.value) {
+            records.insert(target, record);
         }
     }
     Ok((records, inherited))

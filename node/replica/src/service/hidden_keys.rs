@@ -2,19 +2,12 @@
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::system_keys::USER_PREFIX;
-
-use crate::raft::PROGRESS_PREFIX;
-use crate::raft::cluster_version::MARK_PREFIX;
+use kv_api::system_keys::RecordKind;
 
 /// Returns what a key contains, if it belongs to the cluster itself. Clients cannot read or change such a key.
 pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
-    if key.starts_with(USER_PREFIX) {
-        Some("a user of the cluster: see `kvadmin user`")
-    } else if key.starts_with(kv_api::system_keys::BUCKET_PREFIX) {
-        Some("the settings of a bucket: see `kvadmin bucket`")
-    } else if key.starts_with(MARK_PREFIX) {
-        Some("the version of the cluster or one of its marks, and cannot be read or changed")
+    if let Some(kind) = RecordKind::of(key) {
+        Some(kind.description())
     } else if key.starts_with(kv_vlog::PART_PREFIX) {
         Some("a part of an unfinished upload: see `kvadmin uploads`")
     } else if key.starts_with(kv_lsm::Fork::KEY_PREFIX) {
@@ -27,12 +20,6 @@ pub(super) fn hidden(key: &[u8]) -> Option<&'static str> {
         Some("the record of the ranges of this group: see `kvadmin range`")
     } else if key == super::buckets::replacements::LEAP_KEY {
         Some("the time of the last `kvadmin cluster trust-clock`, and cannot be read or changed")
-    } else if key.starts_with(PROGRESS_PREFIX) {
-        Some("the progress of the lifecycle in a bucket, and cannot be read or changed")
-    } else if key.starts_with(kv_api::backups::RECORD_PREFIX) {
-        Some("the record of the last backup to a target: see `kvadmin backup forget`")
-    } else if key.starts_with(kv_api::system_keys::FEED_PREFIX) {
-        Some("the record of a feed: see `kvadmin feed`")
     } else {
         None
     }

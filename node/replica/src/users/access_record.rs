@@ -6,7 +6,7 @@
 //! 3. Only `kvadmin access set` gives these callers a right that they lack.
 
 use bytes::Bytes;
-use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, HOLD_KEY, USER_PREFIX};
+use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, HOLD_KEY, RecordKind};
 use kv_api::users::{StoreAccess, UserRole};
 use kv_lsm::{Store, StoreError};
 use kv_vlog::Op;
@@ -85,7 +85,7 @@ impl StoredUsers {
     }
 
     fn value_of(&self, key: &[u8]) -> Option<&[u8]> {
-        self.value(str::from_utf8(key.strip_prefix(USER_PREFIX)?).ok()?)
+        self.value(RecordKind::USERS.name_in(key)?)
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
         ] {
             let records =
                 word.map(|word| (" access", word)).into_iter().chain(has_user.then_some(("ann", "")));
-            let users = StoredUsers(records.map(|(name, value)| (name.into(), (value.into(), 1))).collect());
+            let users = StoredUsers::of(records.map(|(name, value)| (name.into(), value.into())));
             assert_eq!(users.access(rule), StoreAccess::new(role, false), "{word:?} {has_user} {rule:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Users as the store contains them. Each is a key below [`USER_PREFIX`], so users are replicated like all data.
+//! Users as the store contains them. Each is a system record, so users are replicated like all data.
 //! `docs/dev/format/objects.md` describes the bytes.
 
 mod access_record;
@@ -6,16 +6,15 @@ mod provision;
 mod rules;
 mod s3_key;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
-use kv_api::system_keys::USER_PREFIX;
+use kv_api::system_keys::RecordKind;
 use kv_api::users::record::UserRecord;
-use kv_lsm::{ScanRange, Store, StoreError};
+use kv_lsm::{Store, StoreError};
 
 pub use self::access_record::TokenRule;
 pub(crate) use self::access_record::{lacks_access_record, set_anonymous};
@@ -23,22 +22,22 @@ pub(crate) use self::provision::ProvisionPlan;
 pub use self::provision::{ConfiguredKey, Provision};
 pub use self::rules::{AccessRules, why_secret_is_needed};
 pub use self::s3_key::AccessKey;
+use crate::catalog::{Catalog, StoredRecords};
 
-/// All keys below [`USER_PREFIX`] as of one time: value and revision, by the rest of the key.
+/// All records of [`RecordKind::USERS`] as of one time.
 #[derive(Debug, Default)]
-pub(crate) struct StoredUsers(BTreeMap<String, (Bytes, Revision)>);
+pub(crate) struct StoredUsers(StoredRecords);
 
 impl StoredUsers {
     pub(crate) fn read(store: &Arc<Store>) -> Result<Self, StoreError> {
-        let mut stored = BTreeMap::new();
-        for item in store.snapshot().scan(ScanRange::prefix(USER_PREFIX))? {
-            let item = item?;
-            // The oldest version let clients write any key.
-            if let Some(Ok(name)) = item.key.strip_prefix(USER_PREFIX).map(str::from_utf8) {
-                stored.insert(name.into(), (store.read(&item, None)?.value, item.client_revision()));
-            }
-        }
-        Ok(Self(stored))
+        Catalog::of(store).records(&RecordKind::USERS).map(Self)
+    }
+
+    /// Returns records with these names and values.
+    #[cfg(test)]
+    fn of(records: impl IntoIterator<Item = (String, Bytes)>) -> Self {
+        let stored = |value| crate::catalog::StoredRecord::at(1, value);
+        Self(records.into_iter().map(|(name, value)| (name, stored(value))).collect())
     }
 
     /// Returns the names of the users, without those of the other records among them.
@@ -55,16 +54,16 @@ impl StoredUsers {
     }
 
     pub(crate) fn revision(&self, name: &str) -> Option<Revision> {
-        self.0.get(name).map(|(_, revision)| *revision)
+        self.0.get(name).map(|stored| stored.revision)
     }
 
     fn value(&self, name: &str) -> Option<&[u8]> {
-        self.0.get(name).map(|(value, _)| &**value)
+        self.0.get(name).map(|stored| &*stored.value)
     }
 }
 
 pub(crate) fn key_of(name: &str) -> Bytes {
-    [USER_PREFIX, name.as_bytes()].concat().into()
+    RecordKind::USERS.key(name)
 }
 
 pub(crate) fn too_many_users() -> KvError {

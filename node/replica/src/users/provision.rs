@@ -236,6 +236,7 @@ mod tests {
     use kv_api::users::Token;
 
     use super::*;
+    use crate::catalog::StoredRecord;
 
     fn secret() -> SecretKey {
         SecretKey::new(&Token::new([1; 32]))
@@ -255,7 +256,7 @@ mod tests {
         let plan = provision(access_key, password).plan(node, users, secret()).unwrap();
         for (name, value) in plan.records {
             users.0.remove(&name);
-            users.0.extend(value.map(|value| (name, (value, 1))));
+            users.0.extend(value.map(|value| (name, StoredRecord::at(1, value))));
         }
         plan.conflict
     }
@@ -284,7 +285,8 @@ mod tests {
         let users = &mut StoredUsers::default();
         start(users, "1", "first", "password");
         start(users, "1", "second", "password");
-        users.0.insert("second".into(), (users.record("second").unwrap().rotated(secret()).encode(), 2));
+        let rotated = users.record("second").unwrap().rotated(secret()).encode();
+        users.0.insert("second".into(), StoredRecord::at(2, rotated));
         start(users, "1", "third", "password");
         assert_eq!(Vec::from_iter(users.names()), ["second", "third"]);
     }
@@ -295,7 +297,7 @@ mod tests {
         let users = &mut StoredUsers::default();
         start(users, "1", "shop", "password");
         let reader = UserRecord::s3(secret(), None, UserRights::of_role(UserRole::Read, &[]));
-        users.0.insert("shop".into(), (reader.encode(), 2));
+        users.0.insert("shop".into(), StoredRecord::at(2, reader.encode()));
         assert!(start(users, "2", "shop", "another one").unwrap().contains("there is already a user"));
         assert_eq!(password_of(users, "shop"), None);
         users.0.remove("shop");
@@ -306,7 +308,7 @@ mod tests {
     #[test]
     fn users_and_history_are_limited() {
         let with_users = |count| {
-            let users = StoredUsers((0..count).map(|n| (format!("user{n}"), (Bytes::new(), 1))).collect());
+            let users = StoredUsers::of((0..count).map(|n| (format!("user{n}"), Bytes::new())));
             provision("shop", "password").plan("1", &users, secret()).is_ok()
         };
         assert!(with_users(USERS_MAX - 1) && !with_users(USERS_MAX));
@@ -327,7 +329,7 @@ mod tests {
         let of_buckets = History { buckets: ["shop".into()].into(), ..History::default() }.encode().unwrap();
         let of_older_repair = Bytes::from_static(b"\x40\x01\0\0\0\0\0\0");
         for (history, is_closed) in [(of_buckets, false), (of_older_repair, true)] {
-            let users = &mut StoredUsers([(HISTORY_NAME.into(), (history, 1))].into());
+            let users = &mut StoredUsers::of([(HISTORY_NAME.into(), history)]);
             let without_settings =
                 Provision { key: None, buckets: Vec::new(), tokens: TokenRule::BeginsOpen };
             assert_eq!(without_settings.plan("1", users, secret()).unwrap().closes, is_closed);
@@ -345,7 +347,7 @@ mod tests {
             ("none", TokenRule::Always, false),
             ("write", TokenRule::BeginsClosed, false),
         ] {
-            let users = StoredUsers([(" access".into(), (word.into(), 1))].into());
+            let users = StoredUsers::of([(" access".into(), word.into())]);
             let provision = Provision { key: None, buckets: Vec::new(), tokens };
             assert_eq!(provision.plan("1", &users, secret()).unwrap().closes, closes, "{word} {tokens:?}");
         }

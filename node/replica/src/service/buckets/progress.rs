@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_api::KvError;
-use kv_lsm::{ScanRange, Store, StoreError};
+use kv_api::system_keys::RecordKind;
+use kv_lsm::{Store, StoreError};
 use kv_vlog::{Entry, Op};
 
 use super::schedule::{PassRecord, PassSchedule};
-use crate::raft::PROGRESS_PREFIX;
+use crate::catalog::Catalog;
 use crate::ranges::put;
 use crate::service::call::ClientCall;
 
@@ -78,12 +78,16 @@ impl StoredProgress {
         new: &BTreeMap<String, PassRecord>,
     ) -> Result<(), KvError> {
         let removed = self.records.keys().filter(|bucket| !new.contains_key(*bucket));
-        let mut ops = Vec::from_iter(removed.map(|bucket| Op::Delete { key: key_of(bucket) }));
+        let mut ops =
+            Vec::from_iter(removed.map(|bucket| Op::Delete { key: RecordKind::LIFECYCLE.key(bucket) }));
         for (bucket, record) in
             new.iter().filter(|(bucket, record)| self.records.get(*bucket) != Some(record))
         {
             // Bytes and numbers can always be serialised.
-            ops.push(put(key_of(bucket), postcard::to_vec(record).unwrap_or_default().into()));
+            ops.push(put(
+                RecordKind::LIFECYCLE.key(bucket),
+                postcard::to_vec(record).unwrap_or_default().into(),
+            ));
         }
         for ops in ops.chunks(ENTRY_RECORDS_MAX) {
             call.disk.admit_write(&call.store, Entry::log_bytes_of(ops)).await?;
@@ -93,21 +97,11 @@ impl StoredProgress {
     }
 }
 
-fn key_of(bucket: &str) -> Bytes {
-    [PROGRESS_PREFIX, bucket.as_bytes()].concat().into()
-}
-
 fn read_records(store: &Arc<Store>) -> Result<BTreeMap<String, PassRecord>, StoreError> {
-    let mut records = BTreeMap::new();
-    for item in store.scan(ScanRange::prefix(PROGRESS_PREFIX))? {
-        let item = item?;
-        if let Some(Ok(bucket)) = item.key.strip_prefix(PROGRESS_PREFIX).map(str::from_utf8)
-            && let Ok(record) = postcard::from_bytes(&store.read(&item, None)?.value)
-        {
-            records.insert(bucket.to_owned(), record);
-        }
-    }
-    Ok(records)
+    let stored = Catalog::of(store).records(&RecordKind::LIFECYCLE)?.into_iter();
+    Ok(stored
+        .filter_map(|(bucket, record)| Some((bucket, postcard::from_bytes(&record.value).ok()?)))
+        .collect())
 }
 
 #[cfg(test)]

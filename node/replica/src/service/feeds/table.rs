@@ -8,8 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_api::feeds::{FeedRecord, FeedState};
 use kv_api::kv::Revision;
-use kv_api::system_keys::FEED_PREFIX;
-use kv_lsm::{Fork, ScanItem, ScanRange, Store, StoreError};
+use kv_api::system_keys::RecordKind;
+use kv_lsm::{Store, StoreError};
+
+use crate::catalog::{Catalog, StoredRecord};
 
 /// All feeds, by name.
 pub(super) type FeedTable = BTreeMap<String, Arc<StoredFeed>>;
@@ -23,25 +25,23 @@ pub(super) struct StoredFeed {
     pub bytes: usize,
     /// See [`WebhookFeed::edition`](kv_api::feeds::WebhookFeed::edition).
     pub edition: Revision,
-    /// True if the record is from before the last [`Fork`]. Its consumer may have seen changes that this store lacks.
+    /// See [`StoredRecord::is_inherited`].
     pub is_inherited: bool,
     /// [`FeedRecord::complete_at`] by the last report, which may not be stored.
     complete_at: AtomicU64,
 }
 
 impl StoredFeed {
-    /// Returns `None` for an unknown format: the oldest version let clients write any key.
-    fn read(store: &Store, item: &ScanItem, forked_at: u64) -> Result<Option<Self>, StoreError> {
-        let value = store.read(item, None)?.value;
-        let revision = item.client_revision();
-        Ok(FeedRecord::decode(&value).map(|record| Self {
+    /// Returns `None` for an unknown format.
+    fn decode(StoredRecord { value, revision, is_inherited, .. }: StoredRecord) -> Option<Self> {
+        FeedRecord::decode(&value).map(|record| Self {
             complete_at: record.complete_at.into(),
             record,
             revision,
             bytes: value.len(),
             edition: revision,
-            is_inherited: item.revision < forked_at,
-        }))
+            is_inherited,
+        })
     }
 
     pub(super) fn has_gap(&self) -> bool {
@@ -62,39 +62,26 @@ impl StoredFeed {
 }
 
 pub(super) fn key_of(name: &str) -> Bytes {
-    [FEED_PREFIX, name.as_bytes()].concat().into()
+    RecordKind::FEEDS.key(name)
 }
 
 pub(super) fn has_records(store: &Arc<Store>) -> Result<bool, StoreError> {
-    Ok(store.scan(ScanRange::prefix(FEED_PREFIX))?.next().transpose()?.is_some())
+    Catalog::of(store).has_records(&RecordKind::FEEDS)
 }
 
 pub(super) fn read_all(store: &Arc<Store>) -> Result<FeedTable, StoreError> {
-    let mut forked_at = 0;
-    for fork in store.scan(ScanRange::prefix(Fork::KEY_PREFIX))? {
-        forked_at = forked_at.max(fork?.revision);
-    }
-    let mut table = FeedTable::new();
-    for item in store.scan(ScanRange::prefix(FEED_PREFIX))? {
-        let item = item?;
-        if let Some(Ok(name)) = item.key.strip_prefix(FEED_PREFIX).map(str::from_utf8)
-            && let Some(feed) = StoredFeed::read(store, &item, forked_at)?
-        {
-            table.insert(name.into(), feed.into());
-        }
-    }
-    Ok(table)
+    let stored = Catalog::of(store).records(&RecordKind::FEEDS)?.into_iter();
+    Ok(stored.filter_map(|(name, record)| Some((name, StoredFeed::decode(record)?.into()))).collect())
 }
 
-/// Reads records that this node has just written or deleted, so after each fork.
+/// Reads records that this node has just written or deleted.
 pub(super) fn read_written(
-    store: &Store,
+    store: &Arc<Store>,
     names: &[String],
 ) -> Result<Vec<(String, Option<StoredFeed>)>, StoreError> {
+    let catalog = Catalog::of(store);
     let read = |name: &String| {
-        let forked_at = 0;
-        let feed = store.find(&key_of(name))?.map(|item| StoredFeed::read(store, &item, forked_at));
-        Ok((name.clone(), feed.transpose()?.flatten()))
+        Ok((name.clone(), catalog.record(&RecordKind::FEEDS, name)?.and_then(StoredFeed::decode)))
     };
     names.iter().map(read).collect()
 }
