@@ -39,6 +39,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use self::lifecycle::Lifecycle;
 use self::quota::Quotas;
 pub(crate) use self::table::BucketTable;
+pub(super) use self::usage::AdmittedBytes;
 use self::usage::BucketUses;
 use super::access::is_settled;
 use super::call::ClientCall;
