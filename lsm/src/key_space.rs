@@ -46,7 +46,7 @@ pub enum KeyScope {
     #[default]
     All,
     /// All keys but those of uploads and kept versions. The scope of a database that never had a key space: in the oldest directories,
-    /// keys of users may have [`PREFIX`].
+    /// keys of users may have `PREFIX`.
     WithoutUploads,
     /// The keys outside of all key spaces, uploads and kept versions.
     Unnamed,

@@ -519,7 +519,7 @@ pub(crate) fn check_recorded(recorded: &Recorded) -> Result<(), StoreError> {
 /// recorded sizes, unless `accept_level_options` is set.
 ///
 /// # Errors
-/// Those of [`check_recorded`].
+/// Those of `check_recorded`.
 pub fn options_for_replacement(recorded: &Recorded, options: Options) -> Result<Options, StoreError> {
     check_recorded(recorded)?;
     let number = |name: &str| recorded.get(name).and_then(|value| value.parse().ok());

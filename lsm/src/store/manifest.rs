@@ -402,7 +402,7 @@ fn encode_membership(membership: Option<&(Position, Bytes)>) -> Vec<u8> {
     [&at.term.to_le_bytes()[..], &at.index.to_le_bytes()[..], &blob[..]].concat()
 }
 
-/// Decodes the result of [`encode_membership`].
+/// Decodes the result of `encode_membership`.
 pub fn decode_membership(bytes: &[u8]) -> Result<Option<(Position, Bytes)>, StoreError> {
     if bytes.is_empty() {
         return Ok(None);

@@ -272,7 +272,7 @@ impl StoppedStore {
         }
     }
 
-    /// Estimates [`Options::separate_bytes_min`], which no directory records, from the values in the newest tables. Returns
+    /// Estimates `Options::separate_bytes_min`, which no directory records, from the values in the newest tables. Returns
     /// the default if that fits them.
     #[must_use]
     pub fn estimate_separation(&self) -> u64 {
