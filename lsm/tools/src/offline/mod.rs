@@ -64,7 +64,7 @@ pub use kv_lsm::table::KeyLoss;
 /// db.put(b"key", "value")?;
 /// db.close()?;
 /// let vfs: Arc<dyn kv_vfs::Vfs> = Arc::new(kv_vfs::RealVfs);
-/// let report = kv_lsm::offline::check(&vfs, dir, &|_| {})?;
+/// let report = kv_tools::offline::check(&vfs, dir, &|_| {})?;
 /// assert!(report.problems.is_empty());
 /// assert_eq!((report.keys, report.value_bytes), (1, 5));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
