@@ -1,4 +1,4 @@
-//! Joins: puts that make parts the value of a key. `parts.rs` explains why GC keeps the parts.
+//! Joins: puts that make parts the value of a key. `lsm/src/parts.rs` explains why GC keeps the parts.
 
 use bytes::Bytes;
 use kv_vfs::planted_bug;

@@ -21,8 +21,8 @@ use crate::Error;
 const AHEAD_MAX: usize = 8;
 /// Time within which a fast reader asks for the next piece.
 const FAST_WITHIN: Duration = Duration::from_millis(20);
-/// Number of pieces that a fast reader gets with one call.
-const JOINED_MAX: u32 = 4;
+/// Maximum number of pieces that a fast reader gets with one call.
+const PIECES_PER_CALL_MAX: u32 = 4;
 
 /// Pieces in order. The stream ends after the first error.
 pub(crate) type PieceStream = BoxStream<'static, Result<Bytes, Error>>;
@@ -129,8 +129,8 @@ impl PieceReader {
                 None => None,
             };
             // The own node may have the piece in memory. It is then sent while the processor still has it in its cache.
-            let joined = self.permits_for_joined_pieces();
-            let mut piece = self.request(permit, joined);
+            let further = self.permits_for_further_pieces();
+            let mut piece = self.request(permit, further);
             if let Poll::Ready(piece) = futures::poll!(&mut piece) {
                 (self.has_waited, self.ready_at) = (false, Some(Instant::now()));
                 return piece.map(Some);
@@ -161,7 +161,7 @@ impl PieceReader {
 
     /// Returns shared memory for further pieces that come with the next one, if a fast reader gets its pieces from
     /// memory. That saves calls.
-    fn permits_for_joined_pieces(&mut self) -> Option<OwnedSemaphorePermit> {
+    fn permits_for_further_pieces(&mut self) -> Option<OwnedSemaphorePermit> {
         self.ready_at.take().filter(|at| at.elapsed() <= FAST_WITHIN)?;
         let fits = |count: &u32| {
             let length = count * self.memory.piece_bytes;
@@ -169,23 +169,23 @@ impl PieceReader {
         };
         let shared = self.memory.shared.as_ref()?;
         let acquire = |count: u32| shared.clone().try_acquire_many_owned(count - 1).ok();
-        [JOINED_MAX, JOINED_MAX / 2].into_iter().filter(fits).find_map(acquire)
+        [PIECES_PER_CALL_MAX, PIECES_PER_CALL_MAX / 2].into_iter().filter(fits).find_map(acquire)
     }
 
     /// Returns the read of the next piece. Its bytes keep the permits until they are dropped.
     fn request(
         &mut self,
         permit: Option<OwnedSemaphorePermit>,
-        joined: Option<OwnedSemaphorePermit>,
+        further: Option<OwnedSemaphorePermit>,
     ) -> PieceRead {
-        let count = 1 + joined.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64;
+        let count = 1 + further.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64;
         let start = self.rest.start;
         let length = count * u64::from(self.memory.piece_bytes);
         self.rest.start = (start - start % length).saturating_add(length).min(self.rest.end);
         let reading = (self.read)(start..self.rest.start);
         match permit {
             Some(permit) => {
-                let _permits = (permit, joined);
+                let _permits = (permit, further);
                 Box::pin(async { Ok(Bytes::from_owner(PermittedPiece { bytes: reading.await?, _permits })) })
             }
             None => reading,
@@ -246,7 +246,7 @@ mod tests {
 
     /// Catches: short pieces for a fast reader; shared memory for a slow one; a long piece without a permit.
     #[tokio::test(start_paused = true)]
-    async fn only_a_fast_reader_gets_joined_pieces() {
+    async fn only_a_fast_reader_gets_several_pieces_per_call() {
         let single = ["0..10", "10..20", "20..30", "30..40", "40..50", "50..60", "60..70"].as_slice();
         for (pause, shared_bytes, expected) in [
             (Duration::ZERO, 30, ["0..10", "10..20", "20..40", "40..70"].as_slice()),

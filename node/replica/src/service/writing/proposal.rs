@@ -29,7 +29,7 @@ use crate::service::uploads::{self, CountedWrite};
 /// Maximum number of joins and touches in one write. Each may need some MiB of memory while it is applied.
 const JOINS_MAX: usize = 16;
 
-/// Appends the entry of a write, and waits until it is applied. `admitted` is the result of `admit_keys`.
+/// Appends the entry of a write, and waits until it is applied. `admitted` is the result of [`super::admit_keys`].
 pub(super) async fn propose(
     call: ClientCall,
     write: AtomicWrite,
@@ -56,7 +56,7 @@ struct Proposal {
     permits: Permits,
 }
 
-/// What a write holds until it is applied, or has failed.
+/// Guards that are released when the write is applied, or has failed.
 #[derive(Default)]
 struct Permits {
     uploads: Option<CountedWrite>,
@@ -110,7 +110,7 @@ impl Proposal {
         Ok(Self { call, write, write_time, context, buckets, depends_on_old_values, has_parts, permits })
     }
 
-    /// Reads what the entry will read, and waits for disk space and quotas. New times to live count from its end.
+    /// Reads what the entry will read, and waits for disk space and quotas. Times to live begin after this wait.
     async fn admit(&mut self) -> Result<(), KvError> {
         let Self { call, write, context, .. } = self;
         if self.depends_on_old_values {
@@ -184,8 +184,8 @@ async fn prepare_parts(
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
     let counted = call.uploads.admit(call, write).await?;
-    let (user, upload_ttl) = (call.owner_name().to_owned(), call.uploads.ttl());
-    let mut context = WriteContext { user, upload_ttl, ..WriteContext::default() };
+    let user = call.owner_name().to_owned();
+    let mut context = WriteContext { user, upload_ttl: call.uploads.ttl(), ..WriteContext::default() };
     for (number, change) in write.changes.iter().enumerate() {
         match change {
             KeyChange::Join { .. }

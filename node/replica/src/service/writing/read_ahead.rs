@@ -24,7 +24,8 @@ pub(super) async fn read_ahead(
     call: &ClientCall,
     write: &mut AtomicWrite,
 ) -> Result<BTreeMap<Bytes, Expiry>, KvError> {
-    let (mut counters, mut keeping) = (BTreeSet::new(), BTreeSet::new());
+    let mut counters = BTreeSet::new();
+    let mut keeping = BTreeSet::new();
     for change in &write.changes {
         match change {
             KeyChange::Add { key, .. } => counters.insert(key.clone()),
