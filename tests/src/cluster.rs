@@ -319,6 +319,11 @@ impl Cluster {
         status.nodes.into_iter().find(|node| node.id == id).unwrap()
     }
 
+    /// Waits until `/readyz` lets a load balancer use a node. Before that, the node may refuse S3 and HTTP requests.
+    pub async fn wait_for_catch_up(&self, id: u64) {
+        wait().until(async || self.nodes[&id].http_get("/readyz"), |(status, _)| *status == 200).await;
+    }
+
     /// Waits until a node has purged the entries before `index`.
     pub async fn wait_for_purge(&self, id: u64, index: u64) {
         wait().until(async || self.status_of(id).await, |status| status.first_log >= index).await;

@@ -55,6 +55,7 @@ async fn parts_arrive_through_all_nodes_in_any_order_and_are_written_once() {
     assert_eq!(cluster.client().uploads(Scan::all()).await, Ok(vec![]));
 
     cluster.launch(leader);
+    cluster.wait_for_catch_up(leader).await;
     let expected = [6, seventh as u16 + 1, 7, 1].map(content);
     for s3 in &nodes {
         let found = s3.ask("GET /shop/video").await.ok();
