@@ -152,6 +152,11 @@ impl StoreError {
         }
     }
 
+    /// Returns true if the stored bytes are damaged, or the disk cannot read them.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_damage() || matches!(self, Self::Io(error) if kv_vfs::is_bad_sector(error))
+    }
+
     /// Makes damage of a bad sector, and of a cold object that is missing or has wrong bytes. Leaves other errors as they are.
     #[doc(hidden)]
     #[must_use]

@@ -205,6 +205,8 @@ mod error;
 mod extras;
 mod fork;
 pub mod gc;
+#[doc(hidden)]
+pub mod heal;
 mod input;
 #[doc(hidden)]
 pub mod journal;
@@ -263,7 +265,7 @@ pub use table::CacheStats;
 #[doc(hidden)]
 pub use compaction::damage::{TableDamage, TableRepair};
 #[doc(hidden)]
-pub use compaction::repair::{ListedVersion, VersionList};
+pub use compaction::repair::{ListedVersion, VersionList, damage_of_table};
 #[doc(hidden)]
 pub use extras::{VersionExtras, VersionMetadata};
 #[doc(hidden)]
@@ -271,9 +273,9 @@ pub use fork::{Fork, ForkReaders};
 #[doc(hidden)]
 pub use gc::job::GcJob;
 #[doc(hidden)]
-pub use gc::repairs::DamagedValue;
-#[doc(hidden)]
 pub use gc::state::PointerRewriter;
+#[doc(hidden)]
+pub use heal::lost_values::DamagedValue;
 #[doc(hidden)]
 pub use kv_manifest::{KeySpaces, ManifestState, SegmentMeta};
 #[doc(hidden)]

@@ -16,7 +16,6 @@ use super::on_disks::DeletionRound;
 use super::tidy::DailyRound;
 use super::transfer::TransferredFile;
 use crate::error::StoreError;
-use crate::gc::repairs::is_lost;
 use crate::store::{Store, StoreInner};
 
 /// Result of a recall.
@@ -139,7 +138,7 @@ impl Store {
             self.check_space_for(bytes - recalled.bytes)?;
             match FileMover::of(shared).recall_file(&file, &progress) {
                 // The damage may be in garbage only. GC needs only the live values.
-                Err(error) if is_lost(&error) => {
+                Err(error) if error.is_lost() => {
                     _ = waiting(Patience::Background, || self.collect(&[file.number]))?
                 }
                 Err(StoreError::Cancelled(_)) if !is_cold() => continue,

@@ -28,7 +28,6 @@ use super::local::OpenLocalFile;
 use super::on_disks::read::DiskRead;
 use super::stub::{CHUNK_BYTES, Stub, keep_verified};
 use crate::error::StoreError;
-use crate::gc::repairs::is_lost;
 use crate::options::Options;
 
 /// Maximum number of chunks in one request: 8 MiB.
@@ -200,7 +199,7 @@ impl ColdFiles {
     /// Reads the header of a stub. The inner error describes its damage.
     pub(super) fn read_stub(&self, number: u64) -> Result<Result<Stub, String>, StoreError> {
         match Stub::read(&*self.vfs, &self.dir, number) {
-            Err(error) if is_lost(&error) => Ok(Err(error.to_string())),
+            Err(error) if error.is_lost() => Ok(Err(error.to_string())),
             read => read.map(Ok),
         }
     }

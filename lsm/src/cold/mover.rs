@@ -20,7 +20,6 @@ use super::files::ColdFile;
 use super::state::ColdState;
 use super::transfer::{TransferredFile, sync_failed};
 use crate::error::StoreError;
-use crate::gc::repairs::is_lost;
 use crate::gc::state::{FileReservation, GcState};
 use crate::gc::{Eligibility, eligibility};
 use crate::store::manifest::{SharedManifest, segment_input};
@@ -106,7 +105,7 @@ impl<'a> FileMover<'a> {
         let temporary = files.dir.join(names::temporary_name(&names::segment_name(number)));
         let download = || self.download(file, &reserved.segment, &temporary, progress);
         // Wrong bytes get one more attempt: they may have changed only on their way.
-        let downloaded = download().or_else(|error| if is_lost(&error) { download() } else { Err(error) });
+        let downloaded = download().or_else(|error| if error.is_lost() { download() } else { Err(error) });
         let _switch = cold.switch.lock();
         downloaded
             .and_then(|()| Ok(files.vfs.rename(&temporary, &path)?))
@@ -128,7 +127,7 @@ impl<'a> FileMover<'a> {
         self.gc_state.forget_damage(&[number].into());
         let segments: Vec<u64> =
             manifest.with_state(|state| state.segments_in(number).map(|segment| segment.segment).collect());
-        self.gc_state.repairs.forget(segments.into_iter());
+        self.gc_state.lost_values.forget(segments.into_iter());
         Ok(())
     }
 

@@ -20,7 +20,6 @@ use super::tidy::DailyRound;
 use super::transfer::Transfer;
 use crate::error::StoreError;
 use crate::gc::job::GcJob;
-use crate::gc::repairs::is_lost;
 use crate::gc::{Eligibility, eligibility, file_usage};
 use crate::store::StoreInner;
 use crate::store::progress::WorkProgress;
@@ -348,7 +347,7 @@ impl ColdWorker {
 /// Lists a file as damaged if the error says so. Jobs then leave it to healing.
 pub(super) fn note_damage(store: &StoreInner, file: u64, error: &StoreError) {
     let is_damage =
-        is_lost(error) || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound);
+        error.is_lost() || matches!(error, StoreError::Io(error) if error.kind() == ErrorKind::NotFound);
     if is_damage && !store.cold.files.is_missing_on_disks(file) {
         store.gc_state.note_damage(&names::segment_name(file), &error.without_advice());
     }

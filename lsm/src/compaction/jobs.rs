@@ -16,8 +16,8 @@ use super::outputs::OutputTables;
 use super::pick::{CompactionKind, CompactionPlan, CompactionReason};
 use super::redirect::PointerRedirection;
 use crate::error::StoreError;
-use crate::gc::RescuedValues;
 use crate::gc::state::PointerRewriter;
+use crate::heal::relocated::RelocatedValues;
 use crate::store::manifest::SharedManifest;
 use crate::store::progress::WorkProgress;
 use crate::store::view::{Table, TableAge, TreeView};
@@ -34,7 +34,7 @@ pub(crate) struct CompactionJob {
     /// pointers may lead to.
     pub pointer_rewriter: Arc<PointerRewriter>,
     /// Values whose pointers it redirects to other files.
-    pub rescued: Option<Arc<RescuedValues>>,
+    pub relocated: Option<Arc<RelocatedValues>>,
     /// True if the compaction skips damage in its inputs. It then has only one part.
     pub skips_damage: bool,
     /// Set if the compaction repairs a damaged table.
@@ -217,7 +217,7 @@ impl JobTable {
     pub(super) fn advance_redirection(&mut self, view: &TreeView, manifest: &SharedManifest) {
         self.redirection.take_if(|redirection| {
             let redirects = |running: &RunningJob| {
-                running.job.rescued.as_ref().is_some_and(|values| Arc::ptr_eq(values, redirection.values()))
+                running.job.relocated.as_ref().is_some_and(|values| Arc::ptr_eq(values, redirection.values()))
             };
             self.running.iter().all(redirects) && redirection.is_complete(view, manifest)
         });

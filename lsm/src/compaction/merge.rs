@@ -14,8 +14,8 @@ use super::input::RangeSet;
 use super::outputs::{Grandparent, Grandparents, NextTableIdentity, OutputTables, OutputWriter};
 use crate::cursor::{Cursor, MergeCursor};
 use crate::extras::VersionExtras;
-use crate::gc::RescuedValues;
 use crate::gc::parts::CountedParts;
+use crate::heal::relocated::RelocatedValues;
 use crate::keeping::KeepRules;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::pointers_of;
@@ -63,7 +63,7 @@ pub struct Subcompaction {
     rewrite_pointer: RewritePointer,
     rules: Arc<KeepRules>,
     parts: Arc<CountedParts>,
-    rescued: Option<Arc<RescuedValues>>,
+    relocated: Option<Arc<RelocatedValues>>,
     to: Option<Vec<u8>>,
     outputs: OutputWriter,
 }
@@ -185,7 +185,7 @@ impl Subcompaction {
             rewrite_pointer,
             rules: Arc::default(),
             parts: Arc::default(),
-            rescued: None,
+            relocated: None,
             to,
             outputs,
         })
@@ -197,8 +197,8 @@ impl Subcompaction {
     }
 
     /// Makes the merge redirect the pointers to these values, even to shared parts.
-    pub(crate) fn with_rescued(self, rescued: Option<Arc<RescuedValues>>) -> Self {
-        Self { rescued, ..self }
+    pub(crate) fn with_relocated(self, relocated: Option<Arc<RelocatedValues>>) -> Self {
+        Self { relocated, ..self }
     }
 
     /// Merges the next `versions` versions. Returns false if the end is reached.
@@ -219,9 +219,9 @@ impl Subcompaction {
             let older_may_be_in_gap = self.outputs.may_be_missing(key);
             let is_part = UploadId::of_key(key).is_some();
             let rewrite = |at: &ValuePointer, is_part: bool| match self
-                .rescued
+                .relocated
                 .as_ref()
-                .and_then(|rescued| rescued.redirect(at))
+                .and_then(|relocated| relocated.redirect(at))
             {
                 Some(redirected) => redirected,
                 None if is_part && !self.parts.are_unshared_in(at.segment) => *at,

@@ -1,4 +1,4 @@
-//! Rewrites each table that may point to [`RescuedValues`], in its own level.
+//! Rewrites each table that may point to [`RelocatedValues`], in its own level.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use kv_vfs::Latch;
 
 use super::input::Reservation;
 use crate::error::StoreError;
-use crate::gc::RescuedValues;
+use crate::heal::relocated::RelocatedValues;
 use crate::store::Store;
 use crate::store::manifest::SharedManifest;
 use crate::store::view::TreeView;
@@ -15,7 +15,7 @@ use crate::store::view::TreeView;
 /// A redirection whose caller waits until this is dropped. Each compaction that begins meanwhile redirects the pointers.
 #[derive(Debug)]
 pub(crate) struct PointerRedirection {
-    values: Arc<RescuedValues>,
+    values: Arc<RelocatedValues>,
     /// Tables that may have old pointers; `None` while an earlier compaction may still write such tables.
     tables: Option<BTreeSet<u64>>,
     latch: Arc<Latch>,
@@ -23,7 +23,7 @@ pub(crate) struct PointerRedirection {
 
 impl PointerRedirection {
     /// Waits until the tables have the new pointers. An entry that copies a pointer meanwhile may keep the old one.
-    pub(crate) fn run(store: &Store, values: RescuedValues) -> Result<(), StoreError> {
+    pub(crate) fn run(store: &Store, values: RelocatedValues) -> Result<(), StoreError> {
         store.flush()?;
         let errors_before = store.shared.compactions_out_of_space.count();
         let latch = Arc::new(Latch::default());
@@ -37,7 +37,7 @@ impl PointerRedirection {
         store.shared.compactions_out_of_space.check_since(errors_before)
     }
 
-    pub(super) fn values(&self) -> &Arc<RescuedValues> {
+    pub(super) fn values(&self) -> &Arc<RelocatedValues> {
         &self.values
     }
 

@@ -125,6 +125,16 @@ struct ReadableKey {
     hides_table_from: Option<Seq>,
 }
 
+/// Finds the lost versions of one table, and reads all of it. `None` if the table is obsolete.
+///
+/// # Errors
+/// A failed read.
+pub fn damage_of_table(store: &Store, id: u64) -> Result<Option<TableDamage>, StoreError> {
+    let tables = store.shared.tree.view().tables.clone();
+    let table = tables.iter().find(|table| table.meta.id == id);
+    Ok(table.map(TableDamage::of).transpose()?)
+}
+
 impl Store {
     /// Finds the lost versions of the damaged tables. Repair the tables in this order: those with newer versions come
     /// first. Reads each damaged table.

@@ -166,7 +166,7 @@ impl Compactor {
         };
         let merge = merge
             .with_sharing(tree.keeper.rules(), self.shared.manifest.parts.last())
-            .with_rescued(job.rescued.clone());
+            .with_relocated(job.relocated.clone());
         self.active = Some(ActiveWork::Merge { job: job.clone(), part, merge: Box::new(merge) });
         Ok(())
     }
@@ -295,7 +295,7 @@ impl StoreInner {
                 inputs,
                 parts: specs,
                 pointer_rewriter,
-                rescued: compactions.redirection.as_ref().map(|redirection| redirection.values().clone()),
+                relocated: compactions.redirection.as_ref().map(|redirection| redirection.values().clone()),
                 skips_damage,
                 repair,
                 progress,

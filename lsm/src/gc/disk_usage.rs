@@ -157,7 +157,7 @@ pub(crate) fn urgent_bytes(local_live_bytes: u64, space: Space) -> u64 {
 }
 
 /// Returns the free space that GC tries to keep at its normal rate, in bytes.
-pub(super) fn headroom_bytes(local_live_bytes: u64, space: Space) -> u64 {
+pub(crate) fn headroom_bytes(local_live_bytes: u64, space: Space) -> u64 {
     (space.total / 20).min(local_live_bytes / 8)
 }
 

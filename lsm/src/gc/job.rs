@@ -7,7 +7,7 @@
 //!     -> delete old files after their last read
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use kv_vfs::{Yielder, planted_bug};
 use kv_vlog::format::OP_HEADER_BYTES;
 use kv_vlog::{
     Codec, RemapEntry, SegmentCatalog, SegmentIdentity, SegmentSummary, ValueReader, ValueRecord,
-    ValueSegmentWriter,
+    ValueRecordHeader, ValueSegmentWriter,
 };
 use parking_lot::Mutex;
 
 use super::live_references::LiveReferences;
 use super::references::ReferenceCache;
-use super::refill::RescuedValues;
-use super::repairs::ValueCopy;
 use super::state::{FileReservation, GcStats};
 use super::usage::{Eligibility, eligibility};
 use crate::error::StoreError;
+use crate::heal::lost_values::{PointerLocation, ValueCopy};
+use crate::heal::relocated::RelocatedValues;
 use crate::key::{InternalValue, ValuePointer};
 use crate::store::StoreInner;
 use crate::store::pins::{ObsoleteFile, PendingDeletion, Pin, PinOwner};
@@ -64,8 +64,8 @@ pub struct GcJob {
     located_references: Vec<LocatedReference>,
     /// Live values, each once.
     values: Vec<ValueToMove>,
-    /// Copies of values that are damaged in these files.
-    copies: BTreeMap<ValueLocation, ValueCopy>,
+    /// First damage that hides the location of a value.
+    remap_damage: Option<String>,
     /// Keys of the values, one after the other.
     keys: Vec<u8>,
     phase: JobPhase,
@@ -104,6 +104,11 @@ struct ValueLocation {
     at: u32,
 }
 
+impl ValueLocation {
+    /// Stands for the file of a value whose entry in the remap is damaged. Its offset is then only a serial number.
+    const UNKNOWN_VICTIM: u32 = u32::MAX;
+}
+
 /// A live value.
 #[derive(Clone, Copy)]
 struct ValueToMove {
@@ -128,11 +133,12 @@ enum JobPhase {
 
 impl GcJob {
     pub(crate) fn begin(shared: &Arc<StoreInner>, files: &[u64]) -> Result<Self, StoreError> {
-        Self::begin_with(shared, files, shared.gc_state.references.clone())
+        let job = Self::begin_with(shared, files, shared.gc_state.references.clone())?;
+        job.remap_damage.clone().map_or(Ok(job), |why| Err(StoreError::Damaged(why)))
     }
 
     /// Begins a job that finds the references to its files in this cache.
-    pub(super) fn begin_with(
+    fn begin_with(
         shared: &Arc<StoreInner>,
         files: &[u64],
         cache: Arc<Mutex<ReferenceCache>>,
@@ -176,7 +182,7 @@ impl GcJob {
             live_references,
             located_references: Vec::new(),
             values: Vec::new(),
-            copies: BTreeMap::new(),
+            remap_damage: None,
             keys: Vec::new(),
             phase: JobPhase::Heads(0),
             writer: None,
@@ -199,20 +205,24 @@ impl GcJob {
             let Some((number, victim)) = (0u32..).zip(&self.victims).find(|(_, victim)| holds(victim)) else {
                 continue;
             };
-            let copy = self.shared.gc_state.repairs.copy_at(segment, from);
-            let at = match victim.reader.offset_of(segment, from) {
-                // The remap is damaged. A copy needs no offset, only a number that no value of the file has.
-                Err(error) if error.is_lost() && copy.is_some() => u32::MAX - self.copies.len() as u32,
-                found => found?.ok_or_else(|| {
+            let found = victim.reader.offset_of(segment, from).map_err(StoreError::from).and_then(|at| {
+                at.ok_or_else(|| {
                     StoreError::Damaged(format!(
                         "{}: a table points to offset {from} of segment {segment}, which is not in it",
                         names::segment_name(victim.file)
                     ))
-                })?,
+                })
+            });
+            let location = match found {
+                Ok(at) => ValueLocation { victim: number, at },
+                Err(error) if error.is_lost() => {
+                    self.remap_damage.get_or_insert_with(|| error.without_advice());
+                    let at = self.located_references.len() as u32;
+                    ValueLocation { victim: ValueLocation::UNKNOWN_VICTIM, at }
+                }
+                Err(error) => return Err(error),
             };
-            let location = ValueLocation { victim: number, at };
             self.located_references.push(LocatedReference { segment, from, location });
-            self.copies.extend(copy.map(|copy| (location, copy)));
         }
         let mut locations: Vec<ValueLocation> =
             self.located_references.iter().map(|reference| reference.location).collect();
@@ -243,13 +253,7 @@ impl GcJob {
         for value in self.values.get_mut(next..end).unwrap_or_default() {
             yielder.count(HEAD_BYTES as usize);
             let Some(victim) = self.victims.get_mut(value.location.victim as usize) else { continue };
-            let (key, length) = match self.copies.get(&value.location) {
-                Some(copy) => (copy.key.clone(), (copy.key.len() + copy.value.stored_bytes()) as u32),
-                None => {
-                    let head = victim.reader.head(value.location.at)?;
-                    (head.key, head.length)
-                }
-            };
+            let ValueRecordHeader { key, length, .. } = victim.reader.head(value.location.at)?;
             let key = key.get(..key_bytes_max).unwrap_or(&key);
             value.length = NonZeroU32::new(length);
             value.key_at = self.keys.len() as u32;
@@ -294,12 +298,9 @@ impl GcJob {
     /// where it would look like a fresh write.
     fn read_value(&mut self, number: usize) -> Result<Option<ValueCopy>, StoreError> {
         let Some([wanted, later @ ..]) = self.values.get(number..) else { return Ok(None) };
-        if let Some(copy) = self.copies.get(&wanted.location) {
-            return Ok(Some(copy.clone()));
-        }
         let ValueLocation { victim, at } = wanted.location;
         let Some(Victim { reader, .. }) = self.victims.get_mut(victim as usize) else {
-            return Err(StoreError::Cancelled("a value is in no file of the job".into()));
+            return Err(StoreError::Damaged(self.remap_damage.clone().unwrap_or_default()));
         };
         let ValueRecord { key, seq, value, .. } = match wanted.length {
             Some(length) => reader.value(at, length.get())?,
@@ -343,6 +344,7 @@ impl GcJob {
             matches!(self.phase, JobPhase::Copied),
             "a GC job can finish only after all values are copied"
         );
+        assert!(self.values.iter().all(|value| value.to != 0), "the remap must lead to each live value");
         self.shared.check()?;
         // Check the current tables before `file_set_lock` is taken. The check under the lock then only reads
         // newer tables.
@@ -386,7 +388,7 @@ impl GcJob {
             let to = new_offset(reference.location)?;
             Some(RemapEntry { segment: reference.segment, from: reference.from, to })
         };
-        // Each reference has its value in `values`, so none is left out.
+        // Only a relocation has references without a value in `values`.
         self.located_references.iter().filter_map(remap_entry).collect()
     }
 
@@ -453,7 +455,10 @@ impl GcJob {
             self.write_back()?;
         }
         shared.gc_state.forget_damage(&collected);
-        shared.gc_state.repairs.forget(outcome.deleted.iter().flat_map(|(_, segments)| segments).copied());
+        shared
+            .gc_state
+            .lost_values
+            .forget(outcome.deleted.iter().flat_map(|(_, segments)| segments).copied());
         let deletions = outcome.deleted.into_iter().map(|(file, segments)| {
             let locations = segments.into_iter().map(|segment| (segment, file)).collect();
             let local =
@@ -507,55 +512,98 @@ impl GcJob {
     }
 }
 
-/// A job for one file that cannot be read. Its caller supplies the values, in any order, instead of calling [`GcJob::step`].
+/// A job that heals one file. Instead of calling [`GcJob::step`], its caller supplies the values that cannot be read.
 impl GcJob {
+    /// Begins a job that finds the references to its file in this cache. The remap of the file may be damaged.
+    pub(crate) fn begin_healing(
+        shared: &Arc<StoreInner>,
+        file: u64,
+        cache: Arc<Mutex<ReferenceCache>>,
+    ) -> Result<Self, StoreError> {
+        Self::begin_with(shared, &[file], cache)
+    }
+
     /// Returns the number of live values. They are numbered in the order of the file.
-    pub(super) fn values(&self) -> usize {
+    pub(crate) fn values(&self) -> usize {
         self.values.len()
     }
 
-    /// Returns the number of the live value to which a pointer leads, if there is one.
-    pub(super) fn number_of(&self, segment: u64, offset: u32) -> Result<Option<usize>, StoreError> {
-        let Some(victim) = self.victims.first() else { return Ok(None) };
-        let at = victim.reader.offset_of(segment, offset)?;
-        Ok(at.and_then(|at| self.values.binary_search_by_key(&at, |value| value.location.at).ok()))
+    fn number_at(&self, location: ValueLocation) -> Option<usize> {
+        self.values.binary_search_by_key(&location, |value| value.location).ok()
     }
 
-    /// Writes a verified value.
-    pub(super) fn supply(&mut self, number: usize, copy: ValueCopy) -> Result<(), StoreError> {
+    /// Returns all pointers to the file in ascending order, each with the number of its value.
+    pub(crate) fn pointers(&self) -> Vec<(PointerLocation, usize)> {
+        let pointer = |it: &LocatedReference| Some(((it.segment, it.from), self.number_at(it.location)?));
+        self.located_references.iter().filter_map(pointer).collect()
+    }
+
+    /// Returns the number of the live value to which a pointer leads, even if a compaction has rewritten that pointer.
+    pub(crate) fn number_of(&self, (segment, offset): PointerLocation) -> Option<usize> {
+        let references = &self.located_references;
+        let location = match references.binary_search_by_key(&(segment, offset), |it| (it.segment, it.from)) {
+            Ok(found) => references.get(found)?.location,
+            Err(_) => ValueLocation {
+                victim: 0,
+                at: self.victims.first()?.reader.offset_of(segment, offset).ok()??,
+            },
+        };
+        self.number_at(location)
+    }
+
+    /// Reads and verifies a value of the file. Returns its length in bytes.
+    pub(crate) fn verify_value(&mut self, number: usize) -> Result<usize, StoreError> {
+        self.shared.running.check()?;
+        Ok(self.read_value(number)?.map_or(0, |record| record.value.stored_bytes()))
+    }
+
+    /// Writes a verified value. Returns the length of its record in bytes.
+    pub(crate) fn supply(&mut self, number: usize, copy: ValueCopy) -> Result<usize, StoreError> {
         self.shared.check()?;
-        let length = (OP_HEADER_BYTES as usize + copy.key.len() + copy.value.stored_bytes()) as u64;
+        let length = OP_HEADER_BYTES as usize + copy.key.len() + copy.value.stored_bytes();
         let to = self.write_value(copy)?;
         if let Some(value) = self.values.get_mut(number) {
             value.to = to;
         }
         self.done.values += 1;
-        self.progress.advance(length);
-        Ok(())
+        self.progress.advance(length as u64);
+        Ok(length)
     }
 
-    /// Returns the copy of a value that a read had fetched when the job began.
-    pub(super) fn take_copy(&mut self, number: usize) -> Option<ValueCopy> {
-        self.copies.remove(&self.values.get(number)?.location)
-    }
-
-    /// Gives up the values that were not supplied. Returns true if nothing points to them, so that the job can
-    /// [finish](GcJob::finish).
-    pub(super) fn end_supply(&mut self) -> Result<bool, StoreError> {
+    /// Gives up these values, which changes the numbers of the others. Returns true if nothing points to them, so that the
+    /// job can [finish](GcJob::finish_healing).
+    pub(crate) fn leave_out(&mut self, numbers: &BTreeSet<usize>) -> Result<bool, StoreError> {
         let left_out =
-            BTreeSet::from_iter(self.values.extract_if(.., |value| value.to == 0).map(|it| it.location));
+            BTreeSet::from_iter(numbers.iter().filter_map(|it| Some(self.values.get(*it)?.location)));
         if !left_out.is_empty() {
+            self.values.retain(|value| !left_out.contains(&value.location));
             let references = self.located_references.extract_if(.., |it| left_out.contains(&it.location));
             let references = BTreeSet::from_iter(references.map(|it| (it.segment, it.from)));
             self.live_references.retain(|segment, offset| !references.contains(&(segment, offset)));
         }
-        self.phase = JobPhase::Copied;
         let tables = self.shared.tree.view().tables.clone();
         Ok(self.live_references.find_new(&self.shared, &tables)?.is_none())
     }
 
+    /// Copies the values that were not supplied, and ends the job as [`GcJob::finish`] does.
+    pub(crate) fn finish_healing(mut self) -> Result<(), StoreError> {
+        let mut yielder = Yielder::default();
+        for number in 0..self.values.len() {
+            if self.values.get(number).is_some_and(|value| value.to == 0)
+                && let Some(record) = self.read_value(number)?
+            {
+                let length = self.supply(number, record)?;
+                self.done.read_bytes += length as u64;
+                yielder.count(length);
+            }
+        }
+        self.phase = JobPhase::Copied;
+        self.finish().map(drop)
+    }
+
     /// Ends a job that cannot finish. The old file stays, and the supplied values get a segment to which nothing points yet.
-    pub(super) fn rescue(mut self, rescued: &mut RescuedValues) -> Result<(), StoreError> {
+    pub(crate) fn relocate(mut self, relocated: &mut RelocatedValues) -> Result<(), StoreError> {
+        self.values.retain(|value| value.to != 0);
         let Some(output) = self.complete(None)? else { return Ok(()) };
         let shared = self.shared.clone();
         let SegmentIdentity { segment, file, .. } = output.identity;
@@ -575,7 +623,7 @@ impl GcJob {
             .commit_job("gc", edits, self.began, record)
             .inspect_err(|error| shared.poison(error))?;
         shared.log.publish_remap(reader, &[]);
-        rescued.add(reservation, output.summary.value_bytes, locations);
+        relocated.add(reservation, output.summary.value_bytes, locations);
         Ok(())
     }
 }

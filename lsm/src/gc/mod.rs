@@ -11,19 +11,14 @@
 
 mod backlog;
 pub(crate) mod cold_backlog;
-mod copies;
 mod decide;
-mod disk_usage;
+pub(crate) mod disk_usage;
 mod freeable;
-mod heal;
 pub(crate) mod job;
 mod live_references;
-mod losses;
 pub(crate) mod parts;
 pub(crate) mod reclaim;
-mod references;
-mod refill;
-pub(crate) mod repairs;
+pub(crate) mod references;
 mod schedule;
 mod single;
 pub(crate) mod state;
@@ -35,7 +30,6 @@ pub use decide::{
 };
 pub use disk_usage::DiskUsage;
 pub(crate) use disk_usage::urgent_bytes;
-pub(crate) use refill::RescuedValues;
 pub use usage::{Eligibility, FileUsage};
 
 #[doc(hidden)]
@@ -45,15 +39,9 @@ pub use disk_usage::{options_for_urgency, options_when_idle};
 #[doc(hidden)]
 pub use freeable::freeable_bytes;
 #[doc(hidden)]
-pub use heal::{listed_values, repair_all_but_missing};
-#[doc(hidden)]
-pub use losses::{damage_of_table, lists_all_lost_values, search_damaged_files};
-#[doc(hidden)]
 pub use parts::Live;
 #[doc(hidden)]
 pub use reclaim::{ReclaimObstacle, SpaceReclaim, release_space};
-#[doc(hidden)]
-pub use refill::{FetchOutcome, FileRefiller, RefillStep, are_most_missing};
 #[doc(hidden)]
 pub use single::collect_segment;
 #[doc(hidden)]

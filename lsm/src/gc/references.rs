@@ -23,7 +23,7 @@ pub(super) type TableReferences = BTreeMap<u64, Vec<u32>>;
 ///
 /// With random keys, each table points to each file. Without the cache, each job would read the references of all keys.
 #[derive(Debug, Default)]
-pub(super) struct ReferenceCache {
+pub(crate) struct ReferenceCache {
     segments: BTreeSet<u64>,
     /// All references of a table to `segments`, by its number. Tables do not change, so this is never outdated.
     tables: BTreeMap<u64, TableReferences>,
@@ -31,7 +31,7 @@ pub(super) struct ReferenceCache {
 
 impl ReferenceCache {
     /// Returns a cache that covers these segments.
-    pub(super) fn of(segments: BTreeSet<u64>) -> Self {
+    pub(crate) fn of(segments: BTreeSet<u64>) -> Self {
         Self { segments, tables: BTreeMap::new() }
     }
 

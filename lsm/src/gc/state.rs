@@ -17,9 +17,9 @@ use parking_lot::Mutex;
 use super::decide::IneligibleReason;
 use super::disk_usage::DiskUsageTracker;
 use super::references::ReferenceCache;
-use super::repairs::Repairs;
 use super::usage::FileUsage;
 use crate::error::StoreError;
+use crate::heal::lost_values::LostValues;
 use crate::key::{ValuePointer, pointer};
 use crate::store::pins::ObsoleteFiles;
 
@@ -37,7 +37,7 @@ pub(crate) struct GcState {
     /// Has one further reference for each [`crate::HeldValue`].
     pub(crate) held_values: Arc<()>,
     /// Damaged values, and copies of them.
-    pub(crate) repairs: Arc<Repairs>,
+    pub(crate) lost_values: Arc<LostValues>,
     /// True if automatic GC is paused.
     pub(super) paused: AtomicBool,
     /// Last error that has delayed automatic GC.
@@ -55,7 +55,7 @@ impl GcState {
     }
 
     /// Returns the numbers of the damaged segment files.
-    pub(super) fn damaged_files(&self) -> BTreeSet<u64> {
+    pub(crate) fn damaged_files(&self) -> BTreeSet<u64> {
         self.damaged.lock().keys().copied().collect()
     }
 
@@ -63,14 +63,14 @@ impl GcState {
     pub(crate) fn damaged_segments(&self, state: &ManifestState) -> BTreeSet<u64> {
         let mut files = self.damaged_files();
         files.extend(
-            self.repairs.segments().iter().filter_map(|segment| Some(state.segments.get(segment)?.file)),
+            self.lost_values.segments().iter().filter_map(|segment| Some(state.segments.get(segment)?.file)),
         );
         files.into_iter().flat_map(|file| state.segments_in(file)).map(|segment| segment.segment).collect()
     }
 
     /// Returns a description of each damage in segments that was found and not repaired.
     pub(crate) fn damages(&self) -> Vec<String> {
-        let mut damages = self.repairs.errors();
+        let mut damages = self.lost_values.errors();
         damages.extend(self.damaged.lock().values().cloned());
         damages
     }
@@ -171,8 +171,8 @@ struct ReservationState {
     new_segments: BTreeMap<u64, u64>,
     /// Files that GC will collect after the running compactions. Later compactions redirect no pointers to them.
     awaiting_compaction: BTreeSet<u64>,
-    /// The same for the refill.
-    awaiting_refill: BTreeSet<u64>,
+    /// The same for healing.
+    awaiting_healing: BTreeSet<u64>,
     /// For each [`PointerRewriter`], by its number: the files to which it redirects no pointers.
     rewriters: BTreeMap<u64, BTreeSet<u64>>,
     /// Number of the last [`PointerRewriter`].
@@ -231,7 +231,7 @@ impl FileReservations {
         let (number, left_alone) = {
             let mut state = self.0.lock();
             state.last += 1;
-            let awaiting = state.awaiting_compaction.iter().chain(&state.awaiting_refill);
+            let awaiting = state.awaiting_compaction.iter().chain(&state.awaiting_healing);
             let left_alone: BTreeSet<u64> = state.reserved.iter().chain(awaiting).copied().collect();
             let number = state.last;
             state.rewriters.insert(number, left_alone.clone());
@@ -251,9 +251,11 @@ impl FileReservations {
         self.0.lock().awaiting_compaction = files;
     }
 
-    /// Replaces the set of files that the refill will write anew next.
-    pub(super) fn set_awaiting_refill(&self, files: BTreeSet<u64>) {
-        self.0.lock().awaiting_refill = files;
+    /// Replaces the files that one healer will write anew next.
+    pub(crate) fn replace_awaiting_healing(&self, old: &BTreeSet<u64>, new: &BTreeSet<u64>) {
+        let awaiting = &mut self.0.lock().awaiting_healing;
+        awaiting.retain(|file| !old.contains(file));
+        awaiting.extend(new);
     }
 
     pub(super) fn reserved(&self) -> BTreeSet<u64> {

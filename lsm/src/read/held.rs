@@ -18,7 +18,7 @@ use super::item::{Found, ScanItem};
 use super::values::{ReadFor, ValueLoader, is_chunked, joined_range};
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
-use crate::gc::repairs::{ValueName, is_lost};
+use crate::heal::lost_values::ValueName;
 use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::store::pins::Pin;
@@ -126,7 +126,7 @@ impl HeldValue {
     /// Those of [`Store::read`].
     pub fn read(&self, range: Range<u64>) -> Result<Found, StoreError> {
         match with_read_ahead(|| self.read_from(&self.hold(), range.clone(), OnDamage::Fail)) {
-            Err(error) if is_lost(&error) => {
+            Err(error) if error.is_lost() => {
                 self.follow_version()?;
                 self.read_from(&self.hold(), range, OnDamage::Repair)
             }
@@ -153,7 +153,7 @@ impl HeldValue {
             {
                 *self.hold.lock() = VersionHold::new(&old.store, version, Some(view.pin.clone()));
             }
-            Err(error) if !is_lost(&error) => return Err(error),
+            Err(error) if !error.is_lost() => return Err(error),
             _ => {}
         }
         Ok(())

@@ -13,7 +13,7 @@ use super::value_cache::{CachedValues, ValueCacheStats};
 use crate::cold::files::ColdFiles;
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionMetadata};
-use crate::gc::repairs::{Repairs, ValueName, is_lost};
+use crate::heal::lost_values::{LostValues, ValueName};
 use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer, pointer};
 use crate::parts::PartPointers;
@@ -49,18 +49,18 @@ pub(crate) struct ValueLoader {
     read_for_gets: AtomicU64,
     /// Bytes that held values have read past the page cache.
     pub(super) direct_bytes: Tally,
-    repairs: Arc<Repairs>,
+    lost_values: Arc<LostValues>,
 }
 
 impl ValueLoader {
-    pub(crate) fn new(log: Arc<Vlog>, cache_bytes: u64, repairs: Arc<Repairs>) -> Arc<Self> {
+    pub(crate) fn new(log: Arc<Vlog>, cache_bytes: u64, lost_values: Arc<LostValues>) -> Arc<Self> {
         let cache = (cache_bytes > 0).then(|| CachedValues::new(cache_bytes));
         Arc::new(Self {
             log,
             cache,
             read_for_gets: AtomicU64::new(0),
             direct_bytes: Tally::default(),
-            repairs,
+            lost_values,
         })
     }
 
@@ -221,10 +221,10 @@ impl ValueLoader {
         range: Option<Range<u64>>,
         error: StoreError,
     ) -> Result<Bytes, StoreError> {
-        if is_lost(&error) {
-            match self.repairs.copy_of(name.revision, at, range) {
+        if error.is_lost() {
+            match self.lost_values.copy_of(name.revision, at, range) {
                 Some(copy) => return Ok(copy),
-                None => self.repairs.list(name, at, &error),
+                None => self.lost_values.list(name, at, &error),
             }
         }
         Err(error)
@@ -236,9 +236,9 @@ impl ValueLoader {
             let file = self.locate_on_disk(at).and_then(|located| files.get(located.file_number()));
             if let Some(file) = file.filter(|file| file.is_lost.load(Ordering::Relaxed))
                 && !self.is_cached(at)
-                && !self.repairs.has_copy(name.revision, at)
+                && !self.lost_values.has_copy(name.revision, at)
             {
-                self.repairs.list(name, at, &StoreError::missing_object(file.number));
+                self.lost_values.list(name, at, &StoreError::missing_object(file.number));
             }
         };
         match (item.parts(), &item.slot) {
@@ -299,11 +299,11 @@ impl ValueLoader {
         range: &Range<u64>,
     ) -> Result<(), StoreError> {
         match self.log.verify_value(pointer(at), name.key, name.revision, range).map_err(StoreError::from) {
-            Err(error) if is_lost(&error) && !self.repairs.has_copy(name.revision, at) => {
-                self.repairs.list(name, at, &error);
+            Err(error) if error.is_lost() && !self.lost_values.has_copy(name.revision, at) => {
+                self.lost_values.list(name, at, &error);
                 Err(error)
             }
-            Err(error) if !is_lost(&error) => Err(error),
+            Err(error) if !error.is_lost() => Err(error),
             _ => Ok(()),
         }
     }

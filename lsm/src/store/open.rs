@@ -239,7 +239,7 @@ impl Store {
         let values = ValueLoader::new(
             shared.log.clone(),
             shared.tree.options.value_cache_bytes,
-            shared.gc_state.repairs.clone(),
+            shared.gc_state.lost_values.clone(),
         );
         let (cold_files, threads) = (shared.cold.files.clone(), shared.tree.options.read_threads);
         let prefetcher = ValuePrefetcher::new(values.clone(), cold_files, executor.clone(), threads);

@@ -112,7 +112,7 @@ pub(crate) fn drop_segments_locked(shared: &StoreInner) -> Result<(), StoreError
     let edits = dead.iter().map(|segment| Edit::DropSegment { segment: segment.segment }).collect();
     manifest.commit("drop", edits).inspect_err(|error| shared.poison(error))?;
     shared.gc_state.forget_damage(&dead.iter().filter(|dead| dead.is_owner).map(|dead| dead.file).collect());
-    shared.gc_state.repairs.forget(dead.iter().map(|dead| dead.segment));
+    shared.gc_state.lost_values.forget(dead.iter().map(|dead| dead.segment));
     let deletions = dead.into_iter().map(|DeadSegment { segment, file, is_owner, bytes }| {
         let path = || tree.dir.join(names::segment_name(file));
         let bytes = if shared.cold.files.is_cold(file) { 0 } else { bytes };

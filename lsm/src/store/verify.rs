@@ -120,8 +120,8 @@ impl Store {
     /// [`waiting`](crate::cold::waiting).
     pub fn verify_segment(&self, segment: &kv_manifest::SegmentMeta) -> Result<Verified, StoreError> {
         self.walk_segment(segment).inspect_err(|error| {
-            // The file may have more damage than at its last search.
-            self.shared.gc_state.repairs.retain_searches(|file| file != segment.file);
+            // The file may have more damage than at the last attempt to heal it.
+            self.shared.gc_state.lost_values.retain_postponements(|file| file != segment.file);
             match error {
                 _ if self.shared.cold.files.is_missing_on_disks(segment.file) => {}
                 StoreError::Vlog(error) => self.note_log_damage(error),

@@ -9,7 +9,7 @@ use kv_vlog::{Pointer, StoredValue, UploadId, ValueReader, ValueRecord};
 use super::choice::{ChosenFile, ChosenValue, ValueChoice};
 use super::outgoing::OutgoingTransfer;
 use crate::error::StoreError;
-use crate::gc::repairs::{ValueName, is_lost};
+use crate::heal::lost_values::ValueName;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::shared_key;
 use crate::range::ScanRange;
@@ -129,7 +129,7 @@ impl ValueFill {
             return Ok(None);
         };
         let export = &self.transfer.export;
-        let value = export.repairs.read_stored(&export.log, named.name(), at).inspect_err(|error| {
+        let value = export.lost_values.read_stored(&export.log, named.name(), at).inspect_err(|error| {
             if let Some(mut missing) = MissingAhead::after(export, error) {
                 self.named.iter().take(PAGE_VALUES_MAX).all(|next| missing.list(next.name(), &next.at));
             }
@@ -152,7 +152,7 @@ impl ValueFill {
                             by_file.entry(reader.file_number()).or_insert((reader, VecDeque::new()));
                         values.push_back(ValueInFile { at, segment, chosen });
                     }
-                    Err(error) if is_lost(&error) => _ = self.skipped.insert((segment, chosen.offset)),
+                    Err(error) if error.is_lost() => _ = self.skipped.insert((segment, chosen.offset)),
                     Err(error) => return Err(error),
                 }
             }
@@ -181,7 +181,7 @@ impl ValueFill {
                     let owner = owners.and_then(|owners| owners.get(&(segment, chosen.offset))).cloned();
                     return Ok(Some(FillRecord { key, seq, value, written_at: chosen.written_at, owner }));
                 }
-                Err(error) if is_lost(&error) => {
+                Err(error) if error.is_lost() => {
                     values.pop_front();
                     self.skipped.insert((segment, chosen.offset));
                 }

@@ -13,7 +13,6 @@ use crate::compaction::repair::ListedVersion;
 use crate::cursor::{Cursor, MergeCursor};
 use crate::error::{StoreError, TableError};
 use crate::extras::StoredVersion;
-use crate::gc::repairs::is_lost;
 use crate::keeping::plan::possible_keys;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::parts::PartPointers;
@@ -242,7 +241,7 @@ fn newest(view: Option<&TreeView>, key: &[u8]) -> Result<Option<StoredVersion>, 
 fn unless_lost<T>(found: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     match found {
         Err(StoreError::Table(TableError::Io(error))) if is_bad_sector(&error) => Ok(None),
-        Err(error) if is_lost(&error) => Ok(None),
+        Err(error) if error.is_lost() => Ok(None),
         found => found,
     }
 }

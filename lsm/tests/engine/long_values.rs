@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_fixture::dice::noise;
+use kv_fixture::heal::heal_alone;
 use kv_lsm::gc::{Eligibility, GcOptions, Priority, file_usage};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError};
@@ -280,7 +281,7 @@ fn damaged_part_is_replaced_by_that_of_a_replica() {
     let copy = replica.store().export().version(&lost.owner, lost.revision).unwrap().unwrap();
     db.store().add_copy(lost, copy).unwrap();
     assert_has(&db, "key", &value);
-    assert_eq!(db.store().repair_files().unwrap(), 1);
+    assert_eq!(heal_alone(db.store()), 1);
     db.close().unwrap();
     assert_eq!(content_hash(&world, DIR), content_hash(&other, DIR));
 }

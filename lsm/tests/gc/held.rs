@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::dice::Dice;
+use kv_fixture::heal::heal_alone;
 use kv_lsm::gc::{GcOptions, Priority};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, HeldValue, Options, ScanItem, ScanRange, Store};
@@ -178,7 +179,7 @@ fn a_held_value_is_healed() {
     let copy = replica.store.export().version(&lost.key, lost.revision).unwrap().unwrap();
     node.store.add_copy(lost, copy).unwrap();
     assert!(early.is_whole());
-    assert_eq!(node.store.repair_files().unwrap(), 1);
+    assert_eq!(heal_alone(&node.store), 1);
     assert!(early.is_whole() && late.is_whole());
     world.run_background_work();
     assert!(!file_exists(&disk, damaged) && node.store.lost_values().is_empty());

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use kv_fixture::dice::Dice;
+use kv_fixture::heal::heal_alone;
 use kv_lsm::{ScanRange, StoreError};
 use kv_manifest::names;
 use kv_vfs::Vfs as _;
@@ -51,9 +52,9 @@ fn copies_replace_damaged_values() {
     assert_eq!((node.store.lost_values(), node.store.damaged_values()), (vec![], None));
     assert_eq!(node.contents(), contents);
 
-    assert!(node.store.repair_files().unwrap() > 0);
+    assert!(heal_alone(&node.store) > 0);
     assert_eq!(node.store.gc_audit().unwrap(), []);
-    assert_eq!(node.store.repair_files().unwrap(), 0, "nothing is left");
+    assert_eq!(heal_alone(&node.store), 0, "nothing is left");
     assert_eq!(node.contents(), contents);
     // The other files have damage only between live values.
     collect_all(&node.store).unwrap();
@@ -246,7 +247,7 @@ fn damage_anywhere_in_the_segments_is_repaired() {
                 let at = node.store.log().term_starts(last, last)[0];
                 node.store.purge(at).unwrap();
             }
-            node.store.repair_files().unwrap();
+            heal_alone(&node.store);
             world.run_background_work();
         }
         assert_eq!((damaged_segments(&node), node.store.damaged_values()), (0, None), "seed {seed}");
@@ -277,12 +278,12 @@ fn file_with_a_damaged_remap_is_repaired() {
     let footer = moved.sealed.as_ref().unwrap().end;
     disk.corrupt(&dir().join(names::segment_name(moved.file)), footer + 8, 1).unwrap();
     let node = world.open().unwrap();
-    assert_eq!((damaged_segments(&node), node.store.repair_files().unwrap()), (1, 0));
+    assert_eq!((damaged_segments(&node), heal_alone(&node.store)), (1, 0));
     for lost in node.store.lost_values() {
         let copy = replica.store.export().version(&lost.key, lost.revision).unwrap().unwrap();
         node.store.add_copy(&lost, copy).unwrap();
     }
-    assert_eq!((node.store.repair_files().unwrap(), damaged_segments(&node)), (1, 0));
+    assert_eq!((heal_alone(&node.store), damaged_segments(&node)), (1, 0));
     assert_eq!(node.contents(), contents_after(200));
 }
 

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_fixture::heal::heal_alone;
 use kv_lsm::cold::{MissingFiles, holds, missing, waiting};
-use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
+use kv_lsm::heal::{FetchOutcome, FileFault, FileHealer, HealStep};
 use kv_lsm::transfer::{IncomingTransfer, OutgoingTransfer, RoundLimits, ValueChoice, ValueFill};
 use kv_lsm::{Store, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};
@@ -60,7 +61,7 @@ fn absent_disk_concerns_only_its_own_values_until_it_returns() {
     assert!(process.cold_files().len() >= cold_before + 8 && store.cold_accepts_files());
     machine.mount(0);
     process.pass(10);
-    assert_eq!(store.repair_files().unwrap(), 0);
+    assert_eq!(heal_alone(store), 0);
     assert_eq!((missing(store), store.damages()), (MissingFiles::default(), vec![]));
     assert_eq!(process.unreadable(0..140), [0; 0]);
 }
@@ -82,11 +83,10 @@ fn only_disk_can_be_replaced_and_its_keys_are_named() {
     process.put_cold(40..80);
     assert!(machine.objects().len() >= 8);
     // No other replica sends a value.
-    let mut refiller = FileRefiller::new(store.clone());
-    refiller.begin();
+    let mut refiller = FileHealer::begin(store.clone(), FileFault::Missing);
     while matches!(
         refiller.step(FetchOutcome::Answered, u64::MAX),
-        RefillStep::Fetch(_) | RefillStep::Postponed(_)
+        HealStep::Fetch(_) | HealStep::Postponed(_)
     ) {}
     let mut named: Vec<Bytes> = store.lost_values().into_iter().map(|lost| lost.key).collect();
     let mut lost: Vec<Bytes> = process.unreadable(0..80).into_iter().map(key).collect();
@@ -107,7 +107,7 @@ fn flipped_bit_on_a_disk_is_found_and_healed_like_a_local_one() {
     assert_eq!(scrub(store), 1);
     assert_eq!(process.unreadable(0..40).len(), 1);
     fetch_copies(store, &replica(40));
-    assert_eq!(store.repair_files().unwrap(), 1);
+    assert_eq!(heal_alone(store), 1);
     process.pass(5);
     assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
     assert!(!machine.objects().contains(&object));
@@ -132,7 +132,7 @@ fn bad_sector_of_a_retiring_disk_is_healed_without_a_scrub() {
     assert_eq!(store.damages().len(), 1);
     assert_eq!(process.unreadable(0..40).len(), 1);
     fetch_copies(store, &replica(40));
-    assert_eq!(store.repair_files().unwrap(), 1);
+    assert_eq!(heal_alone(store), 1);
     process.pass(5);
     assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
 }
@@ -159,7 +159,7 @@ fn bad_sector_is_found_past_the_page_cache_and_costs_one_value() {
         process.pass(10);
         assert_eq!((missing(store).files, process.unreadable(0..40).len()), (0, usize::from(!is_cached)));
         fetch_copies(store, &replica(40));
-        assert_eq!(store.repair_files().unwrap(), 1);
+        assert_eq!(heal_alone(store), 1);
         process.pass(5);
         assert_eq!((scrub(store), store.damages(), process.unreadable(0..40)), (0, vec![], vec![]));
         assert!(!machine.objects().contains(&object));

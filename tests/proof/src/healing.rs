@@ -92,7 +92,7 @@ impl Damaged {
     }
 
     /// Does what a scrub of a node does.
-    fn repair(&self, store: &Store) -> Result<(), StoreError> {
+    fn repair(&self, store: &Arc<Store>) -> Result<(), StoreError> {
         let healer = StoreHealer { store, replica: &self.replica };
         healer.scrub()?;
         for _ in 0..ROUNDS {
@@ -101,7 +101,7 @@ impl Damaged {
             if let Some(index) = store.damaged_log_end()? {
                 store.purge(Position { term: 1, index })?;
             }
-            store.repair_files()?;
+            healer.heal_files()?;
         }
         store.damages().pop().map_or(Ok(()), |damage| Err(StoreError::Damaged(damage)))
     }

@@ -15,7 +15,6 @@ use crate::error::StoreError;
 use crate::gc::Priority;
 use crate::gc::cold_backlog::{ColdBacklog, Shortage};
 use crate::gc::job::GcJob;
-use crate::gc::repairs::is_lost;
 use crate::gc::worker::CANCELLED_MAX;
 use crate::store::{Store, StoreInner};
 
@@ -179,7 +178,7 @@ impl DiskCollector {
     fn find_damage(&mut self, files: &[u64], error: &StoreError) {
         match files {
             [file] => note_damage(&self.store, *file, error),
-            several if is_lost(error) => self.suspects.extend(several),
+            several if error.is_lost() => self.suspects.extend(several),
             _ => {}
         }
     }

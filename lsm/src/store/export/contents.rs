@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::error::StoreError;
 use crate::extras::{StoredVersion, VersionExtras};
-use crate::gc::repairs::ValueName;
+use crate::heal::lost_values::ValueName;
 use crate::keeping::{history_of, object_of};
 use crate::key::{InternalValue, ReadPoint, Seq, ValuePointer, visible_after};
 use crate::parts::{PartPointer, shared_key};
@@ -193,7 +193,7 @@ impl StateExport {
         Ok(match slot {
             InternalValue::Inline(value, expires) => ExportValue::Inline(value.clone(), *expires),
             InternalValue::Pointer(at, _) => {
-                ExportValue::Stored(self.repairs.read_stored(&self.log, name, at)?)
+                ExportValue::Stored(self.lost_values.read_stored(&self.log, name, at)?)
             }
             // A scan returns no tombstones.
             InternalValue::Tombstone => ExportValue::Inline(Bytes::new(), Expiry::NEVER),
@@ -201,7 +201,7 @@ impl StateExport {
     }
 
     fn read_part(&self, owner: &[u8], part: &PartPointer) -> Result<StoredValue, StoreError> {
-        self.repairs.read_stored(
+        self.lost_values.read_stored(
             &self.log,
             ValueName { key: &part.key, revision: part.seq, owner },
             &part.pointer,

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use crate::error::StoreError;
-use crate::gc::repairs::ValueName;
+use crate::heal::lost_values::ValueName;
 use crate::key::{InternalValue, ValuePointer, pointer};
 use crate::range::ScanRange;
 use crate::read::cold_ahead::ColdReader;
@@ -34,13 +34,13 @@ impl<'a> MissingAhead<'a> {
 
     /// Lists a value if its object is missing, and it has no copy. Returns false once enough values are listed.
     pub(crate) fn list(&mut self, name: ValueName<'_>, at: &ValuePointer) -> bool {
-        let StateExport { log, prefetcher, repairs, .. } = self.export;
+        let StateExport { log, prefetcher, lost_values, .. } = self.export;
         let located = log.locate_on_disk(pointer(at)).ok();
         if let Some(file) = located.and_then(|located| prefetcher.downloads.files.get(located.file_number()))
             && file.is_lost.load(Ordering::Relaxed)
-            && !repairs.has_copy(name.revision, at)
+            && !lost_values.has_copy(name.revision, at)
         {
-            repairs.list(name, at, &StoreError::missing_object(file.number));
+            lost_values.list(name, at, &StoreError::missing_object(file.number));
             self.values += 1;
             self.bytes += u64::from(at.length);
         }

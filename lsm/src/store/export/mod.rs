@@ -18,7 +18,7 @@ use super::manifest::SharedManifest;
 use super::pins::{Pin, PinOwner};
 use super::view::TreeView;
 use crate::error::StoreError;
-use crate::gc::repairs::Repairs;
+use crate::heal::lost_values::LostValues;
 use crate::read::cold_ahead::ColdReadAhead;
 use crate::read::prefetch::ValuePrefetcher;
 
@@ -39,7 +39,7 @@ pub struct StateExport {
     file_set_lock: Arc<Mutex<()>>,
     pub(crate) manifest: Arc<SharedManifest>,
     pub(crate) log: Arc<Vlog>,
-    pub(crate) repairs: Arc<Repairs>,
+    pub(crate) lost_values: Arc<LostValues>,
     at: Option<Position>,
     time: LogTime,
     membership: Option<(Position, Bytes)>,
@@ -65,7 +65,7 @@ impl Store {
             manifest: self.shared.manifest.clone(),
             view,
             log: self.shared.log.clone(),
-            repairs: self.shared.gc_state.repairs.clone(),
+            lost_values: self.shared.gc_state.lost_values.clone(),
             at: progress.applied,
             time: self.shared.tree.newest_read_point().time,
             membership: progress.membership,

@@ -12,7 +12,6 @@ use crate::cold::access::waiting;
 use crate::cold::fetch::{ColdRecord, DownloadQueue, QueuedRecord};
 use crate::cold::files::RECORD_BYTES_MAX;
 use crate::error::StoreError;
-use crate::gc::repairs::is_lost;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::store::export::StateExport;
 use crate::store::export::contents::FoundRecord;
@@ -71,7 +70,7 @@ impl StateExport {
             };
             may_wait &= read.is_ok() || clock.monotonic().saturating_sub(began) < FAILING_TIME_MAX;
             if let Some(answer) = answers.get_mut(position) {
-                *answer = read.or_else(|error| if is_lost(&error) { Ok(None) } else { Err(error) });
+                *answer = read.or_else(|error| if error.is_lost() { Ok(None) } else { Err(error) });
             }
         }
         answers
@@ -94,7 +93,7 @@ impl StateExport {
                 order = (located.file_number(), located.range().start, position);
                 match downloads.files().get(located.file_number()) {
                     Some(file) if file.is_lost.load(Ordering::Relaxed) => {
-                        source = RecordSource::Copy(self.repairs.stored_copy(record.seq, at));
+                        source = RecordSource::Copy(self.lost_values.stored_copy(record.seq, at));
                     }
                     Some(file) if u64::from(at.length) <= RECORD_BYTES_MAX => {
                         cold.insert(

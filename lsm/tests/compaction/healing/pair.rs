@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_fixture::heal::heal_from;
 use kv_lsm::cold::waiting;
-use kv_lsm::gc::{Eligibility, file_usage, repair_all_but_missing};
+use kv_lsm::gc::{Eligibility, file_usage};
 use kv_lsm::{
     EntryEffect, Options, ScanRange, Seq, Store, StoreError, TableDamage, TableRepair, WriteOutcome,
 };
@@ -184,7 +185,7 @@ impl Pair {
                     self.store.add_copy(&lost, copy).unwrap();
                 }
             }
-            repair_all_but_missing(&self.store).unwrap();
+            heal_from(&self.store, &self.twin).unwrap();
         }
     }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use kv_fixture::heal::heal_alone;
 use kv_lsm::cold::{self, waiting};
-use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep, are_most_missing, lists_all_lost_values};
+use kv_lsm::heal::{FetchOutcome, FileFault, FileHealer, HealStep, are_most_missing, lists_all_lost_values};
 use kv_lsm::{DamagedValue, ExportRecord, Options, ScanRange, Store, StoreError};
 use kv_vfs::{MemObjects, ObjectService, Objects as _, Patience, Survival};
 use kv_vlog::{Op, PartList, PartSource};
@@ -19,13 +20,17 @@ const REQUEST_BYTES: u64 = 20_000;
 struct Loss {
     pair: Pair,
     objects: MemObjects,
-    refiller: FileRefiller,
+    refiller: FileHealer,
     /// Length of the records that were requested.
     requested_bytes: u64,
 }
 
 fn key(number: u64) -> String {
     format!("key{number:03}")
+}
+
+fn refiller(pair: &Pair) -> FileHealer {
+    FileHealer::begin(pair.store.clone(), FileFault::Missing)
 }
 
 impl Loss {
@@ -38,7 +43,7 @@ impl Loss {
         for number in 0..keys {
             pair.write(put(key(number), noise(number, VALUE_BYTES)));
         }
-        Self { refiller: FileRefiller::new(pair.store.clone()), pair, objects, requested_bytes: 0 }
+        Self { refiller: refiller(&pair), pair, objects, requested_bytes: 0 }
     }
 
     fn of(keys: u64) -> Self {
@@ -61,6 +66,10 @@ impl Loss {
         before
     }
 
+    fn begin(&mut self) {
+        self.refiller = refiller(&self.pair);
+    }
+
     fn missing(&self) -> u64 {
         cold::missing(&self.pair.store).files
     }
@@ -70,9 +79,9 @@ impl Loss {
     }
 
     /// Does one step. The twin sends the values for which `sends` returns true.
-    fn step_with(&mut self, sends: &dyn Fn(&DamagedValue) -> bool) -> RefillStep {
+    fn step_with(&mut self, sends: &dyn Fn(&DamagedValue) -> bool) -> HealStep {
         let step = self.refiller.step(FetchOutcome::Answered, REQUEST_BYTES);
-        if let RefillStep::Fetch(values) = &step {
+        if let HealStep::Fetch(values) = &step {
             for value in values {
                 self.requested_bytes += value.record_bytes();
                 if let Some(record) = self.of_twin(value).filter(|_| sends(value)) {
@@ -83,7 +92,7 @@ impl Loss {
         step
     }
 
-    fn step(&mut self) -> RefillStep {
+    fn step(&mut self) -> HealStep {
         self.step_with(&|_| true)
     }
 
@@ -92,17 +101,23 @@ impl Loss {
         let mut reasons = Vec::new();
         loop {
             match self.step_with(sends) {
-                RefillStep::End => return reasons,
-                RefillStep::Postponed(why) => reasons.push(why),
+                HealStep::End => return reasons,
+                HealStep::Postponed(why) => reasons.push(why),
                 step => {
-                    assert!(matches!(step, RefillStep::Fetch(_) | RefillStep::Written { .. }), "{step:?}")
+                    assert!(
+                        matches!(
+                            step,
+                            HealStep::Fetch(_) | HealStep::Written { .. } | HealStep::Relocated { .. }
+                        ),
+                        "{step:?}"
+                    )
                 }
             }
         }
     }
 
     fn attempt(&mut self) -> Vec<String> {
-        self.refiller.begin();
+        self.begin();
         self.finish_with(&|_| true)
     }
 
@@ -166,8 +181,9 @@ fn one_pass_serves_as_many_files_as_fit() {
     for (pass_values, passes) in [(40, 1), (39, 2), (15, 3), (1, 8)] {
         let mut loss = Loss::of(40);
         assert_eq!(loss.missing(), 8);
-        loss.refiller = FileRefiller::new(loss.pair.store.clone()).with_pass_values(pass_values);
-        loss.assert_refilled();
+        loss.refiller = refiller(&loss.pair).with_pass_values(pass_values);
+        assert_eq!((loss.finish_with(&|_| true), loss.missing()), (vec![], 0));
+        loss.pair.assert_healed();
         assert_eq!(loss.refiller.passes(), passes, "{pass_values} values for each pass");
     }
 }
@@ -189,8 +205,8 @@ fn a_million_other_keys_cost_one_pass() {
 #[test]
 fn another_revision_or_a_damaged_record_is_refused() {
     let mut loss = Loss::of(4);
-    loss.refiller.begin();
-    let RefillStep::Fetch(values) = loss.refiller.step(FetchOutcome::Answered, 1) else { unreachable!() };
+    loss.begin();
+    let HealStep::Fetch(values) = loss.refiller.step(FetchOutcome::Answered, 1) else { unreachable!() };
     let [wanted] = &values[..] else { unreachable!("the request is for one byte") };
     let newer = loss.pair.write(put(&wanted.key, noise(99, VALUE_BYTES)));
     let other = loss.pair.twin.export().version(&wanted.key, newer).unwrap().unwrap();
@@ -200,19 +216,19 @@ fn another_revision_or_a_damaged_record_is_refused() {
     let damaged =
         ExportRecord { value: kv_lsm::ExportValue::Stored(stored), ..loss.of_twin(wanted).unwrap() };
     assert!(matches!(loss.refiller.add(wanted, damaged), Err(StoreError::Received(_))));
-    assert_eq!(loss.refiller.step(FetchOutcome::Repeat, 1), RefillStep::Fetch(values));
+    assert_eq!(loss.refiller.step(FetchOutcome::Repeat, 1), HealStep::Fetch(values));
 }
 
 /// Catches: a file that is fetched in vain, because the other replicas have dropped a version since the attempt began.
 #[test]
 fn values_that_clients_replace_meanwhile_postpone_no_file() {
     let mut loss = Loss::of(42);
-    loss.refiller.begin();
+    loss.begin();
     let mut next = 41;
     loop {
         match loss.step() {
-            RefillStep::End => break,
-            RefillStep::Postponed(why) => unreachable!("{why}"),
+            HealStep::End => break,
+            HealStep::Postponed(why) => unreachable!("{why}"),
             _ => {}
         }
         // Every other key, from the end.
@@ -253,7 +269,7 @@ fn a_file_waits_for_values_that_no_replica_has_and_lists_them() {
     assert!(!lists_all_lost_values(&loss.pair.store));
     for requested in [14, 2] {
         loss.requested_bytes = 0;
-        loss.refiller.begin();
+        loss.begin();
         let reasons = loss.finish_with(&sends);
         assert!(matches!(&reasons[..], [why] if why.contains("`kvadmin scrub status`")), "{reasons:?}");
         assert_eq!((loss.missing(), loss.requested_bytes / VALUE_BYTES as u64), (1, requested));
@@ -288,8 +304,8 @@ fn is_fifth(value: &DamagedValue) -> bool {
 fn values_beside_a_lacking_one_are_stored() {
     let mut loss = Loss::prepare(20);
     let before = loss.lose_all();
-    loss.refiller.begin();
-    while loss.step_with(&|value| !is_fifth(value)) != RefillStep::End {
+    loss.begin();
+    while loss.step_with(&|value| !is_fifth(value)) != HealStep::End {
         // Drops the segments to which nothing points.
         loss.pair.write(put("other key", ""));
         loss.pair.complete_files();
@@ -297,13 +313,13 @@ fn values_beside_a_lacking_one_are_stored() {
     assert_eq!((loss.missing(), loss.missing_values()), (4, 4));
     let pair = loss.pair.restarted_on(loss.pair.disk.crash_clone(&Survival::Synced));
     pair.store.tidy_cold().unwrap();
-    let loss = Loss { refiller: FileRefiller::new(pair.store.clone()), pair, ..loss };
+    let loss = Loss { refiller: refiller(&pair), pair, ..loss };
     assert_eq!(loss.unreadable(20), [0, 5, 10, 15]);
     for name in before.names() {
         loss.objects.put(&name, &before.get(&name, 0..u64::MAX, Patience::Client).unwrap()).unwrap();
     }
     loss.pair.store.tidy_cold().unwrap();
-    assert_eq!(loss.pair.store.repair_files().unwrap(), 0);
+    assert_eq!(heal_alone(&loss.pair.store), 0);
     loss.pair.assert_healed();
 }
 
@@ -311,13 +327,13 @@ fn values_beside_a_lacking_one_are_stored() {
 #[test]
 fn fetched_values_are_stored_while_the_other_replicas_are_away() {
     let mut loss = Loss::of(14);
-    loss.refiller.begin();
+    loss.begin();
     loss.finish_with(&|_| false);
     assert_eq!(loss.pair.store.lost_values().len(), 14);
-    loss.refiller.begin();
-    while !matches!(loss.step_with(&|value| !is_fifth(value)), RefillStep::Postponed(_)) {}
+    loss.begin();
+    while !matches!(loss.step_with(&|value| !is_fifth(value)), HealStep::Postponed(_)) {}
     let request = loss.refiller.step(FetchOutcome::Answered, 1);
-    assert!(matches!(loss.refiller.step(FetchOutcome::Repeat, 1), RefillStep::Written { .. }));
+    assert!(matches!(loss.refiller.step(FetchOutcome::Repeat, 1), HealStep::Relocated { .. }));
     assert_eq!((loss.missing_values(), loss.pair.store.lost_values().len()), (10, 10));
     assert_eq!(loss.refiller.step(FetchOutcome::Repeat, 1), request);
 }
@@ -332,7 +348,7 @@ fn shared_parts_beside_a_lacking_value_are_stored() {
     loss.lose_all();
     let snapshot = loss.pair.store.snapshot();
     loss.pair.write(join("long value", &PartList { source: PartSource::Version(joined), ..list }));
-    loss.refiller.begin();
+    loss.begin();
     assert_eq!(loss.finish_with(&|value| value.key != key(0)).len(), 1);
     assert!(cold::missing(&loss.pair.store).live_bytes < VALUE_BYTES as u64 + 100);
     read(&loss.pair.store, "long value").unwrap();
@@ -345,14 +361,14 @@ fn shared_parts_beside_a_lacking_value_are_stored() {
 fn no_power_loss_beside_lacking_values_loses_another_one() {
     for steps in 1..16 {
         let mut loss = Loss::of(14);
-        loss.refiller.begin();
+        loss.begin();
         for _ in 0..steps {
             loss.step_with(&|value| !is_fifth(value));
         }
         let pair = loss.pair.restarted_on(loss.pair.disk.crash_clone(&Survival::Synced));
         pair.store.tidy_cold().unwrap();
-        let mut loss = Loss { refiller: FileRefiller::new(pair.store.clone()), pair, ..loss };
-        loss.refiller.begin();
+        let mut loss = Loss { refiller: refiller(&pair), pair, ..loss };
+        loss.begin();
         loss.finish_with(&|value| !is_fifth(value));
         assert_eq!(loss.unreadable(14), [0, 5, 10], "after {steps} steps");
         loss.assert_refilled();
@@ -377,13 +393,13 @@ fn a_power_loss_repeats_at_most_one_file() {
     for steps in 1..10 {
         let mut loss = Loss::of(20);
         let live_bytes = whole(&loss);
-        loss.refiller.begin();
+        loss.begin();
         for _ in 0..steps {
             loss.step();
         }
         let pair = loss.pair.restarted_on(loss.pair.disk.crash_clone(&Survival::Synced));
         pair.store.tidy_cold().unwrap();
-        let mut loss = Loss { refiller: FileRefiller::new(pair.store.clone()), pair, ..loss };
+        let mut loss = Loss { refiller: refiller(&pair), pair, ..loss };
         loss.assert_refilled();
         assert!(loss.requested_bytes <= live_bytes + live_bytes / 4, "after {steps} steps");
     }
@@ -397,32 +413,17 @@ fn objects_that_return_end_the_refill() {
     read(&loss.pair.store, &key(20)).unwrap_err();
     loss.pair.heal_values();
     loss.objects.set_service(ObjectService::Down);
-    loss.refiller.begin();
-    assert!(matches!(loss.step(), RefillStep::Paused(why) if why.contains("object storage")));
+    loss.begin();
+    assert!(matches!(loss.step(), HealStep::Paused(why) if why.contains("object storage")));
     loss.objects.set_service(ObjectService::Up);
-    assert!(matches!(loss.step(), RefillStep::Fetch(_)));
+    assert!(matches!(loss.step(), HealStep::Fetch(_)));
     for name in before.names() {
         loss.objects.put(&name, &before.get(&name, 0..u64::MAX, Patience::Client).unwrap()).unwrap();
     }
     loss.pair.store.tidy_cold().unwrap();
-    assert_eq!((loss.step(), loss.pair.store.repair_files().unwrap()), (RefillStep::End, 0));
+    assert_eq!((loss.step(), heal_alone(&loss.pair.store)), (HealStep::End, 0));
     assert_eq!(loss.pair.store.gc_stats().files, 0);
     assert_no_orphans(&loss.pair.disk, &loss.pair.store);
-    loss.pair.assert_healed();
-}
-
-/// Catches: a program without a refill whose lost objects are no longer healed.
-#[test]
-fn repair_files_writes_a_lost_object_anew_from_copies() {
-    let loss = Loss::of(14);
-    let store = &loss.pair.store;
-    for number in 0..14 {
-        read(store, &key(number)).unwrap_err();
-    }
-    let files = loss.missing();
-    loss.pair.heal_values();
-    assert_eq!(loss.missing(), files, "a node leaves them to its refill");
-    assert_eq!((store.repair_files().unwrap() as u64, loss.missing()), (files, 0));
     loss.pair.assert_healed();
 }
 
@@ -447,8 +448,8 @@ fn an_export_lists_many_missing_values_at_once() {
 fn a_nearly_full_data_directory_pauses_the_refill() {
     let mut loss = Loss::of(14);
     loss.pair.disk.set_space(100_000);
-    loss.refiller.begin();
-    assert!(matches!(loss.step(), RefillStep::Paused(why) if why.contains("nearly full")));
+    loss.begin();
+    assert!(matches!(loss.step(), HealStep::Paused(why) if why.contains("nearly full")));
     loss.pair.disk.set_space(1 << 40);
     assert_eq!(loss.finish_with(&|_| true), [""; 0]);
     assert_eq!(loss.missing(), 0);

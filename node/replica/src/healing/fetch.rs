@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use kv_api::blocking::run_blocking;
 use kv_api::erased::join_all;
+use kv_lsm::heal::FetchOutcome;
 use kv_lsm::{DamagedValue, ExportRecord, StoreError};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -113,6 +114,12 @@ pub(super) struct FetchedValues {
     pub bytes: u64,
     /// Last error of the sink.
     pub refusal: Option<String>,
+}
+
+impl FetchedValues {
+    pub(super) fn outcome(&self) -> FetchOutcome {
+        if self.is_unsure { FetchOutcome::Unanswered } else { FetchOutcome::Answered }
+    }
 }
 
 /// Values of one call, while members are asked for them.

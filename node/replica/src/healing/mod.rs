@@ -4,11 +4,12 @@
 //! - A damaged **value** or **log entry** is fetched, and returned from memory.
 //! - A damaged **table** is written anew at once. Other members list the versions that it has lost.
 //!
-//! In the background, the log is purged beyond each damaged **segment**, and value GC writes its file anew. The
-//! [`Refill`] does so for cold files whose objects are **missing**.
+//! In the background, the log is purged beyond each damaged **segment**, and its file is written anew ([`files`]). The
+//! [`Refill`] decides when the same is done for cold files whose objects are **missing**.
 
 pub(crate) mod contents;
 pub(crate) mod fetch;
+mod files;
 pub(crate) mod losses;
 pub(crate) mod reads;
 pub(crate) mod refill;
@@ -26,7 +27,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv_api::blocking::run_blocking;
 use kv_lsm::compaction::KeyRange;
-use kv_lsm::gc::{listed_values, repair_all_but_missing, search_damaged_files};
+use kv_lsm::heal::listed_values;
 use kv_lsm::keeping::EntryResult;
 use kv_lsm::{ExportRecord, ListedVersion, Store, StoreError, TableDamage, VersionList};
 use kv_vlog::DamagedEntry;
@@ -35,6 +36,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::contents::{Contents, PIN_MAX};
 use self::fetch::{ValueFetcher, copy_from};
+use self::files::heal_damaged;
 use self::refill::Refill;
 use self::requests::{Healing, REQUESTS_MAX, RoundRequest, RoundRequests};
 use self::values::ValueRounds;
@@ -279,15 +281,17 @@ pub(crate) struct Repairer {
     core: Arc<Core>,
     members: Arc<Members>,
     counts: RepairCounts,
-    /// Held while files of values are written anew.
-    rewriting: Mutex<()>,
+    /// Fetches the values of damaged files. Locked while they are written anew.
+    file_fetcher: Mutex<ValueFetcher>,
     refill: Refill,
 }
 
 impl Repairer {
     pub(crate) fn new(core: Arc<Core>, members: Arc<Members>) -> Self {
-        let refill = Refill::new(core.clone(), ValueFetcher::new(core.clone(), members.clone()));
-        Self { core, members, counts: RepairCounts::default(), rewriting: Mutex::default(), refill }
+        let fetcher = || ValueFetcher::new(core.clone(), members.clone());
+        let refill = Refill::new(core.clone(), fetcher());
+        let file_fetcher = Mutex::new(fetcher());
+        Self { core, members, counts: RepairCounts::default(), file_fetcher, refill }
     }
 
     pub(crate) fn refill(&self) -> &Refill {
@@ -372,24 +376,21 @@ impl Repairer {
     }
 
     async fn repair_segments(&self) {
-        let _rewriting = self.rewriting.lock().await;
+        let fetcher = self.file_fetcher.lock().await;
         let repairing = async {
             if let Some(last) = self.in_store(Store::damaged_log_end).await? {
                 self.core.purge_early(last, None).await;
             }
-            self.in_store(repair_all_but_missing).await
+            Ok(heal_damaged(self.core.store().clone(), &fetcher).await?)
         };
         match repairing.await {
-            Ok(files) => _ = self.counts.segments.fetch_add(files as u64, Relaxed),
+            Ok(healed) => {
+                self.counts.segments.fetch_add(healed.files, Relaxed);
+                self.counts.values.fetch_add(healed.values, Relaxed);
+            }
             Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) => {
                 tracing::warn!(target: LOG, why, "a damaged file was not repaired; trying again");
             }
-        }
-        // A repair ends at the first value without a copy, but the operator needs all keys.
-        if let Err(Unrepaired::Delayed(why) | Unrepaired::Failed(why)) =
-            self.in_store(search_damaged_files).await
-        {
-            tracing::warn!(target: LOG, why, "the search for the keys of damaged values has failed");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Runs the refill of the store ([`FileRefiller`]): decides when it begins, fetches its values, and reports its progress.
+//! The refill: decides when the files with missing objects are healed, limits the rate, and reports the progress.
 //!
 //! ```text
 //! files are missing -> wait for the disk -> attempt -> no file is missing
@@ -15,13 +15,14 @@ use futures::future::BoxFuture;
 use kv_api::blocking::run_blocking;
 use kv_api::refill::{RefillState, RefillStatus};
 use kv_lsm::cold::{self, ColdOptions, MissingFiles};
-use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep, are_most_missing};
+use kv_lsm::heal::{FetchOutcome, FileFault, HealStep, are_most_missing};
 use kv_lsm::{DamagedValue, Store};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::fetch::{BATCH_BYTES_MAX, ValueFetcher, ValueSink};
+use super::fetch::{BATCH_BYTES_MAX, ValueFetcher};
+use super::files::HealAttempt;
 use crate::raft::Core;
 
 /// Target of the log messages. Filters in `RUST_LOG` depend on it.
@@ -104,14 +105,12 @@ impl RefillSchedule {
 /// One attempt for all missing files.
 struct RefillAttempt<'a> {
     refill: &'a Refill,
-    files: &'a Arc<Mutex<FileRefiller>>,
+    files: HealAttempt<'a>,
     began: Instant,
     /// Bytes of the values in the files that it has written.
     written_bytes: u64,
     /// Start of the wait for a member that does not answer.
     unsure_since: Option<Instant>,
-    /// Last reason for which a record was not taken.
-    refusal: Option<String>,
 }
 
 impl Refill {
@@ -165,7 +164,6 @@ impl Refill {
                 return std::future::pending().await;
             }
             let disks = self.options().disks.as_ref();
-            let files = Arc::new(Mutex::new(FileRefiller::new(self.store().clone())));
             // A disk may return. An object that a bucket has lost does not.
             let mut schedule =
                 RefillSchedule::new(disks.map_or(Duration::ZERO, |_| self.options().refill_after));
@@ -186,7 +184,8 @@ impl Refill {
                     is_new && !has_all_disks && schedule.files > 0 && are_most_missing(self.store());
                 if schedule.files > 0 && (is_commanded || !is_doubtful && Instant::now() >= schedule.due_at) {
                     let postponed;
-                    (postponed, postponement) = RefillAttempt::new(self, &files).run().await;
+                    (postponed, postponement) =
+                        RefillAttempt::run(self).await.unwrap_or_else(|panic| (u64::MAX, Some(panic)));
                     schedule.note_attempt(postponed);
                     self.report(RefillState::Waiting, postponement.as_deref()).await;
                 } else if is_new {
@@ -245,61 +244,48 @@ impl Refill {
 }
 
 impl<'a> RefillAttempt<'a> {
-    fn new(refill: &'a Refill, files: &'a Arc<Mutex<FileRefiller>>) -> Self {
-        Self { refill, files, began: Instant::now(), written_bytes: 0, unsure_since: None, refusal: None }
-    }
-
-    /// Returns the number of postponed files, and the reason for the first one.
-    async fn run(mut self) -> (u64, Option<String>) {
-        let refill = self.refill;
+    /// Returns the number of postponed files, and the reason for the first one. The error is a panic of the engine.
+    async fn run(refill: &'a Refill) -> Result<(u64, Option<String>), String> {
         refill.report(RefillState::Running, None).await;
         let RefillStatus { missing_files: files, missing_bytes: bytes, .. } = refill.status();
         tracing::info!(target: LOG, files, bytes, "the refill begins to write missing files anew");
-        let rate = refill.core.peers().snapshot_bytes_per_second_max;
-        let bytes_max =
-            if rate == 0 { BATCH_BYTES_MAX } else { BATCH_BYTES_MAX.min(rate / REQUESTS_PER_SECOND) };
-        let files = self.files.clone();
-        _ = run_blocking(move || files.lock().begin()).await;
-        let mut outcome = FetchOutcome::Answered;
-        let mut reason = None;
-        loop {
-            let files = self.files.clone();
-            match run_blocking(move || files.lock().step(outcome, bytes_max)).await {
-                Ok(RefillStep::Fetch(values)) => outcome = self.fetch(values, rate).await,
-                Ok(RefillStep::Written { bytes }) => self.note_written(bytes).await,
-                Ok(RefillStep::Postponed(why)) => {
-                    let refusal = self.refusal.take().map(|refusal| format!(" ({refusal})"));
-                    reason.get_or_insert(why + &refusal.unwrap_or_default());
-                }
-                Ok(RefillStep::Paused(why)) => self.pause(why).await,
-                Ok(RefillStep::Busy) => sleep(BUSY_INTERVAL).await,
-                Ok(_) => break,
-                Err(panic) => {
-                    reason = Some(panic.to_string());
-                    break;
-                }
-            }
-        }
-        let files = self.files.clone();
-        let postponed = run_blocking(move || files.lock().files_left()).await.unwrap_or(u64::MAX);
-        let passes = self.files.lock().passes();
-        tracing::info!(target: LOG, bytes = self.written_bytes, passes, "an attempt of the refill has ended");
+        let files = HealAttempt::begin(refill.store().clone(), FileFault::Missing, &refill.fetcher).await?;
+        let mut attempt = Self { refill, files, began: Instant::now(), written_bytes: 0, unsure_since: None };
+        let reason = attempt.heal_files().await?;
+        let (postponed, passes) = attempt.files.with_healer(|it| (it.files_left(), it.passes())).await?;
+        tracing::info!(target: LOG, bytes = attempt.written_bytes, passes, "an attempt of the refill has ended");
         if let Some(why) = &reason {
             tracing::warn!(target: LOG, why, files = postponed, "the refill leaves files missing; trying again later");
         }
-        (postponed, reason)
+        Ok((postponed, reason))
+    }
+
+    /// Returns the reason why the first postponed file stays missing.
+    async fn heal_files(&mut self) -> Result<Option<String>, String> {
+        let rate = self.refill.core.peers().snapshot_bytes_per_second_max;
+        let bytes_max =
+            if rate == 0 { BATCH_BYTES_MAX } else { BATCH_BYTES_MAX.min(rate / REQUESTS_PER_SECOND) };
+        let mut outcome = FetchOutcome::Answered;
+        let mut reason = None;
+        loop {
+            match self.files.step(outcome, bytes_max).await? {
+                HealStep::Fetch(values) => outcome = self.fetch(values, rate).await,
+                HealStep::Written { bytes } | HealStep::Relocated { bytes } => self.note_written(bytes).await,
+                HealStep::Postponed(why) => _ = reason.get_or_insert(why),
+                HealStep::Paused(why) => self.pause(why).await,
+                HealStep::Busy => sleep(BUSY_INTERVAL).await,
+                HealStep::End => return Ok(reason),
+            }
+        }
     }
 
     /// Fetches values, and then waits as long as the rate demands.
     async fn fetch(&mut self, values: Vec<DamagedValue>, rate: u64) -> FetchOutcome {
         let began = Instant::now();
-        let files = self.files.clone();
-        let sink: ValueSink = Arc::new(move |value, record| files.lock().add(value, record));
         // No client waits, and a second member would send the same bytes.
-        let patience = None;
-        let fetched = self.refill.fetcher.fetch(values, patience, &sink).await;
+        let timeout = None;
+        let fetched = self.files.fetch(values, timeout).await;
         self.refill.status.lock().fetched_bytes += fetched.bytes;
-        self.refusal = fetched.refusal.or(self.refusal.take());
         if rate > 0 {
             sleep_until(began + Duration::from_secs_f64(fetched.bytes as f64 / rate as f64)).await;
         }
@@ -313,12 +299,11 @@ impl<'a> RefillAttempt<'a> {
         // After one wait in vain, the attempt waits for no member again.
         self.unsure_since.take_if(|since| since.elapsed() < MEMBER_WAIT_MAX);
         self.refill.report(RefillState::Running, None).await;
-        if fetched.is_unsure { FetchOutcome::Unanswered } else { FetchOutcome::Answered }
+        fetched.outcome()
     }
 
     async fn note_written(&mut self, bytes: u64) {
         self.written_bytes += bytes;
-        self.refusal = None;
         self.refill.written_files.fetch_add(1, Relaxed);
         self.refill.status.lock().done_bytes += bytes;
         self.refill.report(RefillState::Running, None).await;

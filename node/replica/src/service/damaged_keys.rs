@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_api::admin::{DamagedInterval, DamagedKeys, DamagedVersion};
-use kv_lsm::Store;
-use kv_lsm::gc::{damage_of_table, lists_all_lost_values};
+use kv_lsm::heal::lists_all_lost_values;
 use kv_lsm::keeping::{KeepRules, object_of};
+use kv_lsm::{Store, damage_of_table};
 
 use super::hidden_keys::hidden;
 use crate::healing::losses::{kept_id, record_revisions, versions_of};

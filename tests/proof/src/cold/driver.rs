@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::heal::heal_damaged;
 use kv_lsm::cold::{self, home_name, waiting};
-use kv_lsm::gc::{FetchOutcome, FileRefiller, RefillStep};
+use kv_lsm::heal::{FetchOutcome, FileFault, FileHealer, HealStep};
 use kv_lsm::{
     DamagedValue, ExportRecord, ExportValue, Options, ScanItem, ScanRange, Store, StoreError, StoreIdentity,
     VersionMetadata,
@@ -362,7 +363,7 @@ impl ColdNode {
                 self.store.add_copy(&lost, copy)?;
             }
         }
-        self.store.repair_files()?;
+        heal_damaged(&self.store, &|value| self.copy_of(value))?;
         self.refill()
     }
 
@@ -378,18 +379,19 @@ impl ColdNode {
     /// Runs one attempt of a refill, with the values of the model.
     pub(super) fn refill(&self) -> Result<(), StoreError> {
         self.process.set_stage("refill");
-        let mut refiller = FileRefiller::new(self.store.clone()).with_pass_values(4);
-        refiller.begin();
+        let mut refiller = FileHealer::begin(self.store.clone(), FileFault::Missing).with_pass_values(4);
         for _ in 0..REFILL_STEPS_MAX {
             match refiller.step(FetchOutcome::Answered, REFILL_REQUEST_BYTES) {
-                RefillStep::Fetch(values) => {
+                HealStep::Fetch(values) => {
                     for value in values {
                         self.copy_of(&value)?.map_or(Ok(()), |copy| refiller.add(&value, copy))?;
                     }
                 }
-                RefillStep::Written { .. } => self.process.known().refilled_files += 1,
-                RefillStep::Busy => self.process.advance(Duration::from_millis(100)),
-                RefillStep::Postponed(_) => {}
+                HealStep::Written { .. } | HealStep::Relocated { .. } => {
+                    self.process.known().refilled_files += 1
+                }
+                HealStep::Busy => self.process.advance(Duration::from_millis(100)),
+                HealStep::Postponed(_) => {}
                 _ => return Ok(()),
             }
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::heal::heal_alone;
 use kv_lsm::cold::{ColdOptions, Stub, waiting};
 use kv_lsm::{DiskPart, StoreError};
 use kv_manifest::names;
@@ -102,7 +103,7 @@ fn an_outage_costs_one_timeout_and_harms_only_cold_reads() {
         assert_eq!(objects.requests(), requests + 1);
         node.run(&[Put { keys: 20..30, seed: 2 }, Thin(20..30), Settle, Wait]);
         assert_eq!(node.store.cold_status().failure.unwrap().error.kind, kind);
-        assert!(node.store.damages().is_empty() && node.store.repair_files().unwrap() == 0);
+        assert!(node.store.damages().is_empty() && heal_alone(&node.store) == 0);
         objects.set_service(ObjectService::Up);
         node.process.advance(Duration::from_secs(40));
         assert_eq!(node.store.cold_status().failure, None);

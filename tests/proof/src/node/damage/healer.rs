@@ -1,6 +1,9 @@
 //! Stages of a healing, with the same calls of the engine as `node/replica/src/healing` makes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use kv_fixture::heal::heal_damaged;
 use kv_lsm::cold::waiting;
 use kv_lsm::{ExportRecord, Store, StoreError, TableDamage, VerifiableFile};
 use kv_vfs::Patience;
@@ -10,7 +13,7 @@ type Meanwhile<'a> = &'a dyn Fn() -> Result<(), StoreError>;
 
 /// Damaged store, and an intact replica.
 pub struct StoreHealer<'a> {
-    pub store: &'a Store,
+    pub store: &'a Arc<Store>,
     pub replica: &'a Store,
 }
 
@@ -35,6 +38,11 @@ impl StoreHealer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Writes the damaged files of values anew, as far as GC can take them.
+    pub fn heal_files(&self) -> Result<(), StoreError> {
+        heal_damaged(self.store, &|value| self.fetch(&value.owner, value.revision)).map(drop)
     }
 
     /// Returns true if the replica has dropped a value that the store lists as lost, because it is overwritten.

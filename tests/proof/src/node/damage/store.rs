@@ -260,7 +260,7 @@ impl<'a> DamagedStore<'a> {
         if let Some(last) = self.store.damaged_log_end()? {
             self.driver.purge(next_index(self.store.flushed()) - (last + 1))?;
         }
-        self.store.repair_files()?;
+        healer.heal_files()?;
         fetched.and(repaired)
     }
 

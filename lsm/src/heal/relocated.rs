@@ -1,26 +1,26 @@
-//! Values of a lost file that other replicas have sent, while none has some other value of that file.
+//! Values of a damaged or missing file that other replicas have sent, while none has some other value of that file.
 //!
 //! A remap moves all values of a segment, or none. So these values get a segment of their own, and compactions redirect
-//! their pointers. The file stays lost, and has only the lacking values then. If its disk returns, they can be read again.
+//! their pointers. The file keeps its fault, and the lacking values. If its disk returns, they can be read again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::gc::repairs::PointerLocation;
+use super::lost_values::PointerLocation;
 use crate::gc::state::FileReservation;
 use crate::key::ValuePointer;
 
 /// The new locations of such values. While this exists, their new files are not dropped, collected or moved.
 #[derive(Default)]
-pub(crate) struct RescuedValues {
+pub(crate) struct RelocatedValues {
     locations: BTreeMap<PointerLocation, PointerLocation>,
     /// Length of their records.
     bytes: u64,
     files: Vec<FileReservation>,
 }
 
-impl RescuedValues {
+impl RelocatedValues {
     /// Adds a new file that the manifest names. Each pair has the old and the new location of a value.
-    pub(in crate::gc) fn add(
+    pub(crate) fn add(
         &mut self,
         file: FileReservation,
         bytes: u64,
@@ -51,8 +51,8 @@ impl RescuedValues {
     }
 }
 
-impl std::fmt::Debug for RescuedValues {
+impl std::fmt::Debug for RelocatedValues {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RescuedValues").field("bytes", &self.bytes).finish_non_exhaustive()
+        f.debug_struct("RelocatedValues").field("bytes", &self.bytes).finish_non_exhaustive()
     }
 }

@@ -1,16 +1,17 @@
-//! Finds the names of the values in lost files, by which other replicas know them. Only the tables have these names.
+//! Finds the names of the values in files that need healing, by which other replicas know them. Only the tables have these names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kv_vfs::Yielder;
 
+use super::lost_values::{DamagedValue, PointerLocation, ValueName};
 use crate::cursor::Cursor as _;
 use crate::error::{StoreError, TableError};
-use crate::gc::repairs::{DamagedValue, PointerLocation, ValueName};
 use crate::keeping::record_name;
 use crate::key::{InternalValue, Seq, ValuePointer};
 use crate::store::StoreInner;
+use crate::store::view::Levels;
 use crate::table::{CacheUse, TableReader};
 
 /// Maximum length of all keys in bytes, unless they are those of one file.
@@ -57,6 +58,7 @@ impl NameSearch {
     /// Memtables need no search: a table has each value that they point to in a complete file.
     pub(super) fn run(
         store: &StoreInner,
+        tables: &Levels,
         files: &BTreeSet<u64>,
     ) -> Result<BTreeMap<u64, FileNames>, StoreError> {
         let by_segment = store.manifest.with_state(|state| {
@@ -65,7 +67,6 @@ impl NameSearch {
         let names = files.iter().map(|file| (*file, FileNames::default())).collect();
         let mut search = Self { files: by_segment, names, keys_bytes: 0 };
         let segments = search.files.keys().copied().collect();
-        let tables = store.tree.view().tables.clone();
         for table in tables.iter().filter(|table| store.manifest.may_point_to(table.meta.id, &segments)) {
             if store.is_stopping() {
                 return Err(StoreError::Cancelled("the store is stopping".into()));

@@ -1,21 +1,14 @@
-//! Damaged values, and copies of them from other replicas.
+//! Values that this store cannot read, and their copies from other replicas, which serve reads until the file is healed.
 //!
-//! ```text
-//! a read meets damage     the value is listed; the caller fetches it from a replica
-//! add_copy                reads return the copy, which is in memory
-//! repair_files            a GC job writes the file anew, with the copies in place of the damaged values
-//! ```
-//! If the process ends in between, a later read finds the damage again.
-//!
-//! After the loss of a disk, reads meet missing objects all the time. These values have a list and memory of their own, so
-//! they displace no other repair. Their copies only serve reads: the [refill](super::refill) writes the files anew.
+//! After the loss of a disk, reads meet missing objects all the time. These values have a list of their own: they do not count
+//! as damage, and must displace none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_vfs::{is_bad_sector, planted_bug};
+use kv_vfs::planted_bug;
 use kv_vlog::format::OP_HEADER_BYTES;
 use kv_vlog::{Codec, Compression, StoredValue, Vlog};
 use parking_lot::Mutex;
@@ -28,17 +21,12 @@ use crate::store::export::record::{ExportRecord, ExportValue};
 /// Maximum number of listed values. Later reads find the others again.
 const DAMAGED_MAX: usize = 1_000;
 /// Maximum memory for copies in bytes. A longer copy is kept alone.
-const COPIES_BYTES_MAX: u64 = 64 << 20;
+const COPIES_BYTES_MAX: u64 = 192 << 20;
 /// Maximum number of values in missing objects that reads wait for. A further one displaces the oldest.
 const WANTED_MAX: usize = 4_096;
-/// Maximum memory for the copies of such values, in bytes.
-const MISSING_BYTES_MAX: u64 = 192 << 20;
-
-/// Time between two compactions for the same damaged file.
-const COMPACTION_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Location of a value, as tables name it: segment and offset.
-pub(super) type PointerLocation = (u64, u32);
+pub(crate) type PointerLocation = (u64, u32);
 
 /// A value that this store cannot read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,33 +65,44 @@ impl<'a> ValueName<'a> {
 
 /// Copy of a damaged value.
 #[derive(Clone, Debug)]
-pub(super) struct ValueCopy {
+pub(crate) struct ValueCopy {
     pub key: Bytes,
     pub seq: Seq,
     pub value: StoredValue,
 }
 
-/// Damaged values of a store.
+/// The last attempt to heal a file that still has its fault.
+#[derive(Clone, Debug)]
+pub(super) struct Postponement {
+    /// Segments with values in the file.
+    pub segments: BTreeSet<u64>,
+    /// Monotonic time of the attempt.
+    pub at: Duration,
+    /// Number of damaged tables at that time. They hide the names of values.
+    pub damaged_tables: usize,
+    /// First value that a key needs, and that no replica has sent.
+    pub lacking: Option<DamagedValue>,
+    /// True if all such values are listed.
+    pub lists_all: bool,
+}
+
+/// The lost values of a store, and their copies.
 #[derive(Debug, Default)]
-pub(crate) struct Repairs(Mutex<State>);
+pub(crate) struct LostValues(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     /// Values without a copy.
     damaged: BTreeMap<PointerLocation, DamagedValue>,
-    /// Values in missing objects that reads have met. They count as damage only once the refill has found no copy.
+    /// Values in missing objects that reads have met. They count as damage only once a healer has found no copy.
     wanted: BTreeMap<PointerLocation, DamagedValue>,
     copies: ValueCopies,
-    /// Copies of values in missing objects.
-    missing_copies: ValueCopies,
+    /// Segments in which a damaged value was met. They still need healing after its copy has left the memory.
+    damaged_segments: BTreeSet<u64>,
     /// Number of values that were listed so far.
     listed: u64,
-    /// Memory for copies besides [`COPIES_BYTES_MAX`], in bytes.
-    extra_bytes: u64,
-    /// Damaged files for which a compaction was run, and when.
-    compacted_at: BTreeMap<u64, Duration>,
-    /// Damaged files that were searched for lost values; true if the search has listed all of them.
-    searches: BTreeMap<u64, bool>,
+    /// By file.
+    postponements: BTreeMap<u64, Postponement>,
 }
 
 impl DamagedValue {
@@ -113,6 +112,16 @@ impl DamagedValue {
         let owner = if name.owner == name.key { key.clone() } else { Bytes::copy_from_slice(name.owner) };
         let revision = name.revision;
         Self { key, revision, owner, location, record_bytes, why: String::new(), is_missing: true, serial: 0 }
+    }
+
+    /// Returns this value with the error that describes its loss.
+    pub(super) fn with_error(&self, why: &str) -> Self {
+        Self { why: why.into(), ..self.clone() }
+    }
+
+    /// Returns this value as one of a damaged file, whose read has failed with this error.
+    pub(super) fn damaged_by(self, why: &str) -> Self {
+        Self { why: why.into(), is_missing: false, ..self }
     }
 
     /// Returns the length of the record in bytes.
@@ -127,7 +136,7 @@ impl DamagedValue {
         self.is_missing
     }
 
-    /// Returns the number that [`listed_values`](crate::gc::listed_values) had once this value was listed.
+    /// Returns the number that [`listed_values`](super::listed_values) had once this value was listed.
     #[must_use]
     pub fn serial(&self) -> u64 {
         self.serial
@@ -185,11 +194,6 @@ impl DamagedValue {
     }
 }
 
-/// Returns true if the stored bytes are damaged, or the disk cannot read them.
-pub(crate) fn is_lost(error: &StoreError) -> bool {
-    error.is_damage() || matches!(error, StoreError::Io(error) if is_bad_sector(error))
-}
-
 fn location(at: &ValuePointer) -> PointerLocation {
     (at.segment, at.offset)
 }
@@ -199,13 +203,9 @@ impl State {
         self.listed += 1;
         self.listed
     }
-
-    fn copy_at(&self, location: PointerLocation) -> Option<&ValueCopy> {
-        self.copies.get(location).or_else(|| self.missing_copies.get(location))
-    }
 }
 
-impl Repairs {
+impl LostValues {
     /// Lists a value that cannot be read.
     pub(crate) fn list(&self, name: ValueName<'_>, at: &ValuePointer, error: &StoreError) {
         let why = error.without_advice();
@@ -213,6 +213,7 @@ impl Repairs {
         let location = location(at);
         let state = &mut *self.0.lock();
         let serial = state.next_serial();
+        state.damaged_segments.extend((!is_missing).then_some(at.segment));
         if let Some(listed) = state.damaged.get_mut(&location).or_else(|| state.wanted.get_mut(&location)) {
             // After a join, other replicas find a part only by its joined value. So this owner replaces the key of the part.
             if name.owner != name.key && listed.owner != name.owner {
@@ -236,66 +237,53 @@ impl Repairs {
         }
     }
 
-    /// Lists a value of a missing object as damage, because no other replica has it. Returns false if the list has no space.
-    pub(super) fn list_lacking(&self, value: &DamagedValue, why: &str) -> bool {
+    /// Lists a value as damage, because no other replica has sent it. Returns false if the list has no space.
+    pub(super) fn list_lacking(&self, value: DamagedValue) -> bool {
         let state = &mut *self.0.lock();
-        // The other half stays free for damage that can be repaired.
-        let has_space = state.damaged.len() < DAMAGED_MAX / 2;
-        if has_space {
-            let value = DamagedValue { why: why.into(), serial: state.next_serial(), ..value.clone() };
-            state.wanted.remove(&value.location);
-            state.damaged.insert(value.location, value);
+        // The values of a lost disk leave half of the list to other damage.
+        let listed_max = if value.is_missing { DAMAGED_MAX / 2 } else { DAMAGED_MAX };
+        let location = value.location;
+        if state.damaged.len() < listed_max && !state.damaged.contains_key(&location) {
+            let value = DamagedValue { serial: state.next_serial(), ..value };
+            state.wanted.remove(&location);
+            state.damaged.insert(location, value);
         }
-        has_space || state.damaged.contains_key(&value.location)
+        state.damaged.contains_key(&location)
     }
 
-    /// Undoes [`Self::list_lacking`], because a replica has the value after all.
-    pub(super) fn unlist_lacking(&self, value: &DamagedValue) {
+    /// Removes a value from the damage, because a replica has sent it after all.
+    pub(super) fn unlist(&self, value: &DamagedValue) {
         self.0.lock().damaged.remove(&value.location);
     }
 
-    /// Removes the values of these segments from the damage, unless `keep` returns true for their revision.
-    pub(super) fn retain_damaged(&self, segments: &BTreeSet<u64>, keep: impl Fn(Seq) -> bool) {
-        self.0
-            .lock()
-            .damaged
-            .retain(|(segment, _), value| !segments.contains(segment) || keep(value.revision));
+    /// Removes the values of these segments to which nothing points any more. A full list loses all of them: otherwise deleted
+    /// values that await a compaction would keep all others out of it.
+    pub(super) fn drop_obsolete(&self, segments: &BTreeSet<u64>, is_live: &dyn Fn(PointerLocation) -> bool) {
+        let damaged = &mut self.0.lock().damaged;
+        let is_full = damaged.len() >= DAMAGED_MAX;
+        damaged.retain(|location, _| !segments.contains(&location.0) || !is_full && is_live(*location));
     }
 
     pub(super) fn listed(&self) -> u64 {
         self.0.lock().listed
     }
 
-    /// Returns true if values of past revisions may be listed. Perhaps no replica has them, so they leave half of the list to
-    /// the newest values.
-    pub(super) fn has_space_for_past_revisions(&self) -> bool {
-        self.0.lock().damaged.len() < DAMAGED_MAX / 2
+    /// Returns the error of the value at this location, if it is listed as damage.
+    pub(super) fn error_at(&self, location: PointerLocation) -> Option<String> {
+        Some(self.0.lock().damaged.get(&location)?.why.clone())
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.0.lock().damaged.len() >= DAMAGED_MAX
+    pub(super) fn postponement_of(&self, file: u64) -> Option<Postponement> {
+        self.0.lock().postponements.get(&file).cloned()
     }
 
-    /// Removes the values of these segments from a full list. Otherwise deleted values would keep all others out of it.
-    pub(super) fn make_space(&self, segments: &BTreeSet<u64>) {
-        let damaged = &mut self.0.lock().damaged;
-        if damaged.len() >= DAMAGED_MAX {
-            damaged.retain(|(segment, _), _| !segments.contains(segment));
-        }
+    pub(super) fn postpone(&self, file: u64, postponement: Postponement) {
+        self.0.lock().postponements.insert(file, postponement);
     }
 
-    /// Returns whether the last search of a file has listed all its lost values; `None` if it was not searched.
-    pub(super) fn search_of(&self, file: u64) -> Option<bool> {
-        self.0.lock().searches.get(&file).copied()
-    }
-
-    pub(super) fn note_search(&self, files: &BTreeSet<u64>, is_complete: bool) {
-        self.0.lock().searches.extend(files.iter().map(|file| (*file, is_complete)));
-    }
-
-    /// Forgets the searches of all files for which `keep` returns false.
-    pub(crate) fn retain_searches(&self, keep: impl Fn(u64) -> bool) {
-        self.0.lock().searches.retain(|file, _| keep(*file));
+    /// Forgets the last attempts for all files for which `keep` returns false.
+    pub(crate) fn retain_postponements(&self, keep: impl Fn(u64) -> bool) {
+        self.0.lock().postponements.retain(|file, _| keep(*file));
     }
 
     /// Returns the values without a copy.
@@ -305,13 +293,13 @@ impl Repairs {
     }
 
     /// Returns the errors of the listed values.
-    pub(super) fn errors(&self) -> Vec<String> {
+    pub(crate) fn errors(&self) -> Vec<String> {
         self.0.lock().damaged.values().map(|damaged| damaged.why.clone()).collect()
     }
 
     /// Returns the copy of a value as it is stored.
     pub(crate) fn stored_copy(&self, revision: Seq, at: &ValuePointer) -> Option<StoredValue> {
-        Some(self.0.lock().copy_at(location(at)).filter(|copy| copy.seq == revision)?.value.clone())
+        Some(self.0.lock().copies.get(location(at)).filter(|copy| copy.seq == revision)?.value.clone())
     }
 
     /// Returns the copy of a value, uncompressed, or the bytes in `range`, which must be within the value.
@@ -332,7 +320,7 @@ impl Repairs {
     }
 
     pub(crate) fn has_copy(&self, revision: Seq, at: &ValuePointer) -> bool {
-        self.0.lock().copy_at(location(at)).is_some_and(|copy| copy.seq == revision)
+        self.0.lock().copies.get(location(at)).is_some_and(|copy| copy.seq == revision)
     }
 
     /// Returns a value as it is stored, or its copy if it is damaged. Lists a damaged value that has no copy.
@@ -343,7 +331,7 @@ impl Repairs {
         at: &ValuePointer,
     ) -> Result<StoredValue, StoreError> {
         match log.read_stored_value(pointer(at), name.key, name.revision).map_err(StoreError::from) {
-            Err(error) if is_lost(&error) => self
+            Err(error) if error.is_lost() => self
                 .stored_copy(name.revision, at)
                 .ok_or(error)
                 .inspect_err(|error| self.list(name, at, error)),
@@ -351,32 +339,27 @@ impl Repairs {
         }
     }
 
-    pub(super) fn copy_at(&self, segment: u64, offset: u32) -> Option<ValueCopy> {
-        self.0.lock().copy_at((segment, offset)).cloned()
+    pub(super) fn copy_at(&self, location: PointerLocation) -> Option<ValueCopy> {
+        self.0.lock().copies.get(location).cloned()
     }
 
     pub(super) fn add(&self, damaged: &DamagedValue, copy: ValueCopy) {
         let state = &mut *self.0.lock();
         state.damaged.remove(&damaged.location);
         state.wanted.remove(&damaged.location);
-        if damaged.is_missing {
-            state.missing_copies.add(damaged.location, copy, MISSING_BYTES_MAX);
-        } else {
-            state.copies.add(damaged.location, copy, COPIES_BYTES_MAX + state.extra_bytes);
+        state.copies.add(damaged.location, copy, COPIES_BYTES_MAX);
+        if !damaged.is_missing {
+            state.postponements.retain(|_, postponement| !postponement.segments.contains(&damaged.segment()));
         }
-    }
-
-    /// Sets the additional memory for copies. A damaged object or stub may need copies of all its values at once.
-    pub(super) fn set_extra_bytes(&self, bytes: u64) {
-        self.0.lock().extra_bytes = bytes;
     }
 
     /// Forgets the values of these segments, which are deleted: value GC has written the live ones anew.
     pub(crate) fn forget(&self, segments: impl Iterator<Item = u64>) {
         let segments: BTreeSet<u64> = segments.collect();
-        self.forget_missing(&segments);
         let state = &mut *self.0.lock();
         state.damaged.retain(|(segment, _), _| !segments.contains(segment));
+        state.wanted.retain(|(segment, _), _| !segments.contains(segment));
+        state.damaged_segments.retain(|segment| !segments.contains(segment));
         state.copies.forget(&segments);
     }
 
@@ -385,25 +368,19 @@ impl Repairs {
         let state = &mut *self.0.lock();
         state.damaged.retain(|(segment, _), value| !value.is_missing || !segments.contains(segment));
         state.wanted.retain(|(segment, _), _| !segments.contains(segment));
-        state.missing_copies.forget(segments);
+        state.copies.forget(&(segments - &state.damaged_segments));
     }
 
-    /// Returns true if no compaction was run for this file lately, and notes that one is run now.
-    pub(super) fn may_compact_for(&self, file: u64, now: Duration) -> bool {
-        let compacted_at = &mut self.0.lock().compacted_at;
-        compacted_at.retain(|_, at| now.saturating_sub(*at) < COMPACTION_INTERVAL);
-        let may = !compacted_at.contains_key(&file);
-        if may {
-            compacted_at.insert(file, now);
-        }
-        may
+    /// Returns the segments in which reads have met damaged values.
+    pub(super) fn damaged_segments(&self) -> BTreeSet<u64> {
+        self.0.lock().damaged_segments.clone()
     }
 
-    /// Returns the segments with listed values or copies.
-    pub(super) fn segments(&self) -> BTreeSet<u64> {
+    /// Returns the segments with damaged or listed values, or with copies.
+    pub(crate) fn segments(&self) -> BTreeSet<u64> {
         let state = self.0.lock();
         let listed = state.damaged.keys().chain(state.wanted.keys()).map(|(segment, _)| *segment);
-        listed.chain(state.copies.segments()).chain(state.missing_copies.segments()).collect()
+        listed.chain(state.copies.segments()).chain(state.damaged_segments.iter().copied()).collect()
     }
 }
 

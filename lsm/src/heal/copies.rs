@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::repairs::{PointerLocation, ValueCopy};
+use super::lost_values::{PointerLocation, ValueCopy};
 
 /// Copies by the locations of their originals. The oldest one yields first: the reader of a new one may not have run yet.
 #[derive(Debug, Default)]
