@@ -1,5 +1,6 @@
 //! Healing together with other features: entries that read keys, long values, cold files, snapshots and past revisions.
 
+mod files;
 mod pair;
 mod refill;
 

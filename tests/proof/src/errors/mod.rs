@@ -4,7 +4,6 @@
 mod rare;
 mod recovery;
 mod sites;
-mod sources;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,7 +23,6 @@ use crate::node::Node;
 use crate::share::for_each;
 use crate::world::{TestProcess, shared};
 pub use sites::Site;
-pub use sources::{stale_explanations, unreached_sites};
 
 /// Seed of the workloads.
 const SEED: u64 = 1;

@@ -12,7 +12,7 @@ use crate::crash::Subject;
 use crate::world::{TestProcess, shared};
 
 /// Source files of the engine, relative to the root of the repository.
-pub(super) const SOURCES: [&str; 4] = ["vlog/src/", "manifest/src/", "lsm/src/", "vlog/vfs/src/dirs.rs"];
+const SOURCES: [&str; 4] = ["vlog/src/", "manifest/src/", "lsm/src/", "vlog/vfs/src/dirs.rs"];
 
 /// Call site: line of the engine that does operations of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
