@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use kv_fixture::dice::Dice;
-use kv_fixture::heal::heal_alone;
+use kv_fixture::heal::{heal_alone, heal_from};
 use kv_lsm::{ScanRange, StoreError};
 use kv_manifest::names;
 use kv_vfs::Vfs as _;
@@ -239,15 +239,11 @@ fn damage_anywhere_in_the_segments_is_repaired() {
         }
         damaged += damaged_segments(&node);
         for _ in 0..4 {
-            for value in node.store.lost_values() {
-                let copy = replica.store.export().version(&value.key, value.revision).unwrap().unwrap();
-                node.store.add_copy(&value, copy).unwrap();
-            }
             if let Some(last) = node.store.damaged_log_end().unwrap() {
                 let at = node.store.log().term_starts(last, last)[0];
                 node.store.purge(at).unwrap();
             }
-            heal_alone(&node.store);
+            heal_from(&node.store, &replica.store).unwrap();
             world.run_background_work();
         }
         assert_eq!((damaged_segments(&node), node.store.damaged_values()), (0, None), "seed {seed}");
@@ -279,11 +275,8 @@ fn file_with_a_damaged_remap_is_repaired() {
     disk.corrupt(&dir().join(names::segment_name(moved.file)), footer + 8, 1).unwrap();
     let node = world.open().unwrap();
     assert_eq!((damaged_segments(&node), heal_alone(&node.store)), (1, 0));
-    for lost in node.store.lost_values() {
-        let copy = replica.store.export().version(&lost.key, lost.revision).unwrap().unwrap();
-        node.store.add_copy(&lost, copy).unwrap();
-    }
-    assert_eq!((heal_alone(&node.store), damaged_segments(&node)), (1, 0));
+    assert_eq!((damaged_segments(&node), heal_from(&node.store, &replica.store).unwrap()), (1, 1));
+    assert_eq!(damaged_segments(&node), 0);
     assert_eq!(node.contents(), contents_after(200));
 }
 

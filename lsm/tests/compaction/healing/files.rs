@@ -25,7 +25,7 @@ fn with_damaged(numbers: &[u64]) -> Pair {
     }
     pair.complete_files();
     for number in numbers {
-        pair.flip("vlog", &noise(*number, VALUE_BYTES)[..16]);
+        pair.flip("seg", &noise(*number, VALUE_BYTES)[..16]);
     }
     scrub(&pair.store);
     pair
@@ -56,7 +56,7 @@ fn two_hundred_mib_of_damage_in_one_file_heal() {
         pair.write(put(key(number), value.clone()));
     }
     let [file] = pair.complete_files()[..] else { unreachable!("one segment has all values") };
-    let path = pair.files("vlog").remove(0);
+    let path = pair.files("seg").remove(0);
     for number in 0..DAMAGED {
         pair.disk.corrupt(&path, (2 * number + 1) * LONG_BYTES as u64 / 2, 1).unwrap();
     }
