@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_manifest::{Edit, names};
 use kv_vfs::{IoMode, Vfs};
-use kv_vlog::{Entry, Expiry, Position, seq_of};
+use kv_vlog::{Entry, Expiry, Position, index_of, seq_of};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::StoreError;
@@ -132,10 +132,10 @@ impl<'a> Fork<'a> {
     /// # Errors
     /// Damage or a failed read.
     pub fn has_skipped(snapshot: &Snapshot, revision: Seq) -> Result<bool, StoreError> {
-        let index = revision >> 16;
+        let index = index_of(revision);
         let range = ScanRange::between(record_key(0)..=record_key(index));
         let nearest = snapshot.scan_in(range, ScanOrder::Descending)?.next().transpose()?;
-        Ok(nearest.is_some_and(|record| index < record.revision >> 16))
+        Ok(nearest.is_some_and(|record| index < index_of(record.revision)))
     }
 
     /// Writes a table with the key that records the skipped entries. Contents and name are durable on return.

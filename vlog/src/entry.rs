@@ -282,6 +282,13 @@ pub fn seq_of(index: u64, op: u16) -> u64 {
     (index << 16) | u64::from(op)
 }
 
+/// Returns the index of the entry that has the operation with this sequence number. A revision has the same layout.
+#[must_use]
+#[inline]
+pub fn index_of(seq: u64) -> u64 {
+    seq >> 16
+}
+
 /// Pairs `ops` with their sequence numbers. `ops` has the operations of the entry at `index`, or one item for
 /// each of them.
 pub fn with_seqs<T>(index: u64, ops: impl IntoIterator<Item = T>) -> impl Iterator<Item = (u64, T)> {

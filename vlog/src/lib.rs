@@ -57,7 +57,7 @@ pub use compression::Compression;
 pub use entry::{ATTRIBUTES_BYTES_MAX, KEEP_RULES_KEY, KEPT_PREFIX};
 pub use entry::{
     Entry, Expect, INLINE_PREFIXES, OWNERSHIP_KEY, Op, OpValue, Payload, Pointer, Position, RangeCheck,
-    ValueRecord, Vote, seq_of, with_seqs,
+    ValueRecord, Vote, index_of, seq_of, with_seqs,
 };
 pub use error::VlogError;
 pub use format::footer::{RemapCache, RemapEntry, SegmentSummary};

@@ -118,7 +118,7 @@ impl PartList {
                 varint::put(&mut out, u64::from(part.number).wrapping_sub(next_number));
                 next_number = u64::from(part.number) + 1;
             }
-            varint::put_difference(&mut out, before.seq >> 16, part.seq >> 16);
+            varint::put_difference(&mut out, index_of(before.seq), index_of(part.seq));
             varint::put(&mut out, part.seq & 0xffff);
             varint::put_difference(&mut out, before.bytes.into(), part.bytes.into());
             before = *part;
@@ -156,7 +156,7 @@ impl PartList {
             let number = next_number.checked_add(skipped.try_into().ok()?)?;
             next_number = number.checked_add(1)?;
             (index, rest) =
-                varint::get_difference(rest, before.seq >> 16).filter(|(index, _)| index >> 48 == 0)?;
+                varint::get_difference(rest, index_of(before.seq)).filter(|(index, _)| index >> 48 == 0)?;
             (op, rest) = varint::get(rest)?;
             (bytes, rest) = varint::get_difference(rest, before.bytes.into())?;
             before = PartName {

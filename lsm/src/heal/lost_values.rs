@@ -349,6 +349,7 @@ impl LostValues {
         state.wanted.remove(&damaged.location);
         state.copies.add(damaged.location, copy, COPIES_BYTES_MAX);
         if !damaged.is_missing {
+            state.damaged_segments.insert(damaged.segment());
             state.postponements.retain(|_, postponement| !postponement.segments.contains(&damaged.segment()));
         }
     }

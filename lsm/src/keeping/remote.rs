@@ -4,7 +4,7 @@
 //! store finds its own pointers among the references of the damaged table. A value that was in that table itself is fetched.
 
 use bytes::Bytes;
-use kv_vlog::Entry;
+use kv_vlog::{Entry, index_of};
 
 use super::plan::{AdmittedEntry, PlannedRows, plan, pointers_taken_by};
 use super::removed_runs::KeysPastRuns;
@@ -161,7 +161,7 @@ fn local_rows(
     let mut local = PlannedRows::new();
     for row in rows {
         let (value, parts) = match &row.value {
-            _ if row.seq >> 16 != admitted.entry.at.index => return Err(wrong()),
+            _ if index_of(row.seq) != admitted.entry.at.index => return Err(wrong()),
             RemoteValue::Given(value, parts) => (value.clone(), parts.clone()),
             RemoteValue::OfEntry => {
                 let put = plain.get(&row.metadata.origin().unwrap_or(row.seq)).ok_or_else(wrong)?;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv_vfs::varint;
-use kv_vlog::{Expiry, PartList};
+use kv_vlog::{Expiry, PartList, index_of};
 
 use super::keys::{RecordName, record_name};
 use super::plan::PlannedRows;
@@ -59,7 +59,7 @@ pub(super) fn encode_result(
         let is_marker = metadata.stamp().is_some_and(|stamp| stamp.is_marker);
         match value {
             InternalValue::Tombstone => out.push(TOMBSTONE),
-            _ if metadata.origin().unwrap_or(*seq) >> 16 == index && !is_marker => out.push(OF_ENTRY),
+            _ if index_of(metadata.origin().unwrap_or(*seq)) == index && !is_marker => out.push(OF_ENTRY),
             InternalValue::Inline(value, _) => {
                 out.push(INLINE);
                 varint::put_bytes(&mut out, value);

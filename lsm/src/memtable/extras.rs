@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kv_vlog::KEPT_PREFIX;
+use kv_vlog::{KEPT_PREFIX, index_of};
 
 use super::history::Write;
 use crate::extras::{VersionExtras, VersionMetadata};
@@ -88,7 +88,7 @@ impl ExtrasBySeq {
         if let Some(extras) = self.of_versions.get(seq) {
             return extras.clone();
         }
-        let index = seq >> 16;
+        let index = index_of(seq);
         let run = self.runs.get(self.runs.partition_point(|run| run.last_index < index));
         let revision =
             self.shifts.iter().rfind(|(first, _)| *first <= index).map_or(0, |(_, shift)| seq + shift);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_vlog::LogTime;
+use kv_vlog::{LogTime, index_of};
 
 use super::scan::cursors;
 use crate::cursor::BidirectionalMergeCursor;
@@ -88,7 +88,7 @@ impl PassState {
         }
         // Reads see whole log entries.
         let is_seen = |oldest: ReadPoint| {
-            replaced_by.is_none_or(|newer| newer > oldest.seq.max(visible_after(revision >> 16)))
+            replaced_by.is_none_or(|newer| newer > oldest.seq.max(visible_after(index_of(revision))))
                 && (oldest.is_live(value) || *value == InternalValue::Tombstone && revision > oldest.seq)
         };
         if self.oldest.is_some_and(is_seen) { VersionUse::Past } else { VersionUse::Dead }
@@ -156,7 +156,8 @@ impl Store {
         while !self.shared.is_stopping() {
             let (view, newest) = tree.current_read();
             // After the view: it has all versions that this state needs.
-            let oldest = tree.oldest_revision().map(|seq| ReadPoint { seq, time: tree.time_at(seq >> 16) });
+            let oldest =
+                tree.oldest_revision().map(|seq| ReadPoint { seq, time: tree.time_at(index_of(seq)) });
             match (PassState { view, newest, oldest }).visit(&range, STEP_VERSIONS, &mut each)? {
                 Some(next) => range.from = next,
                 None => return Ok(()),
@@ -168,6 +169,6 @@ impl Store {
     /// Returns the log time of a write, if it is still known: it is for all revisions that can be read.
     #[must_use]
     pub fn time_of(&self, revision: Seq) -> Option<LogTime> {
-        Some(self.shared.tree.time_at(revision >> 16)).filter(|time| *time > 0)
+        Some(self.shared.tree.time_at(index_of(revision))).filter(|time| *time > 0)
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv_manifest::ManifestState;
 use kv_manifest::names::{self, FileName};
 use kv_vfs::DirEntry;
-use kv_vlog::{KEPT_PREFIX, UploadId};
+use kv_vlog::{KEPT_PREFIX, UploadId, index_of};
 
 use super::apply::entry::ViewAt;
 use super::{LsmTree, Store, visible_after};
@@ -231,7 +231,7 @@ fn is_taken_over(tree: &LsmTree, version: &KeptVersion<'_>, replaced_by: Seq) ->
     let view = tree.view();
     // The pass itself meets each damaged block, and reports it.
     possible_keys(&Bytes::copy_from_slice(&object), id)
-        .filter_map(|key| view.find(&key, visible_after(replaced_by >> 16)).ok().flatten())
+        .filter_map(|key| view.find(&key, visible_after(index_of(replaced_by))).ok().flatten())
         .any(|row| row.seq > version.revision && row.record_seq() == record)
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_vfs::varint;
-use kv_vlog::{Compression, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, StoredValue, seq_of};
+use kv_vlog::{Compression, Entry, Expect, OWNERSHIP_KEY, Op, OpValue, StoredValue, index_of, seq_of};
 
 use super::apply::sessions::Sessions;
 use crate::keeping::KeepRules;
@@ -178,8 +178,8 @@ impl Ownership {
             shifts.push((first, shift));
             rest = after;
         }
-        let first = seq_of(seq >> 16, 0);
-        let needed = seq_of((floor >> 16) + 1, 0).saturating_sub(first);
+        let first = seq_of(index_of(seq), 0);
+        let needed = seq_of(index_of(floor) + 1, 0).saturating_sub(first);
         if needed > shifts.last()?.1 {
             shifts.push((first, needed));
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kv_manifest::{Edit, KeySpaces, ManifestState, TimeStep};
-use kv_vlog::LogTime;
+use kv_vlog::{LogTime, index_of};
 
 use super::departed::DepartedKeys;
 use super::view::TreeView;
@@ -68,8 +68,8 @@ impl SnapshotTracker {
     /// Pins the state just after the entry that contains this revision.
     pub(crate) fn pin_at(&mut self, revision: Seq) -> Result<(ReadPoint, Arc<ReplacedState>), StoreError> {
         // The upper 48 bits of a revision are the index of the entry.
-        let index = revision >> 16;
-        let newest = self.visible.seq >> 16;
+        let index = index_of(revision);
+        let newest = index_of(self.visible.seq);
         let is_empty = self.visible.seq == 0;
         if is_empty || index > newest {
             let newest = self.visible.seq;
@@ -101,12 +101,12 @@ impl SnapshotTracker {
 
     /// Sets whether past revisions are kept. If not, only the newest state can be read from now on.
     pub(crate) fn keep_history(&mut self, is_kept: bool) {
-        self.history.keep(is_kept, self.visible.seq >> 16);
+        self.history.keep(is_kept, index_of(self.visible.seq));
     }
 
     /// Raises the history floor to the newest entry.
     pub(crate) fn give_up_history(&mut self) {
-        let newest = self.visible.seq >> 16;
+        let newest = index_of(self.visible.seq);
         self.history.floor = self.history.floor.map(|floor| floor.max(newest));
     }
 

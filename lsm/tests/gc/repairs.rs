@@ -275,8 +275,11 @@ fn file_with_a_damaged_remap_is_repaired() {
     disk.corrupt(&dir().join(names::segment_name(moved.file)), footer + 8, 1).unwrap();
     let node = world.open().unwrap();
     assert_eq!((damaged_segments(&node), heal_alone(&node.store)), (1, 0));
-    assert_eq!((damaged_segments(&node), heal_from(&node.store, &replica.store).unwrap()), (1, 1));
-    assert_eq!(damaged_segments(&node), 0);
+    for lost in node.store.lost_values() {
+        let copy = replica.store.export().version(&lost.key, lost.revision).unwrap().unwrap();
+        node.store.add_copy(&lost, copy).unwrap();
+    }
+    assert_eq!((heal_alone(&node.store), damaged_segments(&node)), (1, 0));
     assert_eq!(node.contents(), contents_after(200));
 }
 

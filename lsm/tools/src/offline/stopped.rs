@@ -28,7 +28,7 @@ use kv_lsm::{
 };
 use kv_manifest::Manifest;
 use kv_vfs::{Clock, Objects, Vfs};
-use kv_vlog::{Expiry, SegmentFiles};
+use kv_vlog::{Expiry, SegmentFiles, index_of};
 
 use super::replayed::{ReplayedDirectory, is_loss};
 use super::sole_voter::SoleVoterOf;
@@ -149,9 +149,9 @@ impl StoppedStore {
     /// Returns the newest state, or that after the write with this revision.
     fn read_point(&self, revision: Option<Seq>) -> Result<ReadPoint, StoreError> {
         let Some(asked) = revision else { return Ok(self.newest) };
-        let index = asked >> 16;
+        let index = index_of(asked);
         let newest = self.newest.seq;
-        if index > newest >> 16 {
+        if index > index_of(newest) {
             let why = format!(
                 "there is no revision {asked} yet: the newest state has the revisions up to {newest}"
             );
@@ -181,7 +181,7 @@ impl StoppedStore {
                 let forks = ScanRange::prefix(Fork::KEY_PREFIX);
                 let has_forks = self.scan(forks, ScanOrder::Ascending, None)?.next().is_some();
                 let is_old = |item: &ScanItem| {
-                    item.revision == asked || !has_forks && item.revision >> 16 <= asked >> 16
+                    item.revision == asked || !has_forks && index_of(item.revision) <= index_of(asked)
                 };
                 return self.find(key, Some(oldest))?.filter(is_old).map(Some).ok_or(compacted);
             }

@@ -10,7 +10,7 @@ use kv_lsm::raw::{Sessions, from_manifest};
 use kv_lsm::table::TableReader;
 use kv_lsm::{Ownership, Seq};
 use kv_manifest::ManifestState;
-use kv_vlog::{KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Position};
+use kv_vlog::{KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Position, index_of};
 
 use super::found::Inventory;
 use super::stamps::LostStamps;
@@ -98,7 +98,7 @@ pub(super) fn flushed(inventory: &Inventory) -> Option<Position> {
     }
     let floors = inventory.segments.iter().filter_map(|found| found.file.header().ok()?.log_state.purged);
     // The upper 48 bits of a sequence number are the index of the entry.
-    let newest_in_tables = inventory.tables.iter().map(|table| table.properties().seq_max >> 16).max();
+    let newest_in_tables = inventory.tables.iter().map(|table| index_of(table.properties().seq_max)).max();
     // Tables do not record terms.
     let tables = newest_in_tables.map(|index| Position { term: 0, index });
     [recorded, floors.max_by_key(|at| at.index), tables]

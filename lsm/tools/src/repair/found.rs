@@ -15,7 +15,7 @@ use kv_manifest::{
     salvage_manifest,
 };
 use kv_vfs::{Vfs, planted_bug};
-use kv_vlog::{Position, SalvageFile, Salvaged};
+use kv_vlog::{Position, SalvageFile, Salvaged, index_of};
 
 use crate::offline::files::{
     FOREIGN_MANIFEST, Origin, missing_change_sets, newest_change_set, origin, origin_in_manifest,
@@ -145,7 +145,7 @@ impl Inventory {
             origin_of_table(table) == origin && !["install", "fork"].contains(&&*table.properties().cause)
         };
         let opened = tables.iter().filter_map(|file| file.opened.as_ref().ok());
-        let in_tables = opened.filter(of_own_log).map(|table| table.properties().seq_max >> 16).max();
+        let in_tables = opened.filter(of_own_log).map(|table| index_of(table.properties().seq_max)).max();
         inventory.applied_at_least = in_tables.max(inventory.stopped_at).max(Fork::marked_entry(&**vfs, dir));
         inventory.add_tables(dir, tables, origin, report)?;
         inventory.add_segments(segments, origin, report);

@@ -12,7 +12,7 @@ use kv_lsm::table::TableReader;
 use kv_lsm::{EntryEffect, Evaluation, Ownership, StoreError, Sum, VersionMetadata, WriteOutcome};
 use kv_vlog::{
     Entry, HardState, KEEP_RULES_KEY, LogTime, OWNERSHIP_KEY, Op, OpValue, PartSource, Payload, Pointer,
-    Position, Salvaged, SalvagedValueInfo, with_seqs,
+    Position, Salvaged, SalvagedValueInfo, index_of, with_seqs,
 };
 
 use super::base::{ReplayBase, flushed};
@@ -519,7 +519,7 @@ impl<'a> LogReading<'a> {
     fn restore_flushed(&mut self, entry: &Entry) -> Result<(), StoreError> {
         let (ops, lost) = (entry.payload.ops(), self.lost);
         // The rows that a keep rule has added depend on versions that compactions may have dropped. Earlier rules are not known.
-        if self.rules.concern(ops) || self.rules.seq().is_some_and(|seq| seq >> 16 >= entry.at.index) {
+        if self.rules.concern(ops) || self.rules.seq().is_some_and(|seq| index_of(seq) >= entry.at.index) {
             self.complete_from = self.complete_from.max(entry.at.index + 1);
             // Such a put may have gone straight to a hidden key, and must not become the current value.
             let is_restore = |op: &Op| matches!(op, Op::Keeping { order, .. } if KeepOrder::decode(order).is_some_and(|order| order.may_hide_put()));
@@ -529,7 +529,7 @@ impl<'a> LogReading<'a> {
         }
         // Earlier ownerships are not known. They refuse few entries, so these are restored, as doubtful.
         let is_of_earlier_owner = match &self.ownership {
-            Some(ownership) if ownership.seq() >> 16 >= entry.at.index => true,
+            Some(ownership) if index_of(ownership.seq()) >= entry.at.index => true,
             Some(ownership) if !ownership.admits(ops) => return Ok(()),
             _ => false,
         };
@@ -588,7 +588,7 @@ impl<'a> LogReading<'a> {
                         InternalValue::Pointer(pointer, expires),
                         VersionMetadata::default(),
                     )?;
-                    newest = newest.max(Some(seq >> 16));
+                    newest = newest.max(Some(index_of(seq)));
                 }
             }
             Ok::<(), StoreError>(())

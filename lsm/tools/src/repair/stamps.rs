@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kv_lsm::keeping::{KEPT_KEY_BYTES_MAX, KeepOrder, KeepRules, VersionLock, VersionStamp};
 use kv_lsm::raw::KeysBefore as _;
 use kv_lsm::{Ownership, Seq, StoreError};
-use kv_vlog::{Entry, Expiry, Op};
+use kv_vlog::{Entry, Expiry, Op, index_of};
 
 use super::buckets::bucket_prefix;
 use super::log::RestoredLog;
@@ -35,7 +35,7 @@ pub(super) fn lacks_stamp(found: &NewestVersion, lost: &Lost) -> bool {
 
 /// Returns the id that a put has given this value. A move or a restore may have given it a lower one.
 pub(super) fn estimated_id(found: &NewestVersion, log: &RestoredLog) -> u64 {
-    let shift = Ownership::shift_of(log.ownership.as_deref(), found.seq >> 16);
+    let shift = Ownership::shift_of(log.ownership.as_deref(), index_of(found.seq));
     found.metadata.revision().unwrap_or(found.seq + shift)
 }
 

@@ -14,6 +14,7 @@ use kv_api::blocking::run_blocking;
 use kv_api::erased::join_all;
 use kv_lsm::heal::FetchOutcome;
 use kv_lsm::{DamagedValue, ExportRecord, StoreError};
+use kv_vlog::index_of;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -43,7 +44,7 @@ pub(crate) async fn send_values(
     core: &Core,
     WantedValues(names): WantedValues,
 ) -> Result<SentValues, String> {
-    let entries = Vec::from_iter(names.iter().map(|(_, revision)| entry_of(*revision)));
+    let entries = Vec::from_iter(names.iter().map(|(_, revision)| index_of(*revision)));
     let waited = core.wait_applied(entries.iter().copied().max().unwrap_or_default()).await;
     let store = core.store().clone();
     let applied = store.applied().map_or(0, |at| at.index);
@@ -76,11 +77,6 @@ pub(super) async fn copy_from(
     let SentValues(sent) = ask_for(member, WantedValues(vec![(key, revision)])).await?;
     let Some(SentValue::Record(record)) = sent.into_iter().next() else { return Ok(None) };
     Ok(record.unpack().ok())
-}
-
-/// Returns the index of the log entry that has written this revision.
-fn entry_of(revision: u64) -> u64 {
-    revision >> 16
 }
 
 /// Removes the first values: at most `count_max`, and `bytes_max` bytes, but at least one.
@@ -182,7 +178,7 @@ impl ValueFetcher {
     pub(super) fn is_lost(&self, fetched: &FetchedValues, value: &DamagedValue) -> bool {
         // A new member gives no answer for it, and cannot catch up until the value is mended.
         let has_never_had_it =
-            |id: &u64| self.members.durable_next(*id).is_some_and(|next| next <= entry_of(value.revision));
+            |id: &u64| self.members.durable_next(*id).is_some_and(|next| next <= index_of(value.revision));
         fetched.refusal.is_none() && fetched.doubted.iter().all(has_never_had_it)
     }
 

@@ -21,7 +21,7 @@ use kv_api::system_keys::RecordKind;
 use kv_api::users::{SecretKey, Token};
 use kv_lsm::keeping::{KeepRule, KeepRules, kept_range};
 use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
-use kv_vlog::{Expect, Op};
+use kv_vlog::{Expect, Op, index_of};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -82,8 +82,7 @@ impl StoredBuckets {
             if name.is_empty() {
                 stored.head = postcard::from_bytes(&record.value).ok().map(|head| (head, record.revision));
             } else if stored.head.is_some() || has_rules {
-                // The upper 48 bits are the index of the entry.
-                if rules.seq().is_some_and(|seq| record.seq >> 16 < seq >> 16) {
+                if rules.seq().is_some_and(|seq| index_of(record.seq) < index_of(seq)) {
                     older_than_rules.insert(name.clone());
                 }
                 stored.records.insert(name, record.value);

@@ -8,6 +8,7 @@ use kv_lsm::changes::{ChangeFacts, visit_logged, visit_recent};
 use kv_lsm::key::Seq;
 use kv_lsm::{LogTime, StoreError, StoredChange};
 use kv_vfs::planted_bug;
+use kv_vlog::index_of;
 
 use super::call::{ClientCall, Threads};
 use super::errors::to_wire;
@@ -68,7 +69,7 @@ impl FoundChanges {
         move |change, facts| {
             // The lower 16 bits of a revision count within a write.
             let begins_write =
-                change.revision >> 16 != std::mem::replace(&mut previous, change.revision) >> 16;
+                index_of(change.revision) != index_of(std::mem::replace(&mut previous, change.revision));
             let is_wanted = change.key >= request.from
                 && request.to.as_ref().is_none_or(|to| change.key < to)
                 && (request.has_old_versions || !facts.is_old_version);

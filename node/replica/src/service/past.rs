@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_api::kv::Revision;
 use kv_lsm::{Fork, ScanItem, Snapshot, Store, StoreError};
+use kv_vlog::index_of;
 
 use super::shared::Shared;
 use crate::ranges::{GroupState, PastState};
@@ -58,7 +59,7 @@ impl<'a> PastRead<'a> {
         };
         let is_old = |item: &ScanItem| match may_be_lost {
             true => item.client_revision() == self.revision,
-            false => item.client_revision() >> 16 <= self.revision >> 16,
+            false => index_of(item.client_revision()) <= index_of(self.revision),
         };
         oldest.find(self.key)?.filter(is_old).map(Some).ok_or(compacted)
     }

@@ -10,6 +10,7 @@ use kv_api::stats::{
 };
 use kv_lsm::gc::{Candidate, Eligibility, FileDecision, FileGarbage, IneligibleReason, Plan, Priority};
 use kv_lsm::{GcStats, HeldCensus, HeldValue, PinOwner, PinnedFile, Store, StoreError};
+use kv_vlog::index_of;
 
 /// Converts the statistics of the store for clients.
 #[must_use]
@@ -164,7 +165,7 @@ pub fn kept_data(store: &Store) -> Result<Vec<KeptData>, StoreError> {
     let past = store.oldest_revision().map(|oldest| {
         report!(KeptData {
             kept_for: "past revisions".into(),
-            count: newest.saturating_sub(oldest >> 16),
+            count: newest.saturating_sub(index_of(oldest)),
             bytes: None,
         })
     });

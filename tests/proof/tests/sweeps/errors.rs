@@ -21,7 +21,9 @@ fn failing_file_operations_lose_no_acknowledged_write() {
     assert!(tally.failures.is_empty(), "{failures} failures:\n{}", tally.failures.join("\n"));
     let untried = tally.outcomes.iter().filter(|(_, outcome)| outcome.tried == 0).map(|(site, _)| site);
     assert_eq!(untried.count(), 0, "call sites at which no operation was made to fail");
-    for source in ["vlog/src/", "manifest/src/", "lsm/src/store/", "lsm/src/table/", "lsm/src/gc/", "lsm/src/cold/"] {
+    for source in
+        ["vlog/src/", "manifest/src/", "lsm/src/store/", "lsm/src/table/", "lsm/src/gc/", "lsm/src/cold/"]
+    {
         assert!(tally.outcomes.keys().any(|site| site.file.starts_with(source)), "no run reaches {source}");
     }
 }

@@ -79,21 +79,47 @@ pub(crate) trait Effect {
 
 impl Effect for KvRequest {
     fn only_reads(&self) -> bool {
-        // `FindWrite` stands for a write that may have happened.
-        !matches!(
-            self,
+        match self {
+            // `FindWrite` stands for a write that may have happened.
             Self::Write { .. }
-                | Self::WriteOnce { .. }
-                | Self::FindWrite { .. }
-                | Self::EndUpload { .. }
-                | Self::ChangeBucket { .. }
-                | Self::PrepareBuckets { .. }
-                | Self::Retag { .. }
-                | Self::AddFeed { .. }
-                | Self::RemoveFeed { .. }
-                | Self::AdvanceFeed { .. }
-                | Self::SetNotifications { .. }
-        )
+            | Self::WriteOnce { .. }
+            | Self::FindWrite { .. }
+            | Self::EndUpload { .. }
+            | Self::ChangeBucket { .. }
+            | Self::PrepareBuckets { .. }
+            | Self::Retag { .. }
+            | Self::AddFeed { .. }
+            | Self::RemoveFeed { .. }
+            | Self::AdvanceFeed { .. }
+            | Self::SetNotifications { .. } => false,
+            Self::Get { .. }
+            | Self::Scan { .. }
+            | Self::Release { .. }
+            | Self::Nodes { .. }
+            | Self::MultiGet { .. }
+            | Self::Verify { .. }
+            | Self::GetMany { .. }
+            | Self::Uploads { .. }
+            | Self::Parts { .. }
+            | Self::Watch { .. }
+            | Self::WatchedKeys { .. }
+            | Self::Piece { .. }
+            | Self::Close { .. }
+            | Self::List { .. }
+            | Self::Receipts { .. }
+            | Self::Multiparts { .. }
+            | Self::Read { .. }
+            | Self::Map { .. }
+            | Self::Locate { .. }
+            | Self::Buckets { .. }
+            | Self::OwnUser { .. }
+            | Self::Versions { .. }
+            | Self::OpenVersion { .. }
+            | Self::KeptUsage { .. }
+            | Self::ExpirySums { .. }
+            | Self::BucketSizes { .. }
+            | Self::Feeds { .. } => true,
+        }
     }
 
     fn is_public(&self, buckets: &BucketTable) -> bool {

@@ -1,11 +1,12 @@
 //! Stages of a healing, with the same calls of the engine as `node/replica/src/healing` makes.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_fixture::heal::heal_damaged;
 use kv_lsm::cold::waiting;
-use kv_lsm::{ExportRecord, Store, StoreError, TableDamage, VerifiableFile};
+use kv_lsm::{DamagedValue, ExportRecord, Store, StoreError, TableDamage, VerifiableFile};
 use kv_vfs::Patience;
 
 /// Work that other threads of a node do between two stages.
@@ -45,9 +46,15 @@ impl StoreHealer<'_> {
         heal_damaged(self.store, &|value| self.fetch(&value.owner, value.revision)).map(drop)
     }
 
-    /// Returns true if the replica has dropped a value that the store lists as lost, because it is overwritten.
+    /// Heals the damaged files, and returns true if the replica has dropped one of their values, because it is overwritten.
     pub fn lacks_lost_value(&self) -> bool {
-        self.store.lost_values().iter().any(|lost| matches!(self.fetch(&lost.owner, lost.revision), Ok(None)))
+        let lacks_value = Cell::new(false);
+        let source = |value: &DamagedValue| {
+            let record = self.fetch(&value.owner, value.revision)?;
+            lacks_value.update(|lacks| lacks || record.is_none());
+            Ok(record)
+        };
+        heal_damaged(self.store, &source).is_ok() && lacks_value.get()
     }
 
     fn fetch(&self, key: &Bytes, revision: u64) -> Result<Option<ExportRecord>, StoreError> {

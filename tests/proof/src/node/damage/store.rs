@@ -222,13 +222,14 @@ impl<'a> DamagedStore<'a> {
 
     /// Lets much time pass, as for a node, which repeats its rounds for ever.
     fn wait_long(&self) {
+        self.driver.process.skip(RETRY_AFTER);
         // A past revision of which no replica has a copy keeps its file damaged until it expires.
         if self.store.oldest_revision().is_some() && self.healer().lacks_lost_value() {
             self.trial.coverage.note("a healing that waits until past revisions expire");
             self.store.keep_past_revisions(false);
             self.store.keep_past_revisions(true);
+            self.driver.process.skip(RETRY_AFTER);
         }
-        self.driver.process.skip(RETRY_AFTER);
     }
 
     fn healer(&self) -> StoreHealer<'_> {
