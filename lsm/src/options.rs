@@ -52,9 +52,6 @@ pub struct Options {
     /// The new values are then recorded, and compaction may rewrite most tables. Default false: an open with
     /// other values is refused.
     pub accept_level_options: bool,
-    /// Losses after which a repair puts the store of a node on hold.
-    #[doc(hidden)]
-    pub hold: HoldRule,
     /// Minimum length in bytes of values that stay in the segments; tables only contain a pointer to them.
     /// Shorter values are stored in tables. Default 1 KiB.
     pub separate_bytes_min: u64,
@@ -208,7 +205,6 @@ impl Default for Options {
         Self {
             on_fatal: Arc::new(|_| {}),
             accept_level_options: false,
-            hold: HoldRule::Never,
             separate_bytes_min: 1 << 10,
             part_bytes: 8 * MIB,
             compression: Compression::default(),
@@ -537,18 +533,6 @@ pub fn options_for_replacement(recorded: &Recorded, options: Options) -> Result<
 fn recorded_value<'a>(recorded: &'a Recorded, name: &str) -> &'a str {
     let if_unrecorded = UNRECORDED.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value);
     recorded.get(name).map_or(if_unrecorded, String::as_str)
-}
-
-/// Losses that put a store on hold, if they may concern its users or the settings of its buckets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum HoldRule {
-    /// None: the store has no such records.
-    #[default]
-    Never,
-    /// Each one.
-    AnyLoss,
-    /// All but that of the log's end. A recovery returns to an earlier moment on purpose, like a restore.
-    LossBeforeTheEnd,
 }
 
 #[cfg(test)]

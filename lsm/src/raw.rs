@@ -15,7 +15,7 @@ pub use crate::keeping::plan::{AdmittedEntry, plan};
 pub use crate::keeping::stand_in::stand_in_marker;
 pub use crate::key::{pointer, visible_after};
 pub use crate::key_space::{HEAD_BYTES, KeyScope, is_dropped, is_of_user, number_in, stored_key};
-pub use crate::options::{HoldRule, options_for_replacement};
+pub use crate::options::options_for_replacement;
 pub use crate::read::scan::{UserKeyCursor, scan};
 pub use crate::read::scope::ReadScope;
 pub use crate::read::versions::PassState;

@@ -8,6 +8,8 @@
 
 use kv_vfs::varint;
 
+use crate::entry::index_of;
+
 /// Beginning of the keys of all uploads.
 pub const PART_PREFIX: &[u8] = b"\0kv/part/";
 /// First key after those with [`PART_PREFIX`].

@@ -108,7 +108,8 @@ fn copy_intact(
         node_id: args.node_id,
         // `None`: the whole log counts only if no other node votes.
         whole_log: args.whole_log.then_some(true),
-        store: kv_lsm::Options { cold, hold, ..RepairOptions::default().store },
+        store: kv_lsm::Options { cold, ..RepairOptions::default().store },
+        hold,
     };
     let progress = ProgressLine::start(context.progress(), "repair", Unit::Bytes, TOTAL_FOLLOWS);
     let advance = |step: kv_tools::offline::CheckProgress| progress.set_of(step.done_bytes, step.total_bytes);

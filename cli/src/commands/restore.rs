@@ -101,10 +101,11 @@ pub async fn run(args: Restore, context: &mut Context) -> Result<Exit, Failure> 
             ))
         })?;
     }
-    let store = Options { cold: cold_of_repaired, hold: HoldRule::AnyLoss, ..Options::default() };
+    let store = Options { cold: cold_of_repaired, ..Options::default() };
     let home_of_copy = cold.home;
     let home_of_repaired = store.cold.home;
-    let options = RestoreOptions { node_id: node, store, ..RestoreOptions::default() };
+    let options =
+        RestoreOptions { node_id: node, store, hold: HoldRule::AnyLoss, ..RestoreOptions::default() };
     let advised = |failure: Failure| failure.on_full_disk(advice);
     let RestoreOutcome { restored, repair, .. } =
         fill(&target, catalogue, &work, options, cold, context).await.map_err(advised)?;

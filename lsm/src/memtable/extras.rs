@@ -88,7 +88,7 @@ impl ExtrasBySeq {
         if let Some(extras) = self.of_versions.get(seq) {
             return extras.clone();
         }
-        let index = index_of(seq);
+        let index = index_of(*seq);
         let run = self.runs.get(self.runs.partition_point(|run| run.last_index < index));
         let revision =
             self.shifts.iter().rfind(|(first, _)| *first <= index).map_or(0, |(_, shift)| seq + shift);

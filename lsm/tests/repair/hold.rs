@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
 use kv_fixture::dice::Dice;
-use kv_lsm::{Options, ScanRange, Store};
+use kv_lsm::{ScanRange, Store};
 use kv_tools::repair::{HoldRule, RepairOptions, repair};
 use kv_vfs::{MemVfs, Vfs as _};
 use kv_vlog::{Compression, Entry, Op, OpValue, Payload, Position, StoredValue};
@@ -60,8 +60,8 @@ fn history(seed: u64) -> (MemVfs, Contents) {
 
 fn rights_after_repair(disk: &MemVfs) -> Contents {
     let ((environment, _executor), into) = (environment(disk), Path::new("/new"));
-    let store = Options { hold: HoldRule::AnyLoss, ..options() };
-    let settings = RepairOptions { node_id: Some(1), whole_log: Some(true), store };
+    let settings =
+        RepairOptions { node_id: Some(1), whole_log: Some(true), store: options(), hold: HoldRule::AnyLoss };
     repair(&environment, Path::new(DIR), into, settings, &|_| {}).unwrap();
     let store = Store::open(&environment, into, options(), None).unwrap();
     let rights = rights_of(&store);

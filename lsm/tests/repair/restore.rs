@@ -26,7 +26,8 @@ fn back_up(script: &Script) -> Option<u64> {
 
 fn restore(disk: &MemVfs, last_entry: Option<u64>, listed_keys: Option<ScanRange>) -> RestoreOutcome {
     let (environment, _executor) = environment(disk);
-    let settings = RestoreOptions { node_id: 1, last_entry, listed_keys, store: options() };
+    let settings =
+        RestoreOptions { node_id: 1, last_entry, listed_keys, store: options(), ..RestoreOptions::default() };
     restore_copy(&environment, Path::new(COPY), settings).unwrap()
 }
 

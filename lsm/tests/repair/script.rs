@@ -107,7 +107,12 @@ impl Script {
     #[track_caller]
     pub fn repair(&self) -> (RepairReport, Versions) {
         let (environment, _executor) = environment(&self.disk);
-        let settings = RepairOptions { node_id: Some(1), whole_log: Some(true), store: options() };
+        let settings = RepairOptions {
+            node_id: Some(1),
+            whole_log: Some(true),
+            store: options(),
+            ..RepairOptions::default()
+        };
         let report = repair(&environment, Path::new(DIR), Path::new("/new"), settings, &|_| {}).unwrap();
         let found = versions_in(&self.disk, "/new");
         self.assert_right_or_reported(&report, &found);

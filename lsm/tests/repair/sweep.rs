@@ -48,7 +48,12 @@ fn repair_after(disk: &MemVfs, losses: &[&Loss]) -> (RepairReport, Contents) {
         }
     }
     let ((environment, _executor), into) = (environment(&disk), Path::new("/new"));
-    let settings = RepairOptions { node_id: Some(0), whole_log: Some(true), store: options() };
+    let settings = RepairOptions {
+        node_id: Some(0),
+        whole_log: Some(true),
+        store: options(),
+        ..RepairOptions::default()
+    };
     let report = repair(&environment, Path::new(DIR), into, settings, &|_| {}).unwrap();
     let db = Db::open_in(&environment, into, options()).unwrap();
     let keys = db.scan(ScanRange::default()).unwrap().map(|item| item.unwrap().key);

@@ -49,7 +49,12 @@ fn histories(store: &Arc<Store>) -> Histories {
 
 fn repaired(disk: &MemVfs) -> RepairedVersions {
     let (environment, _executor) = environment(disk);
-    let settings = RepairOptions { node_id: Some(1), whole_log: Some(true), store: options() };
+    let settings = RepairOptions {
+        node_id: Some(1),
+        whole_log: Some(true),
+        store: options(),
+        ..RepairOptions::default()
+    };
     let report = repair(&environment, Path::new(DIR), Path::new("/new"), settings, &|_| {}).unwrap();
     let store = Store::open(&environment, Path::new("/new"), options(), None).unwrap();
     let found = RepairedVersions { report, histories: histories(&store), rules: KeepRules::of(&store) };

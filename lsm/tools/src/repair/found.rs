@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_lsm::raw::{ColdFiles, HoldRule, RUN_CAUSE, stopped_at};
+use kv_lsm::raw::{ColdFiles, RUN_CAUSE, stopped_at};
 use kv_lsm::table::TableReader;
 use kv_lsm::{Fork, Seq, StoreError, TableError};
 use kv_manifest::names::{self, FileName};
@@ -17,6 +17,7 @@ use kv_manifest::{
 use kv_vfs::{Vfs, planted_bug};
 use kv_vlog::{Position, SalvageFile, Salvaged, index_of};
 
+use super::HoldRule;
 use crate::offline::files::{
     FOREIGN_MANIFEST, Origin, missing_change_sets, newest_change_set, origin, origin_in_manifest,
     origin_of_segment, origin_of_table,

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
 use kv_lsm::key::InternalValue;
-use kv_lsm::raw::HoldRule;
 use kv_lsm::{ScanRange, StoreError};
 use kv_vfs::planted_bug;
 use kv_vlog::Expiry;
@@ -18,6 +17,18 @@ use super::found::RepairReport;
 use super::log::RestoredLog;
 use super::newest::{ExistingKeys, FoundState, NewestVersion};
 use super::values::ValueCopier;
+
+/// Losses that put a store on hold, if they may concern its users or the settings of its buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum HoldRule {
+    /// None: the store has no such records.
+    #[default]
+    Never,
+    /// Each one.
+    AnyLoss,
+    /// All but that of the log's end. A recovery returns to an earlier moment on purpose, like a restore.
+    LossBeforeTheEnd,
+}
 
 /// Starts of the keys that decide who may do what.
 pub(super) const RIGHTS_PREFIXES: [&[u8]; 2] = [BUCKET_PREFIX, USER_PREFIX];

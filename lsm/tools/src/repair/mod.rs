@@ -56,9 +56,9 @@ use found::Inventory;
 #[doc(hidden)]
 pub use found::ReportedKey;
 pub use found::{LostRange, RepairReport, RepairedKey, RepairedKeys};
-use key_spaces::FoundKeySpaces;
 #[doc(hidden)]
-pub use kv_lsm::raw::HoldRule;
+pub use hold::HoldRule;
+use key_spaces::FoundKeySpaces;
 use log::LogSettings;
 #[doc(hidden)]
 pub use preview::{PreviewInput, RepairPreview, preview};
@@ -81,6 +81,8 @@ pub struct RepairOptions {
     /// Settings of the new store. The level settings are those of the old store, unless
     /// [`accept_level_options`](Options::accept_level_options) is set.
     pub store: Options,
+    /// Losses after which the store of a node is put on hold.
+    pub hold: HoldRule,
 }
 
 /// Copies all intact data of `dir` to the new directory `into`, which appears when it is complete. A crash may
@@ -174,7 +176,7 @@ fn copy_intact(
         owner,
         last_entry,
     };
-    let hold = if node_id > 0 && !inventory.is_embedded() { store_options.hold } else { HoldRule::Never };
+    let hold = if node_id > 0 && !inventory.is_embedded() { options.hold } else { HoldRule::Never };
     let inventory = Inventory { hold, ..inventory };
     let new = StoreIdentity { node_id, ..new_identity(environment) };
     kv_vfs::create_dir(&**vfs, &work)?;

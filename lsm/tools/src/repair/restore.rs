@@ -17,7 +17,7 @@ use kv_manifest::{Manifest, names};
 use kv_vfs::{Objects, Vfs, planted_bug};
 use kv_vlog::{LogTime, Position, Vote};
 
-use super::{CommitProof, RepairOptions, RepairReport, copy_intact};
+use super::{CommitProof, HoldRule, RepairOptions, RepairReport, copy_intact};
 use crate::offline::StoppedDisks;
 
 /// Subdirectory for the result of a repair. It is inside the copy, so that both are on the same file system.
@@ -36,6 +36,8 @@ pub struct RestoreOptions {
     pub listed_keys: Option<ScanRange>,
     /// Settings of the new store if the copy is repaired: see [`RepairOptions::store`].
     pub store: Options,
+    /// See [`RepairOptions::hold`].
+    pub hold: HoldRule,
 }
 
 /// Result of a restore.
@@ -113,7 +115,7 @@ fn repair_in_place(
     dir: &Path,
     options: RestoreOptions,
 ) -> Result<RestoreOutcome, StoreError> {
-    let RestoreOptions { node_id, last_entry, store, .. } = options;
+    let RestoreOptions { node_id, last_entry, store, hold, .. } = options;
     let repaired = dir.join(REPAIRED);
     let objects = match &store.cold.disks {
         // The objects of the copy are on the same disks, but in another home.
@@ -123,7 +125,7 @@ fn repair_in_place(
         }
         None => store.cold.objects.clone(),
     };
-    let options = RepairOptions { node_id: Some(node_id), whole_log: Some(false), store };
+    let options = RepairOptions { node_id: Some(node_id), whole_log: Some(false), store, hold };
     let report =
         copy_intact(environment, dir, objects, &repaired, options, CommitProof::Backup(last_entry), &|_| {})?;
     replace_files(&*environment.vfs, dir, &repaired)?;

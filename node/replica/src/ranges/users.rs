@@ -1,22 +1,21 @@
 //! Copies of the users. They change in the first group, and each group checks tokens by itself.
 
 use kv_api::KvError;
-use kv_api::system_keys::USER_PREFIX;
-use kv_lsm::ScanRange;
+use kv_api::system_keys::{RecordKind, USER_PREFIX};
 use kv_vlog::Op;
 
 use super::group::{OwnGroup, put};
 use super::wire::{SharedUsers, hash_of};
+use crate::catalog::Catalog;
 
 impl SharedUsers {
     /// Reads the users of this group.
     pub(super) async fn of(group: &OwnGroup) -> Result<Self, KvError> {
         let reading = group.read(|store| {
-            let snapshot = store.snapshot();
-            let items = snapshot.scan(ScanRange::prefix(USER_PREFIX))?;
-            let records = items
-                .map(|item| item.and_then(|item| Ok((item.key.clone(), store.read(&item, None)?.value))));
-            Ok((snapshot.seq(), records.collect::<Result<_, _>>()?))
+            let catalog = Catalog::of(store);
+            let records = catalog.records(&RecordKind::USERS)?.into_iter();
+            let records = records.map(|(name, record)| (RecordKind::USERS.key(&name), record.value));
+            Ok((catalog.snapshot().seq(), records.collect()))
         });
         let (seq, records) = reading.await?;
         Ok(Self { revision: group.state().map_or(seq, |state| state.revision_of(seq)), records })

@@ -8,6 +8,7 @@ use kv_api::disks::{DiskChange, ListedDisk, ListedHold, NodeDisks, refill_summar
 use kv_api::refill::RefillStatus;
 use kv_lsm::StoreError;
 use kv_lsm::cold::{self, ColdHold, DiskSet, DiskState, DiskStatus};
+use kv_manifest::object_names::holds_folder;
 
 use super::maintenance::run_job;
 use super::shared::Shared;
@@ -92,7 +93,7 @@ pub(super) async fn change(shared: &Arc<Shared>, change: DiskChange) -> Result<(
             }
             DiskChange::ReleaseHold { hold } => {
                 let home = shared.store.options().cold.home;
-                let name = hold.strip_prefix(&holds_folder(home)).ok_or_else(|| {
+                let name = hold.strip_prefix(&(holds_folder(home) + "/")).ok_or_else(|| {
                     StoreError::Invalid(format!("{hold:?} is no hold of this node: see `kvadmin cold holds`"))
                 })?;
                 cold::release_hold(&*set, home, name)
@@ -122,16 +123,12 @@ fn check_others_have_values(shared: &Shared, set: &DiskSet, path: &Path) -> Resu
     )))
 }
 
-fn holds_folder(home: u64) -> String {
-    format!("{}/holds/", cold::home_name(home))
-}
-
 pub(super) async fn holds(shared: &Arc<Shared>) -> Result<Vec<ListedHold>, KvError> {
     let set = required_set(shared)?;
     run_job(shared, "listing of holds".into(), move |shared| {
         let home = shared.store.options().cold.home;
         let listed = |ColdHold { name, note, objects }| ListedHold {
-            hold: holds_folder(home) + &name,
+            hold: format!("{}/{name}", holds_folder(home)),
             objects: objects.len() as u64,
             note,
         };

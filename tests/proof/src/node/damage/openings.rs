@@ -105,8 +105,11 @@ impl ImageCopy {
         if whole_log.is_some() {
             self.trial.coverage.note("a repair of the whole log");
         }
-        let options =
-            RepairOptions { node_id: None, whole_log: Some(whole_log.is_some()), store: store.clone() };
+        let options = RepairOptions {
+            whole_log: Some(whole_log.is_some()),
+            store: store.clone(),
+            ..RepairOptions::default()
+        };
         let report =
             repair_from(&self.process.environment(&files), dir(), objects, into, options, |_| None, &|_| {})?;
         let losses = [
