@@ -5,6 +5,7 @@
 //! only when it is complete, so one sync at the end is enough. If value GC writes the segment, it has a footer with the
 //! remap.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -55,13 +56,15 @@ pub struct ValueReader {
     /// Bytes of the last buffered read, and their offset in the file.
     window: Bytes,
     window_at: u64,
+    /// Offsets that the last read of several values has covered. Another one would meet the same damage.
+    span: Range<u32>,
     /// Set while [`ValueReader::value_before`] bypasses the page cache.
     direct: Option<DirectWindow>,
 }
 
 impl ValueReader {
     fn new(segment: u64, file: Arc<SegmentFile>, shared: Arc<LogShared>) -> Self {
-        Self { segment, file, shared, window: Bytes::new(), window_at: 0, direct: None }
+        Self { segment, file, shared, window: Bytes::new(), window_at: 0, span: 0..0, direct: None }
     }
 
     /// Makes [`ValueReader::value_before`] bypass the page cache, up to the last value or the first failure. A record then
@@ -141,7 +144,7 @@ impl ValueReader {
             self.direct = (!is_last).then_some(direct);
             return self.file.parse_record(&bytes, offset);
         }
-        if self.record_in_window(offset).is_none() {
+        if !self.span.contains(&offset) && self.record_in_window(offset).is_none() {
             let mut end = offset;
             while end - offset < SPAN_BYTES
                 && let Some(next) = later.next_if(|next| next.wrapping_sub(end) <= DISTANCE_MAX)
@@ -155,6 +158,7 @@ impl ValueReader {
                     read => read?,
                 };
                 self.window_at = offset.into();
+                self.span = offset..end;
             }
         }
         let record = match self.record_in_window(offset) {
@@ -163,6 +167,7 @@ impl ValueReader {
         };
         if is_last {
             self.window = Bytes::new();
+            self.span = 0..0;
         }
         record
     }

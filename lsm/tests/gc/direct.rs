@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kv_fixture::heal::heal_alone;
 use kv_lsm::{Options, StoreError};
 use kv_vfs::{BLOCK, DirEntry, DirLock, File, IoMode, LockError, MemVfs, Space, Vfs, forward};
 use parking_lot::Mutex;
@@ -157,4 +158,29 @@ fn a_bad_sector_stops_gc_only_in_a_live_value() {
     collect_values(&values, true, Some(400_000)).unwrap();
     let error = collect_values(&values, true, Some(750_000)).unwrap_err();
     assert!(matches!(&error, StoreError::Io(error) if kv_vfs::is_bad_sector(error)), "{error}");
+}
+
+/// Catches: a read of the next 4 MiB for each value whose header is lost.
+#[test]
+fn healing_reads_a_wiped_file_about_once() {
+    const VALUES: u64 = 400;
+    let disk = MemVfs::new();
+    let log = Arc::<Mutex<ReadLog>>::default();
+    let world = World::stepped(Arc::new(NotingVfs { inner: disk.clone(), log: log.clone() }));
+    let node = world.open_with(Options { segment_bytes: 64 << 20..=64 << 20, ..Options::default() }).unwrap();
+    node.write(&Vec::from_iter((0..VALUES).map(|number| (key(number), Some(value(2 * number, 4_000))))))
+        .unwrap();
+    node.store.log().end_segment().unwrap();
+    node.write(&[(key(u64::MAX), None)]).unwrap();
+    flush_and_purge(&node).unwrap();
+    let path = dir().join(kv_manifest::names::segment_name(collectable_files(&node.store)[0]));
+    let mut bytes = disk.read_file(&path).unwrap();
+    bytes[BLOCK..].fill(0);
+    disk.write_file(&path, &bytes).unwrap();
+    node.store.verify().unwrap_err();
+
+    *log.lock() = ReadLog::default();
+    assert_eq!((heal_alone(&node.store), node.store.lost_values().len() as u64), (0, VALUES));
+    let read_bytes = log.lock().buffered_bytes;
+    assert!(read_bytes < 2 * bytes.len(), "{read_bytes} bytes of a file with {}", bytes.len());
 }

@@ -88,7 +88,7 @@ pub(super) async fn heal_damaged(store: Arc<Store>, fetcher: &ValueFetcher) -> R
                 outcome = fetched.outcome();
             }
             HealStep::Written { bytes } => {
-                tracing::warn!(target: LOG, bytes, "a damaged file of values was written anew: check the disk");
+                tracing::warn!(target: LOG, live_bytes = bytes, "a damaged file of values was replaced: check the disk");
                 healed.files += 1;
             }
             HealStep::Postponed(why) => {

@@ -130,7 +130,9 @@ impl<'a> ValueRounds<'a> {
             tracing::warn!(target: LOG, values, "a damaged value is replaced by a copy from another node: check the disk");
         }
         if new_failures > 0 {
-            let why = fetched.refusal.as_deref().unwrap_or("no other member has it");
+            let unsent =
+                if fetched.is_unsure { "a member does not answer" } else { "no other member has it" };
+            let why = fetched.refusal.as_deref().unwrap_or(unsent);
             tracing::warn!(target: LOG, why, values = new_failures, "no copy of a damaged value was added; trying again");
         }
         is_settled
