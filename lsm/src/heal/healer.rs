@@ -73,7 +73,7 @@ pub struct FileHealer {
     needs_compaction: bool,
     /// Names of the queued files that the last pass has covered.
     named: BTreeMap<u64, FileNames>,
-    /// All files of the last pass. Compactions redirect no pointers to them, so that their names stay complete.
+    /// All files of the last pass, and a busy one. Compactions redirect no pointers to them, so that their names stay complete.
     protected: BTreeSet<u64>,
     /// References to these files. The cache of GC covers other ones.
     references: Arc<Mutex<ReferenceCache>>,
@@ -209,6 +209,8 @@ impl FileHealer {
         let tables = store.shared.tree.view().tables.clone();
         let mut job = match HealJob::begin(&store, file, self.fault, self.references.clone()) {
             Err(StoreError::Cancelled(_)) if self.fault == FileFault::Missing => {
+                // Otherwise each new compaction could keep the file busy.
+                self.protect(&self.protected | &[file].into());
                 return Ok(Some(HealStep::Busy));
             }
             Err(StoreError::Cancelled(_)) => {

@@ -43,7 +43,17 @@ const LAYERS: [(&str, &[&str], &[&str]); 18] = [
     ),
     (
         "kv-proof",
-        &["kv-api", "kv-tools", "kv-lsm", "kv-disks", "kv-vlog", "kv-manifest", "kv-vfs"],
+        &[
+            "kv-api",
+            "kv-tools",
+            "kv-lsm",
+            "kv-disks",
+            "kv-vlog",
+            "kv-manifest",
+            "kv-vfs",
+            "kv-fixture",
+            "kv-testkit",
+        ],
         &["openraft"],
     ),
     ("kv-gateway", &["kv-api", "kv-client", "kv-md5"], &["openraft"]),

@@ -8,8 +8,10 @@ use kv_lsm::heal::{FetchOutcome, FileFault, FileHealer, HealStep};
 use kv_lsm::{DamagedValue, Store};
 use parking_lot::Mutex;
 
+use super::NEXT_MEMBER_AFTER;
 use super::fetch::{BATCH_BYTES_MAX, FetchedValues, ValueFetcher, ValueSink};
-use super::{LOG, NEXT_MEMBER_AFTER};
+
+const LOG: &str = "kvnode::raft::healing";
 
 /// One attempt to heal the files with one kind of fault. The errors of its methods are panics of the engine.
 pub(super) struct HealAttempt<'a> {
