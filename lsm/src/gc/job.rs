@@ -570,7 +570,7 @@ impl GcJob {
         Ok(length)
     }
 
-    /// Gives up these values, which changes the numbers of the others. Returns true if nothing points to them, so that the
+    /// Removes these values from the job, which renumbers the others. Returns true if nothing points to them, so that the
     /// job can [finish](GcJob::finish_healing).
     pub(crate) fn leave_out(&mut self, numbers: &BTreeSet<usize>) -> Result<bool, StoreError> {
         let left_out =

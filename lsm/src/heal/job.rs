@@ -114,7 +114,7 @@ impl HealJob {
         }
         self.unnamed.retain(|number, _| self.unreadable.contains(number));
         let is_live = |location| pointers.binary_search_by_key(&location, |(at, _)| *at).is_ok();
-        lost_values.drop_obsolete(&segments_of(store, [self.file]), &is_live);
+        lost_values.prune(&segments_of(store, [self.file]), &is_live);
         Ok(())
     }
 

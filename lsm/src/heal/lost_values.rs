@@ -258,7 +258,7 @@ impl LostValues {
 
     /// Removes the values of these segments to which nothing points any more. A full list loses all of them: otherwise deleted
     /// values that await a compaction would keep all others out of it.
-    pub(super) fn drop_obsolete(&self, segments: &BTreeSet<u64>, is_live: &dyn Fn(PointerLocation) -> bool) {
+    pub(super) fn prune(&self, segments: &BTreeSet<u64>, is_live: &dyn Fn(PointerLocation) -> bool) {
         let damaged = &mut self.0.lock().damaged;
         let is_full = damaged.len() >= DAMAGED_MAX;
         damaged.retain(|location, _| !segments.contains(&location.0) || !is_full && is_live(*location));

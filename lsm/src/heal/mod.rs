@@ -1,10 +1,8 @@
 //! Healing of values: replaces those that this store cannot read by copies from other replicas.
 //!
-//! ```text
-//! a read meets a lost value   it is listed (`lost_values.rs`); the caller fetches a copy, which reads return from memory
-//! a file is damaged, or its   a `FileHealer` writes it anew with a GC job. It reads each value that it can, and its
-//! object is missing           caller fetches the others
-//! ```
+//! - A read that meets such a value lists it (`lost_values.rs`). The caller fetches a copy, and reads return it from memory.
+//! - A [`FileHealer`] writes a damaged or missing file anew. It reads each value that it can, and its caller fetches the others.
+//!
 //! No file changes in place. If the process ends in between, a later read or scrub finds the fault again.
 
 mod copies;
