@@ -2,7 +2,7 @@
 
 pub use crate::changes::files::ChangeDirectory;
 pub use crate::cold::files::ColdFiles;
-pub use crate::cold::report::{ColdVerdict, LiveFacts, verdicts};
+pub use crate::cold::report::{ColdVerdict, LiveState, verdicts};
 pub use crate::cold::restore::ColdRestore;
 pub use crate::cold::stub::Stub;
 pub use crate::cold::vfs::readable;

@@ -1,4 +1,4 @@
-//! Commands on the cold files of a running store: moves, recalls, and the daily round on request. The worker rests during
+//! Commands on the cold files of a running store: moves, recalls, and the daily round on request. The workers rest during
 //! the last two.
 
 use std::collections::BTreeSet;
@@ -12,9 +12,9 @@ use kv_vfs::{Latch, Patience};
 use super::access::waiting;
 use super::files::ColdFile;
 use super::mover::FileMover;
-use super::on_disks::DeletionRound;
-use super::tidy::DailyRound;
-use super::transfer::TransferredFile;
+use super::object_storage::DailyRound;
+use super::tiers::tier_of;
+use super::upload::UploadedFile;
 use crate::error::StoreError;
 use crate::store::{Store, StoreInner};
 
@@ -43,8 +43,8 @@ impl Store {
         if shared.cold.files.is_cold(file) {
             return Ok(());
         }
-        TransferredFile::of(&shared.cold, &shared.manifest, &reserved.segment)
-            .and_then(|transferred| mover.make_cold(&reserved, &transferred))
+        UploadedFile::of(&shared.cold, &shared.manifest, &reserved.segment)
+            .and_then(|uploaded| mover.make_cold(&reserved, &uploaded))
             .inspect_err(|error| shared.poison_if_not_durable(error))
     }
 
@@ -59,7 +59,7 @@ impl Store {
             |file: &&u64| self.shared.manifest.with_state(|state| state.cold.object_of(**file).is_none());
         match files.iter().find(is_local) {
             Some(file) => Err(StoreError::Invalid(format!("file {file} is not a cold file"))),
-            None => self.without_worker(|| self.recall_files(files)),
+            None => self.without_workers(|| self.recall_files(files)),
         }
     }
 
@@ -70,7 +70,7 @@ impl Store {
     /// Those of [`Store::recall`]. [`StoreError::Invalid`] if an object is still in use. A repeated call continues.
     pub fn recall_all(&self) -> Result<ColdRecall, StoreError> {
         let StoreInner { cold, manifest, .. } = &*self.shared;
-        self.without_worker(|| {
+        self.without_workers(|| {
             if !cold.files.is_enabled() && manifest.with_state(|state| state.cold.is_empty()) {
                 return Ok(ColdRecall::default());
             }
@@ -78,7 +78,7 @@ impl Store {
                 manifest.with_state(|state| state.cold.files().map(|(file, _)| file).collect());
             let recalled = self.recall_files(&files)?;
             cold.is_off.store(true, Ordering::Release);
-            self.delete_due_objects(Duration::ZERO)?;
+            tier_of(&self.shared).delete_due_objects(&self.shared, Duration::ZERO)?;
             Ok(ColdRecall { kept_objects: DailyRound::of(&self.shared).leave_home()?, ..recalled })
         })
     }
@@ -88,37 +88,28 @@ impl Store {
     /// # Errors
     /// A failure of the object store, or of the disk.
     pub fn tidy_cold(&self) -> Result<(), StoreError> {
-        self.without_worker(|| {
-            self.delete_due_objects(self.options().cold.deletion_delay)?;
+        self.without_workers(|| {
+            tier_of(&self.shared).delete_due_objects(&self.shared, self.options().cold.deletion_delay)?;
             self.shared.cold.tidy_failure.set(None, self.shared.clock.unix_ms());
             Ok(())
         })
     }
 
-    /// Runs rounds of deletions until no object is due. `delay` does not apply to value disks.
-    fn delete_due_objects(&self, delay: Duration) -> Result<(), StoreError> {
-        if let Some(disks) = &self.shared.cold.files.disks {
-            return DeletionRound::of(&self.shared, disks).run_to_end();
-        }
-        while DailyRound::of(&self.shared).run(delay)? {}
-        Ok(())
-    }
-
-    /// Runs `command` after the worker has cancelled its job, and before it begins the next one.
-    fn without_worker<T>(&self, command: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    /// Runs `command` after the workers have dropped their jobs, and before they begin new ones.
+    fn without_workers<T>(&self, command: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let cold = &self.shared.cold;
         let _manual = cold.manual.lock();
         let latch = Arc::new(Latch::default());
         *cold.pause.lock() = Some(latch.clone());
         let result = self.shared.running.check().and_then(|()| {
-            if let Some(worker) = cold.worker.get() {
-                worker.wake();
+            if cold.workers.are_started() {
+                cold.workers.wake_planner();
                 self.executor.wait(&latch);
             }
             command().inspect_err(|error| self.shared.poison_if_not_durable(error))
         });
         *cold.pause.lock() = None;
-        cold.wake_worker();
+        cold.workers.wake_all();
         result
     }
 

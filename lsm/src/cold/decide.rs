@@ -235,8 +235,7 @@ fn reason_to_stay(
     let age_min = if is_nearly_full { options.age_min.min(AGE_WHEN_FULL) } else { options.age_min };
     let mean = usage.live_bytes.checked_div(usage.live_values);
     let percent = used_percent(situation.space);
-    // A read from a value disk costs only a seek, which is better than a refused put.
-    let moves_short_values = is_nearly_full && options.disks.is_some();
+    let moves_short_values = is_nearly_full && options.profile().takes_short_values;
     let left = situation.uptime.map(|uptime| options.age_min.min(DAY).saturating_sub(uptime));
     Some(match (obstacle, mean, *age) {
         _ if !situation.is_on => ColdDecision::Off,

@@ -13,22 +13,24 @@
 //! 4. A thread waits for the object store only inside [`waiting`], or in a call that is about objects. Writes, flushes,
 //!    compactions and GC of local files never do.
 //!
-//! Value disks are such a store, too. `on_disks/` has their workers, and what else differs.
+//! The object store is a *storage tier* (`tier.rs`): `object_storage/`, or the node's value disks (`on_disks/`). The same
+//! `workers/` serve both.
 
 pub(crate) mod access;
+mod backoff;
 mod cache;
 mod commands;
 mod decide;
 mod disks;
 pub(crate) mod fetch;
 pub(crate) mod files;
-mod full_disk;
 mod histories;
 pub(crate) mod homes;
 mod index;
 mod link;
 mod local;
 mod mover;
+mod object_storage;
 pub(crate) mod on_disks;
 pub(crate) mod options;
 pub(crate) mod report;
@@ -36,10 +38,11 @@ pub(crate) mod restore;
 mod short_values;
 pub(crate) mod state;
 pub(crate) mod stub;
-mod tidy;
-pub(crate) mod transfer;
+mod tier;
+mod tiers;
+pub(crate) mod upload;
 pub(crate) mod vfs;
-pub(crate) mod worker;
+pub(crate) mod workers;
 
 pub use access::waiting;
 pub use options::ColdOptions;
@@ -55,18 +58,20 @@ pub use disks::open_disks;
 #[doc(hidden)]
 pub use files::ColdCounters;
 #[doc(hidden)]
-pub use full_disk::{why_moves_free_nothing, why_no_file_moves};
-#[doc(hidden)]
 pub use homes::{ColdHold, ColdHome, delete_home, holds, homes, release_claim, release_hold};
 #[doc(hidden)]
 pub use kv_disks::{DiskSet, DiskSetOptions, DiskState, DiskStatus, Presence};
 #[doc(hidden)]
 pub use kv_manifest::object_names::home_name;
 #[doc(hidden)]
+pub use object_storage::why_no_file_moves;
+#[doc(hidden)]
 pub use on_disks::{MissingFiles, missing, put_margin};
 #[doc(hidden)]
 pub use report::{ColdStats, ColdVerdict};
 #[doc(hidden)]
 pub use stub::Stub;
+#[doc(hidden)]
+pub use tiers::why_moves_free_nothing;
 #[doc(hidden)]
 pub use vfs::readable;

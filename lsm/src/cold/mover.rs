@@ -1,7 +1,7 @@
 //! Makes a complete segment file cold, or local again.
 //!
 //! ```text
-//! move:    upload (`transfer.rs`) -> in use -> unlink the local file
+//! move:    upload (`upload.rs`) -> in use -> unlink the local file
 //! recall:  download to a temporary file -> verify -> sync -> rename -> sync the directory -> released -> delete the stub
 //! ```
 
@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::access::if_found;
 use super::files::ColdFile;
 use super::state::ColdState;
-use super::transfer::{TransferredFile, sync_failed};
+use super::upload::{UploadedFile, sync_failed};
 use crate::error::StoreError;
 use crate::gc::state::{FileReservation, GcState};
 use crate::gc::{Eligibility, eligibility};
@@ -70,7 +70,7 @@ impl<'a> FileMover<'a> {
     pub(super) fn make_cold(
         &self,
         reserved: &ReservedFile,
-        transferred: &TransferredFile,
+        uploaded: &UploadedFile,
     ) -> Result<(), StoreError> {
         let Self { cold, manifest, .. } = *self;
         let file = reserved.segment.identity.file;
@@ -83,16 +83,16 @@ impl<'a> FileMover<'a> {
                 return Err(StoreError::Cancelled(format!("file {file} was dropped during its move")));
             }
             // A recall does not wait for a move whose value disk hangs.
-            if cold.files.disks.is_some() && (cold.pause.lock().is_some() || !cold.is_on()) {
+            if cold.profile.fails_in_parts && (cold.pause.lock().is_some() || !cold.is_on()) {
                 cold.files.discard(&cold.files.stub_path(file));
                 return Err(StoreError::Cancelled(format!("a recall has ended the move of file {file}")));
             }
             // A crash before the change-set leaves the stub as an orphan, a crash after it the local file.
-            manifest.commit("cold move", vec![transferred.edit()])?;
-            transferred.publish(cold);
+            manifest.commit("cold move", vec![uploaded.edit()])?;
+            uploaded.publish(cold);
         }
         reserved.reader.reopen();
-        transferred.remove_local(cold);
+        uploaded.remove_local(cold);
         Ok(())
     }
 

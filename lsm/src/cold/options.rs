@@ -83,6 +83,10 @@ impl ColdOptions {
         }
     }
 
+    pub(crate) fn profile(&self) -> TierProfile {
+        if self.disks.is_some() { TierProfile::VALUE_DISKS } else { TierProfile::OBJECT_STORAGE }
+    }
+
     pub(crate) fn validate(&self) -> Result<(), String> {
         if self.disk_percent > 100 {
             return Err("cold.disk_percent must be 100 at most".into());
@@ -95,4 +99,34 @@ impl ColdOptions {
         }
         Ok(())
     }
+}
+
+/// Constants of a [`Tier`](super::tier::Tier).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TierProfile {
+    /// Name of a move in the list of running work.
+    pub move_name: &'static str,
+    /// True if a move reads its object back. A sync of a value disk proves as much as that of a local file.
+    pub reads_back: bool,
+    /// True if files with short values move from a nearly full data directory. A read from a value disk costs only a seek,
+    /// which is better than a refused put.
+    pub takes_short_values: bool,
+    /// True if a part of the tier may fail or hang while the rest works. A failed move then is no failure of the tier, and
+    /// leaves its object to the deleter. Commands do not wait long for a job.
+    pub fails_in_parts: bool,
+}
+
+impl TierProfile {
+    const OBJECT_STORAGE: Self = Self {
+        move_name: "move to the object store",
+        reads_back: true,
+        takes_short_values: false,
+        fails_in_parts: false,
+    };
+    const VALUE_DISKS: Self = Self {
+        move_name: "move to a value disk",
+        reads_back: false,
+        takes_short_values: true,
+        fails_in_parts: true,
+    };
 }

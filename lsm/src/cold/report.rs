@@ -51,7 +51,7 @@ pub struct ColdStats {
     pub cache_bytes_max: u64,
     /// Oldest failure of reads, moves or deletions that has not ended.
     pub failure: Option<ColdFailure>,
-    /// Last error of the worker. An error of the object store is left out once the store works again.
+    /// Last error of a worker, until its work succeeds again.
     pub last_error: Option<String>,
     /// Objects that the store does not have, as `HOME/OBJECT`. With value disks, only the first 100.
     pub lost_objects: Vec<String>,
@@ -87,9 +87,9 @@ impl StoreError {
     }
 }
 
-/// Facts about a store that only the running store has.
+/// Inputs of the decisions that only a running store has.
 #[doc(hidden)]
-pub struct LiveFacts<'a> {
+pub struct LiveState<'a> {
     pub is_on: bool,
     /// True if automatic GC runs.
     pub collects: bool,
@@ -106,10 +106,10 @@ pub fn verdicts(
     files: &ColdFiles,
     options: &Options,
     space: Space,
-    facts: &LiveFacts<'_>,
+    live: &LiveState<'_>,
 ) -> Vec<ColdVerdict> {
     let live_bytes = report.candidates.iter().map(|candidate| candidate.usage.live_bytes).sum();
-    as_verdicts(decisions(report, live_bytes, files, options, space, facts), files, options)
+    as_verdicts(decisions(report, live_bytes, files, options, space, live), files, options)
 }
 
 fn as_verdicts(
@@ -135,13 +135,13 @@ fn decisions(
     files: &ColdFiles,
     options: &Options,
     space: Space,
-    facts: &LiveFacts<'_>,
+    live: &LiveState<'_>,
 ) -> Vec<(ColdCandidate, ColdDecision)> {
     let limits = options.gc_limits(live_bytes, space);
     let describe = |(Candidate { usage, obstacle, .. }, (_, by_gc)): (Candidate, (u64, FileDecision))| {
-        let (age, reads, is_recalled) = (facts.history)(usage.file);
+        let (age, reads, is_recalled) = (live.history)(usage.file);
         // Urgent GC takes files with little garbage, too. A move frees more of such a file.
-        let awaits_gc = facts.collects
+        let awaits_gc = live.collects
             && matches!(by_gc, FileDecision::Chosen | FileDecision::Waiting | FileDecision::TooYoung { .. })
             && garbage_ratio(&usage, &limits) >= options.gc.garbage_ratio_min;
         ColdCandidate {
@@ -157,8 +157,8 @@ fn decisions(
     let candidates: Vec<_> =
         report.candidates.into_iter().zip(report.decision.verdicts).map(describe).collect();
     let nearly_full_bytes = options.nearly_full_bytes(live_bytes, space);
-    let situation = ColdSituation { is_on: facts.is_on, space, nearly_full_bytes, uptime: facts.uptime };
-    let decisions = decide_measured(&candidates, &options.cold, &situation, facts.short_bytes);
+    let situation = ColdSituation { is_on: live.is_on, space, nearly_full_bytes, uptime: live.uptime };
+    let decisions = decide_measured(&candidates, &options.cold, &situation, live.short_bytes);
     candidates.into_iter().zip(decisions).collect()
 }
 
@@ -190,8 +190,8 @@ pub(super) fn live_decisions(
     let uptime = Some(clock.monotonic().saturating_sub(cold.started));
     let short_bytes = &|file| notes.local.get(&file).and_then(|seen| seen.short_bytes);
     let (is_on, collects) = (cold.is_on(), store.collects());
-    let facts = LiveFacts { is_on, collects, uptime, history: &history, short_bytes };
-    Ok(decisions(report, live_bytes, &cold.files, &tree.options, space, &facts))
+    let live = LiveState { is_on, collects, uptime, history: &history, short_bytes };
+    Ok(decisions(report, live_bytes, &cold.files, &tree.options, space, &live))
 }
 
 impl Store {
@@ -249,7 +249,7 @@ impl Store {
             released_objects: released_objects as u64,
             cache_bytes: cold.files.cache.bytes(),
             cache_bytes_max: cold.files.cache.bytes_max,
-            last_error: notes.last_error.clone().filter(|_| failure.is_some() || !notes.is_error_of_store),
+            last_error: notes.last_error.clone(),
             failure,
             lost_objects,
             foreign_claims: notes.foreign_claims.clone(),

@@ -8,7 +8,7 @@ use kv_manifest::names::{self, FileName};
 use super::files::ColdFiles;
 use super::options::ColdOptions;
 use super::state::ColdState;
-use super::transfer::TransferredFile;
+use super::upload::UploadedFile;
 use crate::error::StoreError;
 use crate::gc::{Eligibility, eligibility};
 use crate::options::Options;
@@ -61,10 +61,10 @@ impl ColdRestore {
         let Some(segment) = segment.filter(|_| must_move && !cold.files.is_cold(file)) else {
             return Ok(false);
         };
-        let transferred = TransferredFile::of(cold, manifest, &segment)?;
-        manifest.commit("cold move", vec![transferred.edit()])?;
-        transferred.publish(cold);
-        transferred.remove_local(cold);
+        let uploaded = UploadedFile::of(cold, manifest, &segment)?;
+        manifest.commit("cold move", vec![uploaded.edit()])?;
+        uploaded.publish(cold);
+        uploaded.remove_local(cold);
         Ok(true)
     }
 }

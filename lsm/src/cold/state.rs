@@ -1,40 +1,41 @@
-//! State of cold files that the store shares with their worker.
+//! State of cold files that the store shares with their workers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kv_manifest::{ColdObjectState, Edit, ManifestState};
-use kv_vfs::{Latch, WorkerHandle};
+use kv_vfs::Latch;
 use parking_lot::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::access::FailureSlot;
 use super::files::ColdFiles;
-use super::on_disks::state::ColdWorkers;
-use super::options::ColdOptions;
+use super::on_disks::state::DiskObjects;
+use super::options::{ColdOptions, TierProfile};
+use super::workers::state::ColdWorkers;
 
 /// State of cold files.
 #[derive(Debug)]
 pub(crate) struct ColdState {
     pub files: Arc<ColdFiles>,
     pub(super) home: u64,
+    pub profile: TierProfile,
     /// Held while a file becomes cold or local, by a checkpoint, and while a backup lists its files. Taken before
     /// `file_set_lock`. A thread that holds it never waits for a worker.
     pub(super) switch: Mutex<()>,
     /// Held by a recall, and by a manual round of deletions. Taken first.
     pub(super) manual: Mutex<()>,
-    /// `Some` while the worker must rest. It opens the latch when it has cancelled its job.
+    /// `Some` while the workers must rest. The planner opens the latch when they have dropped their jobs.
     pub(super) pause: Mutex<Option<Arc<Latch>>>,
     /// True after all files were recalled: nothing moves any more.
     pub(super) is_off: AtomicBool,
     /// True if moves are about to free disk space.
     pub can_free_space: AtomicBool,
-    /// The worker that chooses the jobs.
-    pub worker: OnceLock<Arc<dyn WorkerHandle>>,
+    pub workers: ColdWorkers,
     /// Unused without value disks.
-    pub disk_work: ColdWorkers,
+    pub(super) on_disks: DiskObjects,
     pub(super) move_failure: FailureSlot,
     pub(super) tidy_failure: FailureSlot,
     pub(super) notes: Mutex<ColdNotes>,
@@ -47,7 +48,7 @@ pub(crate) struct ColdState {
     drawn: AtomicU64,
 }
 
-/// Facts that a restart forgets.
+/// State that a restart forgets.
 #[derive(Debug, Default)]
 pub(super) struct ColdNotes {
     /// Local files that are complete, by number.
@@ -59,8 +60,6 @@ pub(super) struct ColdNotes {
     /// Claims of clones in the last listing.
     pub foreign_claims: Vec<u64>,
     pub last_error: Option<String>,
-    /// True if the object store has caused `last_error`.
-    pub is_error_of_store: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,13 +98,14 @@ impl ColdState {
     pub(crate) fn new(files: Arc<ColdFiles>, options: &ColdOptions, epoch: u64) -> Self {
         Self {
             home: options.home,
+            profile: options.profile(),
             switch: Mutex::default(),
             manual: Mutex::default(),
             pause: Mutex::default(),
             is_off: AtomicBool::new(false),
             can_free_space: AtomicBool::new(false),
-            worker: OnceLock::new(),
-            disk_work: ColdWorkers::default(),
+            workers: ColdWorkers::default(),
+            on_disks: DiskObjects::default(),
             move_failure: FailureSlot::default(),
             tidy_failure: FailureSlot::default(),
             notes: Mutex::default(),
@@ -125,10 +125,6 @@ impl ColdState {
     /// Keeps files from becoming cold or local until the result is dropped.
     pub(crate) fn keep_files_in_place(&self) -> Option<MutexGuard<'_, ()>> {
         self.files.is_enabled().then(|| self.switch.lock())
-    }
-
-    pub(crate) fn wake_worker(&self) {
-        self.worker.get().inspect(|worker| worker.wake());
     }
 
     /// Returns a number that was never returned before, here or elsewhere. The time counts, too, because a clone of a
@@ -158,7 +154,7 @@ impl ColdState {
         });
         let edit = |object| match uploading.get(&object) {
             Some(true) => None,
-            Some(false) if self.files.disks.is_none() => {
+            Some(false) if !self.profile.fails_in_parts => {
                 Some(Edit::ColdObject { object, state: ColdObjectState::Gone })
             }
             _ => Some(self.release(object)),
@@ -173,4 +169,14 @@ impl ColdState {
             state: ColdObjectState::Released { unix_s: self.files.clock.unix_ms() / 1000 },
         }
     }
+}
+
+/// Returns the edits that make the manifest forget those of these objects that are still released.
+pub(super) fn edits_for_deleted(state: &ManifestState, objects: impl Iterator<Item = u128>) -> Vec<Edit> {
+    let is_released =
+        |object: &u128| matches!(state.cold.state_of(*object), ColdObjectState::Released { .. });
+    objects
+        .filter(is_released)
+        .map(|object| Edit::ColdObject { object, state: ColdObjectState::Gone })
+        .collect()
 }

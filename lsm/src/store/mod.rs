@@ -231,7 +231,7 @@ impl StoreInner {
         self.wake_waiters();
         self.wake_compactors();
         self.wake_collector_if_urgent();
-        self.cold.wake_worker();
+        self.cold.workers.wake_planner();
     }
 
     pub(crate) fn wake_compactors(&self) {
@@ -443,8 +443,7 @@ impl Store {
         self.shared.running.stopping.store(true, Ordering::Release);
         self.shared.cold.files.access.stop();
         let compactors = self.shared.compactors.get().into_iter().flatten();
-        let others =
-            compactors.chain(self.shared.cold.worker.get()).chain(self.shared.cold.disk_work.workers());
+        let others = compactors.chain(self.shared.cold.workers.handles());
         for worker in [&self.flusher, &self.stall_timer, &self.collector].into_iter().chain(others) {
             worker.wake();
             worker.join();

@@ -28,9 +28,8 @@ use super::tree::{Applier, LsmTree};
 use super::{RunState, Store, StoreInner, flush, purge};
 use crate::changes::log::ChangeLog;
 use crate::cold::files::ColdFiles;
-use crate::cold::on_disks;
 use crate::cold::state::ColdState;
-use crate::cold::worker::ColdWorker;
+use crate::cold::workers as cold_workers;
 use crate::compaction::jobs::JobTable;
 use crate::compaction::worker::Compactor;
 use crate::error::StoreError;
@@ -224,14 +223,7 @@ impl Store {
             Box::new(Collector::new(shared.clone(), environment.clock.clone(), flusher.clone())),
         );
         shared.gc_state.usage_tracker.attach(collector.clone());
-        if let Some(disks) = &shared.cold.files.disks {
-            on_disks::start_workers(&shared, disks, &*executor);
-        } else if shared.cold.is_on() {
-            shared
-                .cold
-                .worker
-                .get_or_init(|| executor.spawn("cold", Box::new(ColdWorker::new(shared.clone()))));
-        }
+        cold_workers::start(&shared, &*executor);
         if keeps_history {
             let worker = HistoryWorker::new(shared.clone(), HistoryArchive::new(vfs.clone(), dir, &state));
             shared.manifest.history.attach(executor.spawn("history", Box::new(worker)));

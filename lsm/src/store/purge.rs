@@ -72,7 +72,7 @@ fn purge(shared: &StoreInner, at: Position) -> Result<(), StoreError> {
     drop_segments_locked(shared)?;
     // GC can now collect the segments of purged entries.
     shared.wake_collector_if_urgent();
-    shared.cold.wake_worker();
+    shared.cold.workers.wake_planner();
     Ok(())
 }
 

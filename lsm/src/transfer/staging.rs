@@ -157,7 +157,7 @@ fn replace(
         view.tables = Arc::new(tables);
     });
     removed.iter().for_each(|table| table.mark_obsolete());
-    store.cold.wake_worker();
+    store.cold.workers.wake_planner();
     if removed.is_empty() { Ok(()) } else { purge::drop_segments_locked(store) }
 }
 

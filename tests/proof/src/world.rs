@@ -235,8 +235,9 @@ impl<K> TestProcess<K> {
         }
         self.objects().observe(move |operation, name| {
             // On this one thread, a worker that reads ahead inherits the right of its caller to wait.
-            let worker =
-                executor.stepping().filter(|worker| worker != "cold" && !worker.starts_with("reader"));
+            let worker = executor
+                .stepping()
+                .filter(|worker| !worker.starts_with("cold-") && !worker.starts_with("reader"));
             assert_eq!(worker, None, "a worker waits for the object store: {operation} {name}");
             observer(operation, name);
         });

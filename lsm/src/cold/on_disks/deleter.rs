@@ -20,12 +20,14 @@ use std::time::Duration;
 use kv_disks::{DiskSet, Presence};
 use kv_manifest::object_names::object_name;
 use kv_manifest::{ColdClaim, ColdObjectState, Edit};
-use kv_vfs::{Objects, Step, Worker};
+use kv_vfs::{Objects, Step};
 
+use super::space::SetSpace;
 use super::state::DeletionState;
-use super::{SetSpace, WorkerPause, pause_for, rest};
+use crate::cold::backoff::{Backoff, pause_for};
 use crate::cold::homes::{claim_name, holds, list_objects};
-use crate::cold::tidy::edits_for_deleted;
+use crate::cold::state::edits_for_deleted;
+use crate::cold::tier::Task;
 use crate::error::StoreError;
 use crate::gc::cold_backlog::Shortage;
 use crate::store::StoreInner;
@@ -50,8 +52,8 @@ impl<'a> AnnouncedHold<'a> {
             return Ok(None);
         }
         store.running.check()?;
-        cold.disk_work.deletions.begun_holds.fetch_add(1, Ordering::SeqCst);
-        let announced = Self(&cold.disk_work.deletions);
+        cold.on_disks.deletions.begun_holds.fetch_add(1, Ordering::SeqCst);
+        let announced = Self(&cold.on_disks.deletions);
         claim_for_holds(store).inspect_err(|error| store.poison_if_not_durable(error))?;
         Ok(Some(announced))
     }
@@ -70,19 +72,19 @@ fn claim_for_holds(store: &StoreInner) -> Result<(), StoreError> {
 }
 
 /// Parts of a store that a round of deletions uses. Rounds may overlap.
-pub(in crate::cold) struct DeletionRound<'a> {
+pub(super) struct DeletionRound<'a> {
     store: &'a StoreInner,
     disks: &'a DiskSet,
     state: &'a DeletionState,
 }
 
 impl<'a> DeletionRound<'a> {
-    pub(in crate::cold) fn of(store: &'a StoreInner, disks: &'a DiskSet) -> Self {
-        Self { store, disks, state: &store.cold.disk_work.deletions }
+    pub(super) fn of(store: &'a StoreInner, disks: &'a DiskSet) -> Self {
+        Self { store, disks, state: &store.cold.on_disks.deletions }
     }
 
     /// Lists the home, and deletes all objects that are due.
-    pub(in crate::cold) fn run_to_end(&self) -> Result<(), StoreError> {
+    pub(super) fn run_to_end(&self) -> Result<(), StoreError> {
         self.store.running.check()?;
         self.release_abandoned()?;
         self.find_unknown()?;
@@ -221,15 +223,13 @@ impl<'a> DeletionRound<'a> {
     }
 }
 
-/// Worker that runs a round after each change. All its times are monotonic ones.
+/// Task that runs a round after each change. All its times are monotonic ones.
 pub(super) struct DiskDeleter {
-    store: Arc<StoreInner>,
     disks: Arc<DiskSet>,
     /// [`DiskSet::changes`] before the last listing, and the time of the next one without a change.
     listing: Option<(u64, Duration)>,
     /// Inputs and time of the last round.
     last_round: Option<(DeletionInputs, Duration)>,
-    pause: WorkerPause,
 }
 
 /// Everything in this process that may let a further object be deleted.
@@ -240,27 +240,19 @@ struct DeletionInputs {
     ended_holds: u64,
 }
 
-impl Worker for DiskDeleter {
-    fn step(&mut self) -> Step {
-        let store = self.store.clone();
-        let now = store.clock.monotonic();
-        if let Some(step) = rest(&store).or(self.pause.wait(now)) {
-            return step;
-        }
-        self.delete_if_due(now).unwrap_or_else(|error| {
-            self.pause.note_failure(&store, &error);
-            Step::More
-        })
+impl DiskDeleter {
+    pub(super) fn new(disks: Arc<DiskSet>) -> Self {
+        Self { disks, listing: None, last_round: None }
     }
 }
 
-impl DiskDeleter {
-    pub(super) fn new(store: Arc<StoreInner>, disks: Arc<DiskSet>) -> Self {
-        Self { store, disks, listing: None, last_round: None, pause: WorkerPause::default() }
-    }
-
-    fn delete_if_due(&mut self, now: Duration) -> Result<Step, StoreError> {
-        let store = &*self.store;
+impl Task for DiskDeleter {
+    fn step(
+        &mut self,
+        store: &Arc<StoreInner>,
+        backoff: &mut Backoff,
+        now: Duration,
+    ) -> Result<Step, StoreError> {
         let options = &store.tree.options;
         let round = DeletionRound::of(store, &self.disks);
         round.release_abandoned()?;
@@ -287,9 +279,9 @@ impl DiskDeleter {
                 return Ok(Step::More);
             }
             self.last_round = Some((inputs, now));
-            self.pause.note_success(store);
+            backoff.note_success(store);
             // Files may fit now.
-            store.cold.wake_worker();
+            store.cold.workers.wake_planner();
         }
         Ok(Step::After(options.gc.interval))
     }

@@ -7,8 +7,8 @@ use kv_disks::{DiskSet, Presence};
 use kv_manifest::names;
 use kv_manifest::object_names::object_name;
 
-use super::pause_for;
 use super::state::MissingFiles;
+use crate::cold::backoff::pause_for;
 use crate::store::{Store, StoreInner};
 
 /// Time between two passes over all files, for each file.
@@ -29,7 +29,7 @@ pub fn missing(store: &Store) -> MissingFiles {
         return MissingFiles::default();
     }
     let now = clock.monotonic();
-    let (last, outdated_at) = *cold.disk_work.missing.0.lock();
+    let (last, outdated_at) = *cold.on_disks.missing.0.lock();
     if count > SUMMED_FILES_MAX && now < outdated_at {
         return last;
     }
@@ -44,7 +44,7 @@ pub fn missing(store: &Store) -> MissingFiles {
         }
     });
     let age_max = if count > SUMMED_FILES_MAX { pause_for(count, SUM_AGE_PER_FILE) } else { Duration::ZERO };
-    *cold.disk_work.missing.0.lock() = (sum, now + age_max);
+    *cold.on_disks.missing.0.lock() = (sum, now + age_max);
     sum
 }
 

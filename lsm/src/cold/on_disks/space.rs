@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering;
 use kv_disks::{DiskSet, DiskState};
 use kv_vfs::Space;
 
-use crate::cold::decide::used_percent;
 use crate::error::StoreError;
 use crate::store::{Store, StoreInner};
 
@@ -26,8 +25,6 @@ pub(crate) struct SetSpace {
     pub data: Space,
     /// The margin, and the size of all disks.
     pub whole: Space,
-    /// Free space below which the data directory is nearly full.
-    pub nearly_full_bytes: u64,
     segment_bytes: u64,
 }
 
@@ -47,21 +44,12 @@ impl SetSpace {
             available: data.available.saturating_add(added.available).saturating_sub(kept),
             total: data.total.saturating_add(added.total),
         };
-        Ok(Self { data, whole, nearly_full_bytes, segment_bytes })
+        Ok(Self { data, whole, segment_bytes })
     }
 
     /// Returns true if puts are refused, or will be within one segment.
     pub(crate) fn is_full(&self) -> bool {
         self.whole.available < self.segment_bytes
-    }
-
-    pub(super) fn is_data_nearly_full(&self) -> bool {
-        self.data.available < self.nearly_full_bytes
-    }
-
-    /// Returns true if the data directory is so full that files move.
-    pub(super) fn needs_moves(&self, disk_percent: u64) -> bool {
-        disk_percent == 0 || used_percent(self.data) > disk_percent || self.is_data_nearly_full()
     }
 
     /// Returns true if a move is possible, and lets more puts in.
@@ -86,14 +74,14 @@ pub(in crate::cold) fn takes_objects(disks: &DiskSet) -> bool {
 }
 
 /// Returns the reason why moves make no space for puts, with the next step.
-pub(in crate::cold) fn why_disks_take_no_file(store: &StoreInner, disks: &DiskSet) -> Option<String> {
+pub(super) fn why_disks_take_no_file(store: &StoreInner, disks: &DiskSet) -> Option<String> {
     let why = if !store.cold.is_on() {
         "no file moves to a value disk, because all were recalled: restart the node"
     } else if !takes_objects(disks) {
         "no value disk is in use: see `kvadmin disk list`"
     } else if !SetSpace::of(store, disks).ok()?.gains_by_moves(disks) {
         "the value disks that are in use are full: see `kvadmin disk list`, and add one"
-    } else if store.cold.disk_work.has_move_failed.load(Ordering::Acquire) {
+    } else if store.cold.workers.has_move_failed() {
         "moves to the value disks fail: see `kvadmin disk list` and `kvadmin cold status`"
     } else if !store.cold.can_free_space.load(Ordering::Acquire) {
         "no further file can move to a value disk: see `kvadmin cold status --files`"

@@ -1,46 +1,17 @@
-//! State that the workers for value disks share with each other, and with the store.
+//! State that a store keeps about the objects on its value disks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv_vfs::WorkerHandle;
 use parking_lot::Mutex;
 
-use super::queue::MoveQueue;
-
-/// State that the workers for value disks share.
+/// Objects that stay, and objects that are missing.
 #[derive(Debug, Default)]
-pub(crate) struct ColdWorkers {
-    pub(super) queue: MoveQueue,
+pub(crate) struct DiskObjects {
     pub(super) deletions: DeletionState,
     pub(super) missing: MissingSum,
-    /// Has one further reference for each running move.
-    pub(super) moves: Arc<()>,
-    pub(super) is_collecting: AtomicBool,
-    /// True from a failed move to the next one that succeeds.
-    pub(super) has_move_failed: AtomicBool,
-    /// All but the planner.
-    pub(super) workers: OnceLock<Vec<Arc<dyn WorkerHandle>>>,
-}
-
-impl ColdWorkers {
-    pub(crate) fn workers(&self) -> &[Arc<dyn WorkerHandle>] {
-        self.workers.get().map_or(&[], Vec::as_slice)
-    }
-
-    pub(super) fn wake_workers(&self) {
-        self.workers().iter().for_each(|worker| worker.wake());
-    }
-
-    pub(super) fn is_moving(&self) -> bool {
-        Arc::strong_count(&self.moves) > 1
-    }
-
-    pub(super) fn is_collecting(&self) -> bool {
-        self.is_collecting.load(Ordering::Acquire)
-    }
 }
 
 /// Reasons for which objects stay, as of the last round.

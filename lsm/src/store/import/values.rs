@@ -11,7 +11,7 @@ use kv_vlog::{
     ValueSegmentWriter, Vlog,
 };
 
-use crate::cold::transfer::TransferredFile;
+use crate::cold::upload::UploadedFile;
 use crate::error::StoreError;
 use crate::key::Seq;
 use crate::store::StoreInner;
@@ -35,7 +35,7 @@ pub(crate) struct ReceivedValues {
     /// Length of the values that the store will have in the end, as far as it is known.
     expected_bytes: u64,
     /// Segments that have moved to the object store.
-    cold_files: Vec<TransferredFile>,
+    cold_files: Vec<UploadedFile>,
 }
 
 /// The segment that is being written.
@@ -95,7 +95,7 @@ impl ReceivedValues {
             path: complete.path.clone(),
             sealed: Some(complete.summary.clone()),
         };
-        let transferred = TransferredFile::of(cold, manifest, &segment);
+        let transferred = UploadedFile::of(cold, manifest, &segment);
         let transferred = transferred.inspect_err(|error| store.poison_if_not_durable(error))?;
         // The manifest does not name the file yet, so it does not need the local copy.
         transferred.publish(cold);
@@ -155,7 +155,7 @@ impl ReceivedValues {
             let SegmentSummary { end, values, value_bytes, .. } = complete.summary;
             Edit::AddValueSegment { segment, file, generation, epoch, end, values, value_bytes }
         };
-        self.complete.drain(..).map(edit).chain(self.cold_files.iter().map(TransferredFile::edit)).collect()
+        self.complete.drain(..).map(edit).chain(self.cold_files.iter().map(UploadedFile::edit)).collect()
     }
 }
 

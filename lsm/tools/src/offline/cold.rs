@@ -7,7 +7,7 @@ use std::time::Duration;
 use kv_disks::DiskSet;
 use kv_lsm::gc::Priority;
 use kv_lsm::key::{InternalValue, ValuePointer};
-use kv_lsm::raw::{ColdFiles, ColdVerdict, LiveFacts, Stub, readable, verdicts};
+use kv_lsm::raw::{ColdFiles, ColdVerdict, LiveState, Stub, readable, verdicts};
 use kv_lsm::{Options, ScanItem, StoreError};
 use kv_manifest::{ManifestState, names};
 use kv_vfs::{Clock, Objects, SystemClock, Vfs};
@@ -33,7 +33,7 @@ pub fn cold_report(
     };
     // Files are not measured, so the mean length of their values decides.
     let (collects, short_bytes) = (options.gc.automatic, &|_| Some(u64::MAX));
-    let facts = LiveFacts { is_on: true, collects, uptime: None, history: &history, short_bytes };
+    let facts = LiveState { is_on: true, collects, uptime: None, history: &history, short_bytes };
     Ok(verdicts(
         gc_report(vfs, dir, state, options, Priority::Normal)?,
         &files,

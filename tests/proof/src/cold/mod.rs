@@ -60,16 +60,16 @@ impl Subject for ColdWorkload {
     const NAME: &'static str = "cold files";
     const REQUIRED: &'static [&'static str] = &[
         // A move, with its requests.
-        "Write mark of a request by cold",
-        "Sync manifest by cold",
-        "Create stub by cold",
-        "Sync stub by cold",
-        "SyncDir directory by cold",
-        "Rename obsolete file by cold",
+        "Write mark of a request by cold-mover",
+        "Sync manifest by cold-mover",
+        "Create stub by cold-mover",
+        "Sync stub by cold-mover",
+        "SyncDir directory by cold-mover",
+        "Rename obsolete file by cold-mover",
         // GC of a cold file, through the cache.
-        "Write cache by cold",
-        "Sync segment by cold",
-        "Remove stub by cold",
+        "Write cache by cold-collector",
+        "Sync segment by cold-collector",
+        "Remove stub by cold-collector",
         // A recall.
         "Sync temporary by the caller",
         "Rename segment by the caller",
@@ -148,7 +148,7 @@ pub struct AllCold<S>(pub S, pub ColdTarget);
 
 impl<S: Subject> Subject for AllCold<S> {
     const NAME: &'static str = "all files cold";
-    const REQUIRED: &'static [&'static str] = &["Sync manifest by cold", "Write cache by the caller"];
+    const REQUIRED: &'static [&'static str] = &["Sync manifest by cold-mover", "Write cache by the caller"];
     type Known = S::Known;
     type Opened = S::Opened;
 

@@ -13,23 +13,23 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv_manifest::object_names::object_name;
-use kv_manifest::{ColdCatalog, ColdClaim, ColdObjectState, Edit, ManifestState, names};
+use kv_manifest::{ColdCatalog, ColdClaim, ColdObjectState, Edit, names};
 use kv_vfs::{Clock, Objects, planted_bug};
 
-use super::access::{if_found, wrong_answer};
-use super::files::ColdFile;
-use super::homes::{claim_name, holds, list_claims, list_objects};
-use super::state::ColdState;
+use crate::cold::access::{if_found, wrong_answer};
+use crate::cold::files::ColdFile;
+use crate::cold::homes::{claim_name, holds, list_claims, list_objects};
+use crate::cold::state::{ColdState, edits_for_deleted};
 use crate::error::StoreError;
 use crate::gc::state::GcState;
 use crate::store::manifest::SharedManifest;
 use crate::store::{RunState, StoreInner};
 
-/// Maximum number of objects that one round deletes, so that moves need not wait for long.
+/// Maximum number of objects that one round deletes, so that a command need not wait for long.
 const DELETIONS_MAX: usize = 1000;
 
 /// Parts of a store that the daily round uses.
-pub(super) struct DailyRound<'a> {
+pub(in crate::cold) struct DailyRound<'a> {
     cold: &'a ColdState,
     manifest: &'a SharedManifest,
     clock: &'a dyn Clock,
@@ -38,7 +38,7 @@ pub(super) struct DailyRound<'a> {
 }
 
 impl<'a> DailyRound<'a> {
-    pub(super) fn of(store: &'a StoreInner) -> Self {
+    pub(in crate::cold) fn of(store: &'a StoreInner) -> Self {
         let StoreInner { cold, manifest, clock, gc_state, running, .. } = store;
         Self { cold, manifest, clock: &**clock, gc_state, running }
     }
@@ -194,7 +194,7 @@ impl<'a> DailyRound<'a> {
 
     /// Deletes the claim, and removes all about cold files from the manifest. Returns the number of objects that stay in
     /// the object store.
-    pub(super) fn leave_home(&self) -> Result<u64, StoreError> {
+    pub(in crate::cold) fn leave_home(&self) -> Result<u64, StoreError> {
         let Self { cold, manifest, .. } = *self;
         let catalog = manifest.with_state(|state| state.cold.clone());
         let kept = self.unread_objects(&catalog, Duration::ZERO);
@@ -219,14 +219,4 @@ impl<'a> DailyRound<'a> {
         cold.notes.lock().foreign_claims.clear();
         Ok(kept.len() as u64)
     }
-}
-
-/// Returns the edits that make the manifest forget those of these objects that are still released.
-pub(super) fn edits_for_deleted(state: &ManifestState, objects: impl Iterator<Item = u128>) -> Vec<Edit> {
-    let is_released =
-        |object: &u128| matches!(state.cold.state_of(*object), ColdObjectState::Released { .. });
-    objects
-        .filter(is_released)
-        .map(|object| Edit::ColdObject { object, state: ColdObjectState::Gone })
-        .collect()
 }

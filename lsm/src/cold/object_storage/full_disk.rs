@@ -2,20 +2,13 @@
 
 use kv_vfs::{ObjectErrorKind, Objects};
 
-use super::decide::ColdDecision;
-use super::on_disks::why_disks_take_no_file;
-use super::report::{ColdStats, ColdVerdict};
+use crate::cold::decide::ColdDecision;
+use crate::cold::report::{ColdStats, ColdVerdict};
 use crate::store::Store;
 
-/// Returns the reason why moves make no space for puts, with the next step; `None` if they do, or if the store has no cold
-/// files. Clients see the text. With object storage, this takes time for each file.
-#[doc(hidden)]
-#[must_use]
-pub fn why_moves_free_nothing(store: &Store) -> Option<String> {
+/// See [`Tier::why_moves_free_nothing`](crate::cold::tier::Tier::why_moves_free_nothing). Takes time for each file.
+pub(super) fn why_moves_free_nothing(store: &Store) -> Option<String> {
     let cold = &store.shared.cold;
-    if let Some(disks) = &cold.files.disks {
-        return why_disks_take_no_file(&store.shared, disks);
-    }
     if !cold.files.is_enabled() {
         return None;
     }

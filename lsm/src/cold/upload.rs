@@ -1,4 +1,4 @@
-//! Transfer of one segment file to the object store, up to its durable stub. The caller then records the object as in
+//! Upload of one segment file to the object store, up to its durable stub. The caller then records the object as in
 //! use. Needs memory for two parts.
 
 use std::io;
@@ -17,15 +17,15 @@ use super::stub::{CHUNK_BYTES, Stub, checksums};
 use crate::error::StoreError;
 use crate::store::manifest::SharedManifest;
 
-/// Attempts of a transfer for which a caller waits.
+/// Attempts of an upload for which a caller waits.
 const ATTEMPTS: usize = 3;
 /// Length of one read of the local file. A write of the log may have to wait for it.
 const READ_BYTES: usize = 4 * CHUNK_BYTES as usize;
 
-/// Progress of a transfer.
-enum TransferStage {
+/// Progress of an upload.
+enum UploadStage {
     /// The local file is being uploaded.
-    Upload(Arc<dyn File>, Box<dyn ObjectUpload>),
+    Writing(Arc<dyn File>, Box<dyn ObjectUpload>),
     /// The object exists, and is read back. A failed read can be repeated.
     ReadBack,
     /// The upload of a part has failed.
@@ -34,12 +34,11 @@ enum TransferStage {
     Wasted,
 }
 
-/// A transfer in progress. If it is dropped, the daily rounds delete its object after the deletion delay.
-pub(super) struct Transfer {
+/// An upload in progress. If it is dropped, the daily rounds delete its object after the deletion delay.
+pub(super) struct FileUpload {
     number: u64,
     reservation: ObjectReservation,
-    stage: TransferStage,
-    /// False on value disks: their sync proves as much as that of a local file, and scrubs read them.
+    stage: UploadStage,
     reads_back: bool,
     stub: Stub,
     /// Copies of the parts of the file that the stub has, and the checksums of the chunks so far.
@@ -52,14 +51,14 @@ pub(super) struct Transfer {
 
 /// A file whose object is verified, and whose stub is durable.
 #[derive(Debug)]
-pub(crate) struct TransferredFile {
+pub(crate) struct UploadedFile {
     number: u64,
     stub: Stub,
     /// Must be kept until the manifest has the object in use.
     reservation: ObjectReservation,
 }
 
-impl Transfer {
+impl FileUpload {
     /// Verifies a complete segment, and records a new object as reserved.
     pub(super) fn begin(
         cold: &ColdState,
@@ -86,15 +85,15 @@ impl Transfer {
             [cold.edits_for_abandoned(state), vec![reserved]].concat()
         })?;
         let name = stub.object_name();
-        let upload = match &files.disks {
+        let object = match &files.disks {
             Some(disks) => files.access.request(|_| disks.upload_of(&name, bytes))?,
             None => files.access.upload(&name)?,
         };
         Ok(Self {
             number: segment.identity.file,
             reservation,
-            stage: TransferStage::Upload(file, upload),
-            reads_back: files.disks.is_none(),
+            stage: UploadStage::Writing(file, object),
+            reads_back: cold.profile.reads_back,
             stub,
             copies: Default::default(),
             checksums: Vec::new(),
@@ -114,19 +113,19 @@ impl Transfer {
             + if self.is_uploading() && self.reads_back { self.stub.bytes } else { 0 }
     }
 
-    /// Returns true if the next step is an upload.
+    /// Returns true if the next step writes a part.
     pub(super) fn is_uploading(&self) -> bool {
-        matches!(self.stage, TransferStage::Upload(..))
+        matches!(self.stage, UploadStage::Writing(..))
     }
 
-    /// Returns true if the object is complete. The transfer then needs no local file, and can continue after a failed step.
+    /// Returns true if the object is complete. The upload then needs no local file, and can continue after a failed step.
     pub(super) fn is_uploaded(&self) -> bool {
-        matches!(self.stage, TransferStage::ReadBack)
+        matches!(self.stage, UploadStage::ReadBack)
     }
 
     /// Returns true if the whole file was uploaded in vain.
     pub(super) fn is_wasted(&self) -> bool {
-        matches!(self.stage, TransferStage::Wasted)
+        matches!(self.stage, UploadStage::Wasted)
     }
 
     /// Returns true once the object is verified.
@@ -136,29 +135,29 @@ impl Transfer {
         self.is_uploaded() && is_read_back
     }
 
-    /// Uploads one part, or reads one back. Returns its length. After an error, only a transfer that
+    /// Uploads one part, or reads one back. Returns its length. After an error, only an upload that
     /// [is uploaded](Self::is_uploaded) can continue.
     pub(super) fn step(&mut self, cold: &ColdState) -> Result<u64, StoreError> {
         let length = (self.stub.bytes - self.offset).min(OBJECT_PART_BYTES as u64);
-        match std::mem::replace(&mut self.stage, TransferStage::Failed) {
-            TransferStage::Upload(file, upload) => self.upload_part(cold, file, upload, length)?,
-            TransferStage::ReadBack => {
-                self.stage = TransferStage::ReadBack;
+        match std::mem::replace(&mut self.stage, UploadStage::Failed) {
+            UploadStage::Writing(file, object) => self.upload_part(cold, file, object, length)?,
+            UploadStage::ReadBack => {
+                self.stage = UploadStage::ReadBack;
                 self.read_part_back(cold, length)?;
             }
-            TransferStage::Failed | TransferStage::Wasted => {
+            UploadStage::Failed | UploadStage::Wasted => {
                 return Err(StoreError::Cancelled(format!("the move of file {} has failed", self.number)));
             }
         }
         Ok(length)
     }
 
-    /// Ends the transfer, and deletes its object, or the rest of its upload, at once: a store that fails each move would
+    /// Ends the upload, and deletes its object, or its unfinished parts, at once: a store that fails each move would
     /// otherwise collect a week of attempts. No stub in use has ever named the object.
     ///
     /// On value disks, the deleter does that: the disk of a failed move may hang.
     pub(super) fn cancel(mut self, cold: &ColdState) {
-        if cold.files.disks.is_some() {
+        if cold.profile.fails_in_parts {
             return;
         }
         if let Err(error) = cold.files.access.delete(&self.stub.object_name()) {
@@ -171,7 +170,7 @@ impl Transfer {
         &mut self,
         cold: &ColdState,
         file: Arc<dyn File>,
-        mut upload: Box<dyn ObjectUpload>,
+        mut object: Box<dyn ObjectUpload>,
         length: u64,
     ) -> Result<(), StoreError> {
         let part = self.read_part(&*file, length)?;
@@ -180,15 +179,15 @@ impl Transfer {
             let in_part = |offset: u64| (offset.clamp(start, end) - start) as usize;
             copy.extend_from_slice(part.get(in_part(range.start)..in_part(range.end)).unwrap_or_default());
         }
-        cold.files.access.request(|_| upload.write_part(part))?;
+        cold.files.access.request(|_| object.write_part(part))?;
         if end < self.stub.bytes {
-            (self.offset, self.stage) = (end, TransferStage::Upload(file, upload));
+            (self.offset, self.stage) = (end, UploadStage::Writing(file, object));
             return Ok(());
         }
         // A request that fails may still create the object.
-        self.stage = TransferStage::Wasted;
-        cold.files.access.request(|_| upload.finish())?;
-        self.stage = TransferStage::ReadBack;
+        self.stage = UploadStage::Wasted;
+        cold.files.access.request(|_| object.finish())?;
+        self.stage = UploadStage::ReadBack;
         self.offset = if self.reads_back { 0 } else { end };
         self.stub.hash = std::mem::take(&mut self.hash).digest128();
         Ok(())
@@ -221,26 +220,26 @@ impl Transfer {
         let (objects, name) = (&cold.files.access, self.stub.object_name());
         let part = if_found(objects.get(&name, self.offset..self.offset + length, Patience::Background))?;
         let Some(part) = part else {
-            self.stage = TransferStage::Wasted;
+            self.stage = UploadStage::Wasted;
             return Err(wrong_answer(objects, &name, "it is missing or archived after its upload").into());
         };
         Yielder::pieces(&part).for_each(|piece| self.hash.update(piece));
         self.offset += length;
         if self.offset == self.stub.bytes && self.hash.digest128() != self.stub.hash {
-            self.stage = TransferStage::Wasted;
+            self.stage = UploadStage::Wasted;
             return Err(wrong_answer(objects, &name, "it has other bytes than were uploaded").into());
         }
         Ok(())
     }
 
-    /// Writes the stub, and makes it durable with its name. Cancels the transfer if that fails.
-    pub(super) fn finish(mut self, cold: &ColdState) -> Result<TransferredFile, StoreError> {
+    /// Writes the stub, and makes it durable with its name. Cancels the upload if that fails.
+    pub(super) fn finish(mut self, cold: &ColdState) -> Result<UploadedFile, StoreError> {
         assert!(self.is_verified(), "a stub is written only for a verified object");
         if let Err(error) = self.write_stub(cold) {
             self.cancel(cold);
             return Err(error);
         }
-        Ok(TransferredFile { number: self.number, stub: self.stub, reservation: self.reservation })
+        Ok(UploadedFile { number: self.number, stub: self.stub, reservation: self.reservation })
     }
 
     fn write_stub(&mut self, cold: &ColdState) -> Result<(), StoreError> {
@@ -256,8 +255,8 @@ impl Transfer {
     }
 }
 
-impl TransferredFile {
-    /// Transfers a file on the caller's thread. If the object store fails, repeats the read, or else the whole transfer.
+impl UploadedFile {
+    /// Uploads a file on the caller's thread. If the object store fails, repeats the read, or else the whole upload.
     pub(crate) fn of(
         cold: &ColdState,
         manifest: &SharedManifest,
@@ -265,18 +264,18 @@ impl TransferredFile {
     ) -> Result<Self, StoreError> {
         let mut unverified = None;
         let mut attempt = || {
-            let mut transfer =
-                unverified.take().map_or_else(|| Transfer::begin(cold, manifest, segment), Ok)?;
-            while !transfer.is_verified() {
-                let Err(error) = transfer.step(cold) else { continue };
-                if transfer.is_uploaded() {
-                    unverified = Some(transfer)
+            let mut upload =
+                unverified.take().map_or_else(|| FileUpload::begin(cold, manifest, segment), Ok)?;
+            while !upload.is_verified() {
+                let Err(error) = upload.step(cold) else { continue };
+                if upload.is_uploaded() {
+                    unverified = Some(upload)
                 } else {
-                    transfer.cancel(cold)
+                    upload.cancel(cold)
                 }
                 return Err(error);
             }
-            transfer.finish(cold)
+            upload.finish(cold)
         };
         let mut result = attempt();
         for _ in 1..ATTEMPTS {
@@ -284,7 +283,7 @@ impl TransferredFile {
                 result = attempt();
             }
         }
-        unverified.into_iter().for_each(|transfer| transfer.cancel(cold));
+        unverified.into_iter().for_each(|upload| upload.cancel(cold));
         result
     }
 

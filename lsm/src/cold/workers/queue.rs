@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kv_disks::DiskSet;
 use parking_lot::Mutex;
 
 use crate::gc::FileUsage;
@@ -36,16 +35,22 @@ impl MoveQueue {
         self.files.lock().is_empty()
     }
 
-    /// Returns true if [`Self::take`] would return a file.
-    pub(super) fn has_next(&self, is_data_nearly_full: bool, disks: &DiskSet) -> bool {
-        self.files.lock().iter().any(|file| file.can_move(is_data_nearly_full, disks))
+    pub(super) fn has(&self, is_wanted: &dyn Fn(&QueuedFile) -> bool) -> bool {
+        self.files.lock().iter().any(is_wanted)
     }
 
-    /// Removes the first file that can move now.
-    pub(super) fn take(&self, is_data_nearly_full: bool, disks: &DiskSet) -> Option<QueuedFile> {
+    /// Removes the first wanted file.
+    pub(super) fn take(&self, is_wanted: &dyn Fn(&QueuedFile) -> bool) -> Option<QueuedFile> {
         let mut files = self.files.lock();
-        let position = files.iter().position(|file| file.can_move(is_data_nearly_full, disks))?;
+        let position = files.iter().position(is_wanted)?;
         files.remove(position)
+    }
+
+    /// Makes a file the next one again, after its move has failed.
+    pub(super) fn put_back(&self, file: QueuedFile) {
+        let mut files = self.files.lock();
+        files.retain(|queued| queued.usage.file != file.usage.file);
+        files.push_front(file);
     }
 
     /// Counts an upload that began at `began`, and should take `time`. Returns the time at which its mover continues.
@@ -53,11 +58,5 @@ impl MoveQueue {
         let mut until = self.paced_until.lock();
         *until = began.max(*until) + time;
         *until
-    }
-}
-
-impl QueuedFile {
-    fn can_move(&self, is_data_nearly_full: bool, disks: &DiskSet) -> bool {
-        (self.is_long != Some(false) || is_data_nearly_full) && disks.free_for(self.usage.file_bytes) > 0
     }
 }
