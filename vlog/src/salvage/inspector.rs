@@ -7,7 +7,7 @@
 //!
 //! Memory: one group or one run of damaged groups, and the footer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv_vfs::{AlignedBuf, BLOCK, File, IoMode, Vfs, is_bad_sector};
 
+use super::origin::{GroupOrigin, SegmentStamp, first_group};
 use super::records::{DamagedGroup, RecordStarts};
 use crate::error::{VlogError, file_name};
 use crate::format::footer::{RemapEntry, decode_remap};
@@ -80,13 +81,6 @@ enum KnownEnd {
     Unknown,
 }
 
-/// Segment, generation and epoch.
-type Stamp = (u64, u32, u64);
-
-fn stamp_of(group: &GroupHeader) -> Stamp {
-    (group.segment, group.generation, group.epoch)
-}
-
 /// Reads a segment that may be damaged, and goes on behind damage.
 #[derive(Debug)]
 pub struct SegmentInspector {
@@ -94,9 +88,7 @@ pub struct SegmentInspector {
     header: Option<SegmentHeader>,
     header_damage: Option<String>,
     /// `None` if the file has no valid header at all.
-    stamp: Option<Stamp>,
-    /// `None` in segments of the oldest version, whose groups name no owner.
-    owner: Option<u64>,
+    origin: Option<GroupOrigin>,
     known_end: KnownEnd,
     /// Offset of the next group.
     at: u64,
@@ -143,20 +135,17 @@ impl SegmentInspector {
             header_damage = Some(why);
             described = None;
         }
-        let (stamp, owner) = match (header, described) {
-            (Some(SegmentHeader { identity, names_owner, .. }), _) => (
-                Some((identity.segment, identity.generation, identity.epoch)),
-                names_owner.then_some(identity.incarnation),
-            ),
-            (None, Some(SegmentDescriptor { identity, .. })) => {
+        let origin = match (header, described) {
+            (Some(header), _) => Some(GroupOrigin::of_header(&header)),
+            (None, Some(segment)) => {
                 let is_oldest_version = file.first_group()?.is_some_and(|group| group.owner == 0);
-                let stamp = (identity.segment, identity.generation, identity.epoch);
-                (Some(stamp), (!is_oldest_version).then_some(identity.incarnation))
+                Some(GroupOrigin::of_identity(&segment.identity, !is_oldest_version))
             }
-            (None, None) => {
-                let group = file.first_group()?.filter(|group| !contradicts(&block, group));
-                (group.as_ref().map(stamp_of), group.map(|group| group.owner))
-            }
+            (None, None) => file
+                .first_group()?
+                .filter(|group| !contradicts(&block, group))
+                .as_ref()
+                .map(GroupOrigin::of_group),
         };
         let known_end = match described.map(|segment| (&segment.sealed, segment.kind)) {
             Some((Some(summary), kind)) => KnownEnd::Sealed {
@@ -170,15 +159,14 @@ impl SegmentInspector {
             file,
             header,
             header_damage,
-            stamp,
-            owner,
+            origin,
             known_end,
             at: BLOCK_BYTES,
             previous_crc: header.map(|header| header.crc),
             next_index: header.and_then(|header| header.log_state.last).map_or(0, |last| last.index + 1),
             durable_end: 0,
             starts: None,
-            is_done: stamp.is_none(),
+            is_done: origin.is_none(),
             has_footer: false,
             torn: None,
             wants_whole_entries: false,
@@ -194,7 +182,7 @@ impl SegmentInspector {
     /// Returns the number of the segment; `None` if nothing in the file looks like a segment.
     #[must_use]
     pub fn segment(&self) -> Option<u64> {
-        self.stamp.map(|(segment, ..)| segment)
+        self.origin.map(|origin| origin.stamp.segment)
     }
 
     /// Returns the offset after the groups so far.
@@ -229,7 +217,7 @@ impl SegmentInspector {
     /// A read has failed, but not because of a bad sector; a newer program wrote the group.
     pub fn next_group(&mut self) -> Result<Option<InspectedGroup>, VlogError> {
         if let Some(why) = self.header_damage.take() {
-            let bytes = if self.stamp.is_some() { BLOCK_BYTES } else { self.file.bytes };
+            let bytes = if self.origin.is_some() { BLOCK_BYTES } else { self.file.bytes };
             return Ok(Some(InspectedGroup::lost(0, bytes, why)));
         }
         if self.is_done {
@@ -294,8 +282,7 @@ impl SegmentInspector {
 
     fn own_header(&mut self, at: u64) -> Result<Result<GroupHeader, &'static str>, VlogError> {
         Ok(self.file.group_header(at)?.and_then(|group| {
-            let is_own =
-                Some(stamp_of(&group)) == self.stamp && self.owner.is_none_or(|owner| owner == group.owner);
+            let is_own = self.origin.is_some_and(|origin| origin.has(&group));
             if is_own { Ok(group) } else { Err("group belongs to an earlier use of the file") }
         }))
     }
@@ -344,7 +331,7 @@ impl SegmentInspector {
     }
 
     fn is_recycled(&self) -> bool {
-        self.stamp.is_some_and(|(_, generation, _)| generation > 0)
+        self.origin.is_some_and(|origin| origin.stamp.generation > 0)
     }
 
     /// Returns true if the next bytes are zeroes, or may be old content of a recycled file.
@@ -360,7 +347,8 @@ impl SegmentInspector {
     fn resembles_own_header(&mut self) -> Result<bool, VlogError> {
         let bytes = self.file.read(self.at, GROUP_HEADER_BYTES.into())?;
         let f = Fields(bytes);
-        let has_stamp = self.stamp.is_some_and(|(segment, generation, epoch)| {
+        let has_stamp = self.origin.is_some_and(|origin| {
+            let SegmentStamp { segment, generation, epoch } = origin.stamp;
             (f.u64(8), f.u32(16), f.u64(24)) == (Some(segment), Some(generation), Some(epoch))
         });
         Ok(GroupHeader::decode(bytes).is_err() && (has_stamp || f.array(0) == Some(GROUP_MAGIC)))
@@ -535,20 +523,7 @@ impl BlockWindow {
         Ok(if bytes.is_empty() { Err("it is missing") } else { GroupHeader::decode(bytes) })
     }
 
-    /// Returns the first valid group header. If the header in the second block is damaged, a value in its group may look
-    /// like a group. Clients do not know the owner, so the last group of the file decides which one is real.
     fn first_group(&mut self) -> io::Result<Option<GroupHeader>> {
-        if let Ok(first) = self.group_header(BLOCK_BYTES)? {
-            return Ok(Some(first));
-        }
-        let mut first_by_owner = BTreeMap::new();
-        let mut found = None;
-        let mut at = BLOCK_BYTES;
-        while at < self.bytes {
-            let group = self.group_header(at)?.ok();
-            found = group.map(|group| *first_by_owner.entry(group.owner).or_insert(group)).or(found);
-            at += group.map_or(BLOCK_BYTES, |group| group.length.into());
-        }
-        Ok(found)
+        first_group(self.bytes, &mut |at| self.group_header(at).map(Result::ok))
     }
 }

@@ -5,10 +5,12 @@
 //! damaged. A value needs valid checksums, and the expected key and version. Salvage writes nothing.
 
 pub(crate) mod inspector;
+mod origin;
 mod records;
 pub(crate) mod replay;
 pub(crate) mod values;
 
+use std::convert::Infallible;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use kv_vfs::{BLOCK, File, IoMode, Vfs};
 
+pub use self::origin::SegmentStamp;
+use self::origin::{GroupOrigin, first_group};
 use crate::entry::{Entry, Op, OpValue, Payload, Pointer, Position, ValueRecord, Vote, with_seqs};
 use crate::error::{VlogError, file_name};
 use crate::format::header::{GroupHeader, SegmentHeader};
@@ -81,18 +85,6 @@ pub struct SalvagedValueInfo {
     pub expires: Expiry,
 }
 
-/// The part of a segment's identity that each of its groups repeats. If the segment header is damaged,
-/// nothing more is known.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SegmentStamp {
-    /// Number of the segment.
-    pub segment: u64,
-    /// Generation of the file.
-    pub generation: u32,
-    /// Epoch of the writer; each open of the directory has its own.
-    pub epoch: u64,
-}
-
 /// A segment file that may be damaged.
 #[derive(Debug)]
 pub struct SalvageFile {
@@ -100,7 +92,7 @@ pub struct SalvageFile {
     file: Arc<dyn File>,
     bytes: u64,
     header: Result<SegmentHeader, String>,
-    stamp: Option<SegmentStamp>,
+    origin: Option<GroupOrigin>,
     /// True if the operating system refused to read a part of the file.
     has_read_errors: AtomicBool,
     is_object_missing: AtomicBool,
@@ -119,7 +111,7 @@ impl SalvageFile {
             file,
             bytes,
             header: Err(String::new()), // set below
-            stamp: None,
+            origin: None,
             has_read_errors: AtomicBool::new(false),
             is_object_missing: AtomicBool::new(false),
         };
@@ -131,17 +123,13 @@ impl SalvageFile {
             },
             Err(why) => Err(why),
         };
-        opened.stamp = match &opened.header {
-            Ok(SegmentHeader { identity, .. }) => Some(SegmentStamp {
-                segment: identity.segment,
-                generation: identity.generation,
-                epoch: identity.epoch,
-            }),
-            Err(_) => opened.first_group().map(|group| SegmentStamp {
-                segment: group.segment,
-                generation: group.generation,
-                epoch: group.epoch,
-            }),
+        opened.origin = match &opened.header {
+            Ok(header) => Some(GroupOrigin::of_header(header)),
+            Err(_) => {
+                let Ok(first) =
+                    first_group(bytes, &mut |at| Ok::<_, Infallible>(opened.group_header(at).ok()));
+                first.as_ref().map(GroupOrigin::of_group)
+            }
         };
         Ok(opened)
     }
@@ -167,19 +155,13 @@ impl SalvageFile {
     /// read.
     #[must_use]
     pub fn stamp(&self) -> Option<SegmentStamp> {
-        self.stamp
+        self.origin.map(|origin| origin.stamp)
     }
 
     /// Returns true if a read has failed because the file is a cold one, and its object is missing.
     #[must_use]
     pub fn is_object_missing(&self) -> bool {
         self.is_object_missing.load(Ordering::Relaxed)
-    }
-
-    /// Returns the first valid group header in the file.
-    fn first_group(&self) -> Option<GroupHeader> {
-        let blocks = (u64::from(SEGMENT_HEADER_BYTES)..self.bytes).step_by(BLOCK);
-        blocks.into_iter().find_map(|offset| self.group_header(offset).ok())
     }
 
     fn group_header(&self, offset: u64) -> Result<GroupHeader, String> {
@@ -354,10 +336,7 @@ impl SalvageFile {
     /// `end`, and have at least the number `number_min`.
     fn group(&self, at: u64, end: u64, number_min: u32) -> Result<GroupHeader, String> {
         let group = self.group_header(at)?;
-        let is_of_this_segment = self.stamp.is_some_and(|stamp| {
-            (group.segment, group.generation, group.epoch) == (stamp.segment, stamp.generation, stamp.epoch)
-        });
-        if !is_of_this_segment {
+        if !self.origin.is_some_and(|origin| origin.has(&group)) {
             return Err("group belongs to an earlier use of the file".into());
         }
         if group.number < number_min {
@@ -410,7 +389,7 @@ impl SalvageFile {
     fn valid_record(&self, parsed: Parsed, start: u32, separate_bytes_min: u64) -> Option<Salvaged> {
         Some(match parsed {
             Parsed::Entry(entry, offsets) => {
-                let segment = self.stamp?.segment;
+                let segment = self.stamp()?.segment;
                 let payload = match &entry.payload {
                     Payload::Ops(ops) => {
                         let separate = |(op, offset): (_, &u32)| {
@@ -441,7 +420,7 @@ impl SalvageFile {
 
     /// Returns what is left of a damaged record.
     fn damaged_record(&self, rest: &Bytes, start: u32, separate_bytes_min: u64) -> Option<Salvaged> {
-        if let Some(entry) = entry_without_values(rest, self.stamp?.segment, start, separate_bytes_min) {
+        if let Some(entry) = entry_without_values(rest, self.stamp()?.segment, start, separate_bytes_min) {
             return Some(Salvaged::Entry(entry));
         }
         Some(values_of_damaged_record(rest, start)).filter(|values| !values.is_empty()).map(Salvaged::Values)

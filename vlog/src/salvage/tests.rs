@@ -29,10 +29,13 @@ fn identity() -> SegmentIdentity {
 /// Writes a value segment with a remap, and with one value in each group. Also returns keys and locations of
 /// the values.
 fn write_values() -> (MemVfs, SegmentSummary, Vec<(Bytes, Pointer)>) {
+    write_values_as(identity())
+}
+
+fn write_values_as(identity: SegmentIdentity) -> (MemVfs, SegmentSummary, Vec<(Bytes, Pointer)>) {
     let vfs = MemVfs::new();
     let (change_set, group_bytes_max) = (1, 4096);
-    let mut writer =
-        ValueSegmentWriter::create(&vfs, path(), identity(), change_set, group_bytes_max).unwrap();
+    let mut writer = ValueSegmentWriter::create(&vfs, path(), identity, change_set, group_bytes_max).unwrap();
     let values_at: Vec<(Bytes, Pointer)> = (0..4u8)
         .map(|n| {
             let key = Bytes::from(format!("key{n}"));
@@ -129,6 +132,24 @@ fn salvage_finds_everything_but_the_damaged_parts() {
         let found = read(&vfs, &summary, OWN_SEGMENT, n, *at);
         assert_eq!(found.is_ok(), n != 2, "{n}: {found:?}");
         assert!(found.is_err() || found == Ok(Bytes::from(vec![n as u8; 3000])));
+    }
+}
+
+/// Catches: a repair that takes the content of a value for entries of the log. A value may be a segment of another store, as in a
+/// backup, and clients can guess all of a group header but its owner.
+#[test]
+fn a_group_of_another_store_is_not_salvaged() {
+    let (other, ..) = write_values_as(SegmentIdentity { incarnation: 2, ..identity() });
+    let foreign = other.read_all(&path(), 1 << 20).unwrap();
+    for has_segment_header in [true, false] {
+        let (vfs, summary, _) = write_values();
+        // The first group has lost its header, and its second block looks like a group.
+        flip(&vfs, 4096 + 20);
+        vfs.open(&path(), IoMode::Buffered).unwrap().write_at(&foreign[8192..12288], 8192).unwrap();
+        if !has_segment_header {
+            flip(&vfs, 30);
+        }
+        assert_eq!(findings(&vfs, summary.end, DURABLE), ["damage 4096..12288", "1 values", "1 values"]);
     }
 }
 

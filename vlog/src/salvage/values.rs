@@ -68,7 +68,7 @@ impl SalvageReader {
             }
             None => (None, None),
         };
-        if let Some(stamp) = file.stamp {
+        if let Some(stamp) = file.stamp() {
             self.by_segment.entry(stamp.segment).or_default().push(number);
         }
         for (segment, _) in remap.iter().flat_map(|remap| remap.head.pages()) {
