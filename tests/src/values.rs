@@ -5,7 +5,7 @@ use std::ops::Range;
 use futures::{Stream, TryStreamExt as _, stream};
 use kv_client::{Bytes, Client, PutOptions};
 // kv-fixture is optimised. A generator of `rand` is generic, so it would be compiled here, without optimisation.
-pub use kv_fixture::dice::noise;
+pub use kv_fixture::rng::noise;
 
 const MIB: u64 = 1 << 20;
 const PART_BYTES: u64 = PutOptions::PART_BYTES;

@@ -464,7 +464,7 @@ mod tests {
         let options = kv_lsm::Options { segment_bytes: 256 << 10..=256 << 10, ..Default::default() };
         let db = kv_lsm::Db::open(dir.path(), options).unwrap();
         for key in 0..30 {
-            db.put(&[key], kv_fixture::dice::noise(u64::from(key) + 1, 40_000)).unwrap();
+            db.put(&[key], kv_fixture::rng::noise(u64::from(key) + 1, 40_000)).unwrap();
         }
         let directory = OfflineDirectory::open(dir.path()).unwrap();
         let first = directory.state().segments.values().next().unwrap();

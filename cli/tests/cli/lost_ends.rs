@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv_api::members::Membership;
-use kv_fixture::dice::noise;
+use kv_fixture::rng::noise;
 use kv_lsm::{Db, Options, Store, StoreIdentity};
 use kv_manifest::{Edit, Manifest, ManifestDump, TransferMark, names};
 use kv_testkit::damage::{flip, listing, replace, truncate};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Options, ScanRange, WriteBatch};
 use kv_manifest::cross_check;
 use kv_tools::offline::check;
@@ -68,12 +68,12 @@ fn write_durably(db: &Db, known: &Mutex<Known>, changes: &[(Bytes, Option<Bytes>
 }
 
 fn workload(world: &World, options: &Options, known: &Mutex<Known>, seed: u64) -> kv_lsm::CompactionStats {
-    let (db, mut dice) = (world.open(options), Dice(seed));
+    let (db, mut rng) = (world.open(options), TestRng(seed));
     let mut snapshot = None;
     for step in 0..260 {
         // One to four changes. A quarter of them are deletes (`None`). Only values of 250 bytes go to segments.
-        let changes: Vec<_> = (0..1 + dice.below(4))
-            .map(|_| (key(dice.below(120)), (dice.below(4) > 0).then(|| dice.value_of(&[3, 60, 250]))))
+        let changes: Vec<_> = (0..1 + rng.below(4))
+            .map(|_| (key(rng.below(120)), (rng.below(4) > 0).then(|| rng.value_of(&[3, 60, 250]))))
             .collect();
         write_durably(&db, known, &changes);
         match step % 70 {

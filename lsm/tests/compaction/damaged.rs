@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Expect, Options, ScanRange};
 use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::OpKind;
@@ -72,12 +72,12 @@ fn largest_table(disk: &kv_vfs::MemVfs) -> (PathBuf, u64) {
 /// Damages a byte of the largest table, then continues to use the store. `position` is that of the byte, from
 /// 0 (start of the file) to 1 (end). Returns the number of lost keys.
 fn damage_and_continue(seed: u64, position: f64) -> usize {
-    let (world, mut dice) = (World::stepped(), Dice(seed));
+    let (world, mut rng) = (World::stepped(), TestRng(seed));
     let options = small();
     let db = world.open(&options);
     let mut model = Model { contents: BTreeMap::new(), lost: BTreeSet::new() };
     for numbers in (0..KEYS).collect::<Vec<_>>().chunks(100) {
-        let put = |number: &u64| (key(*number), Some(dice.value_of(&LENGTHS)));
+        let put = |number: &u64| (key(*number), Some(rng.value_of(&LENGTHS)));
         model.write(&db, numbers.iter().map(put).collect());
     }
     db.compact_range(&ScanRange::default()).unwrap();
@@ -96,7 +96,7 @@ fn damage_and_continue(seed: u64, position: f64) -> usize {
         let open = db.get_or_insert_with(|| world.open(&options));
         for _ in 0..5 {
             // A quarter of the changes are deletes (`None`).
-            let change = |_| (key(dice.below(KEYS)), (dice.below(4) > 0).then(|| dice.value_of(&LENGTHS)));
+            let change = |_| (key(rng.below(KEYS)), (rng.below(4) > 0).then(|| rng.value_of(&LENGTHS)));
             let changes: BTreeMap<_, _> = (0..40).map(change).collect();
             model.write(open, changes.into_iter().collect());
         }

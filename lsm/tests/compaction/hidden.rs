@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Options, ScanRange, WriteBatch};
 
 use super::world::*;
@@ -38,7 +38,7 @@ impl Trickle {
 }
 
 fn put(batch: &mut WriteBatch, number: u64) {
-    batch.put(key(number), Dice(number).value_of(&[VALUE_BYTES]));
+    batch.put(key(number), TestRng(number).value_of(&[VALUE_BYTES]));
 }
 
 /// Catches: tombstones that wait for a full memtable, or for an idle store.
@@ -66,7 +66,11 @@ fn expired_values_are_freed() {
     for (expiring, seconds) in [(VALUES / 2, 30), (1, 90)] {
         let store = Trickle::new(|batch, number| match number < expiring {
             true => {
-                _ = batch.put_with_ttl(key(number), Dice(1).value_of(&[VALUE_BYTES]), Duration::from_secs(5))
+                _ = batch.put_with_ttl(
+                    key(number),
+                    TestRng(1).value_of(&[VALUE_BYTES]),
+                    Duration::from_secs(5),
+                )
             }
             false => put(batch, number),
         });

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Options, ScanRange};
 use kv_manifest::{Edit, Manifest};
 use kv_vfs::Vfs;
@@ -41,7 +41,7 @@ fn entries(db: &Db) -> u64 {
 
 #[test]
 fn an_idle_store_is_flushed_and_compacted() {
-    let (world, mut dice) = (World::stepped(), Dice(1));
+    let (world, mut rng) = (World::stepped(), TestRng(1));
     // All pauses together are shorter than the time after which each version is merged.
     let idle_after = Duration::from_secs(8);
     // The base level is so large that overwritten values stay in the tables until the store is idle.
@@ -51,8 +51,8 @@ fn an_idle_store_is_flushed_and_compacted() {
     const BYTES: usize = 3800;
     for n in 0..19 * KEYS {
         // First each key once, then random keys.
-        let number = if n < KEYS { n } else { dice.below(KEYS) };
-        write(&db, &[(key(number), Some(dice.value_of(&[BYTES])))]);
+        let number = if n < KEYS { n } else { rng.below(KEYS) };
+        write(&db, &[(key(number), Some(rng.value_of(&[BYTES])))]);
     }
     let live = KEYS * BYTES as u64;
     world.run_until_idle();
@@ -63,7 +63,7 @@ fn an_idle_store_is_flushed_and_compacted() {
     for _ in 0..5 {
         world.advance(idle_after - Duration::from_secs(1));
         assert!(!is_flushed(), "not idle yet");
-        write(&db, &[(key(0), Some(dice.value_of(&[BYTES])))]);
+        write(&db, &[(key(0), Some(rng.value_of(&[BYTES])))]);
     }
     world.advance(idle_after - Duration::from_millis(1));
     assert!(!is_flushed(), "not idle yet");
@@ -80,11 +80,11 @@ fn an_idle_store_is_flushed_and_compacted() {
 
 #[test]
 fn overwrites_are_compacted_while_writing_though_tables_are_small() {
-    let (world, mut dice) = (World::stepped(), Dice(1));
+    let (world, mut rng) = (World::stepped(), TestRng(1));
     let db = world.open(&Options { idle_after: NEVER, ..large() });
     const KEYS: u64 = 50;
     for _ in 0..60 * KEYS {
-        write(&db, &[(key(dice.below(KEYS)), Some(dice.value_of(&[4000])))]);
+        write(&db, &[(key(rng.below(KEYS)), Some(rng.value_of(&[4000])))]);
     }
     world.run_until_idle();
     let (live, bytes) = (KEYS * 4000, db.store().tables().iter().map(|table| table.bytes).sum::<u64>());
@@ -98,11 +98,11 @@ fn overwrites_are_compacted_while_writing_though_tables_are_small() {
 fn deleted_keys_are_erased_before_the_deadline() {
     let within = Duration::from_secs(100);
     for reopened in [false, true] {
-        let (world, mut dice) = (World::stepped(), Dice(2));
+        let (world, mut rng) = (World::stepped(), TestRng(2));
         let options = Options { erase_within: Some(within), idle_after: NEVER, ..large() };
         let mut db = world.open(&options);
         for number in 0..1000 {
-            write(&db, &[(key(number), Some(dice.value_of(&[500])))]);
+            write(&db, &[(key(number), Some(rng.value_of(&[500])))]);
         }
         db.store().compact_range(&ScanRange::default()).unwrap();
         for number in 0..20 {
@@ -119,7 +119,7 @@ fn deleted_keys_are_erased_before_the_deadline() {
         world.advance(within / 2);
         // Writes of other keys must not delay the deadline.
         for number in 2000..2003 {
-            write(&db, &[(key(number), Some(dice.value_of(&[500])))]);
+            write(&db, &[(key(number), Some(rng.value_of(&[500])))]);
         }
         world.advance(within / 2);
         let tombstones: u64 = db.store().tables().iter().map(|table| table.tombstones).sum();
@@ -132,10 +132,10 @@ fn deleted_keys_are_erased_before_the_deadline() {
 
 #[test]
 fn without_a_deadline_a_tombstone_stays_for_a_minute() {
-    let (world, mut dice) = (World::stepped(), Dice(2));
+    let (world, mut rng) = (World::stepped(), TestRng(2));
     let db = world.open(&Options { idle_after: NEVER, ..large() });
     for number in 0..1000 {
-        write(&db, &[(key(number), Some(dice.value_of(&[500])))]);
+        write(&db, &[(key(number), Some(rng.value_of(&[500])))]);
     }
     db.store().compact_range(&ScanRange::default()).unwrap();
     write(&db, &[(key(7), None)]);
@@ -149,10 +149,10 @@ fn without_a_deadline_a_tombstone_stays_for_a_minute() {
 
 #[test]
 fn versions_are_dropped_after_their_snapshot_is_closed() {
-    let (world, mut dice) = (World::stepped(), Dice(4));
+    let (world, mut rng) = (World::stepped(), TestRng(4));
     let db = world.open(&large());
     for number in 0..400 {
-        write(&db, &[(key(number), Some(dice.value_of(&[2000])))]);
+        write(&db, &[(key(number), Some(rng.value_of(&[2000])))]);
     }
     let snapshot = db.snapshot();
     for number in 0..400 {
@@ -169,11 +169,11 @@ fn versions_are_dropped_after_their_snapshot_is_closed() {
 /// Catches: a store that is idle when its last snapshot is closed, and keeps the garbage until its next check.
 #[test]
 fn an_idle_store_is_compacted_when_its_last_snapshot_is_closed() {
-    let (world, mut dice) = (World::stepped(), Dice(4));
+    let (world, mut rng) = (World::stepped(), TestRng(4));
     let idle_after = Duration::from_secs(30);
     let db = world.open(&Options { idle_after, ..large() });
     let mut write_all =
-        || (0..400).for_each(|number| write(&db, &[(key(number), Some(dice.value_of(&[2000])))]));
+        || (0..400).for_each(|number| write(&db, &[(key(number), Some(rng.value_of(&[2000])))]));
     write_all();
     let snapshot = db.snapshot();
     write_all();
@@ -188,13 +188,13 @@ fn an_idle_store_is_compacted_when_its_last_snapshot_is_closed() {
 
 #[test]
 fn the_tables_of_a_range_are_compacted_to_the_deepest_level() {
-    let (world, mut dice) = (World::stepped(), Dice(4));
+    let (world, mut rng) = (World::stepped(), TestRng(4));
     // No compaction starts automatically.
     let options = Options { l0_tables_max: 100, l0_tables_slow: 200, l0_tables_stop: 300, ..large() };
     let db = world.open(&options);
     for first in [0, 500] {
         for number in first..first + 200 {
-            write(&db, &[(key(number), Some(dice.value_of(&[10])))]);
+            write(&db, &[(key(number), Some(rng.value_of(&[10])))]);
         }
         db.store().flush().unwrap();
     }
@@ -216,10 +216,10 @@ fn the_tables_of_a_range_are_compacted_to_the_deepest_level() {
 
 #[test]
 fn a_compaction_that_fails_returns_an_error() {
-    let (world, mut dice) = (World::threaded(), Dice(4));
+    let (world, mut rng) = (World::threaded(), TestRng(4));
     let db = world.open(&large());
     for number in 0..100 {
-        write(&db, &[(key(number % 10), Some(dice.value_of(&[10])))]);
+        write(&db, &[(key(number % 10), Some(rng.value_of(&[10])))]);
     }
     db.store().flush().unwrap();
     let table = db.store().tables()[0].id;
@@ -238,19 +238,19 @@ fn a_compaction_that_fails_returns_an_error() {
 #[test]
 fn a_write_waits_while_level_0_is_full() {
     let world = World::stepped();
-    let mut dice = Dice(4);
+    let mut rng = TestRng(4);
     let level0 = |db: &kv_lsm::Db| db.store().tables().iter().filter(|table| table.level == 0).count();
     // Compactions keep up with a single writer, so level 0 is filled under higher limits.
     let db = world.open(&Options { l0_tables_max: 100, l0_tables_slow: 200, l0_tables_stop: 300, ..small() });
     for number in 0..5 {
-        write(&db, &[(key(number), Some(dice.value_of(&[10])))]);
+        write(&db, &[(key(number), Some(rng.value_of(&[10])))]);
         db.store().flush().unwrap();
     }
     db.close().unwrap();
 
     let db = world.open(&Options { l0_tables_slow: 5, l0_tables_stop: 5, ..small() });
     assert_eq!(level0(&db), 5);
-    write(&db, &[(key(5), Some(dice.value_of(&[10])))]);
+    write(&db, &[(key(5), Some(rng.value_of(&[10])))]);
     assert_eq!(db.store().stall_stats().stopped, 1);
     assert!(level0(&db) < 5);
     db.close().unwrap();
@@ -258,14 +258,14 @@ fn a_write_waits_while_level_0_is_full() {
 
 #[test]
 fn writes_are_slowed_down_and_then_stopped() {
-    let (world, mut dice) = (World::stepped(), Dice(4));
+    let (world, mut rng) = (World::stepped(), TestRng(4));
     let options = Options { l0_tables_slow: 3, l0_tables_stop: 5, compactions_max: 1, ..small() };
     // When writes stop, the full memtables and the active one can still become tables.
     let level0_max = options.l0_tables_stop + options.memtables_waiting_max + 1;
     let db = world.open(&options);
     assert_eq!(db.store().stall_stats(), kv_lsm::StallStats::default());
     for number in 0..kv_testkit::quick_or_long(1500, 4000) {
-        write(&db, &[(key(dice.below(number + 1)), Some(dice.value_of(&[1000])))]);
+        write(&db, &[(key(rng.below(number + 1)), Some(rng.value_of(&[1000])))]);
         let level0 = db.store().tables().iter().filter(|table| table.level == 0).count();
         assert!(level0 <= level0_max, "{level0} tables of level 0");
     }
@@ -281,10 +281,10 @@ fn writes_are_slowed_down_and_then_stopped() {
 /// Old versions of this program put all tables that are not in level 0 into level 1.
 #[test]
 fn a_directory_with_two_levels_can_still_be_used() {
-    let (world, mut dice, mut model) = (World::stepped(), Dice(9), Contents::new());
-    let fill = |db: &Db, model: &mut Contents, dice: &mut Dice| {
+    let (world, mut rng, mut model) = (World::stepped(), TestRng(9), Contents::new());
+    let fill = |db: &Db, model: &mut Contents, rng: &mut TestRng| {
         for _ in 0..400 {
-            let (key, value) = (key(dice.below(300)), dice.value_of(&[50, 1500]));
+            let (key, value) = (key(rng.below(300)), rng.value_of(&[50, 1500]));
             write(db, &[(key.clone(), Some(value.clone()))]);
             model.insert(key, value);
         }
@@ -292,7 +292,7 @@ fn a_directory_with_two_levels_can_still_be_used() {
     // With such a large base level, the store uses only level 0 and level 6, the deepest one.
     let flat = Options { base_bytes: 1 << 40, ..small() };
     let db = world.open(&flat);
-    fill(&db, &mut model, &mut dice);
+    fill(&db, &mut model, &mut rng);
     db.store().compact_range(&ScanRange::default()).unwrap();
     db.close().unwrap();
     let vfs: Arc<dyn Vfs> = Arc::new(world.disk.clone());
@@ -305,7 +305,7 @@ fn a_directory_with_two_levels_can_still_be_used() {
     let db = world.open(&flat);
     assert!(ids.len() > 5 && db.store().tables().iter().all(|table| table.level == 1));
     assert_eq!(contents(&db), model);
-    fill(&db, &mut model, &mut dice);
+    fill(&db, &mut model, &mut rng);
     assert_eq!(contents(&db), model);
     world.run_until_idle();
     assert!(db.store().tables().iter().all(|table| table.level == 0 || table.level == 6));

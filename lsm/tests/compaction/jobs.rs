@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 use std::sync::Once;
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Options, ScanRange, WriteBatch};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -117,10 +117,10 @@ fn log_of(run: impl FnOnce()) -> Vec<Line> {
 
 /// Overwrites random keys, while up to `compactions_max` compactions run at once.
 fn overwrite_with_workers(compactions_max: usize) {
-    let (world, mut dice) = (World::stepped(), Dice(11));
+    let (world, mut rng) = (World::stepped(), TestRng(11));
     let db = world.open(&Options { compactions_max, ..small() });
     for _ in 0..kv_testkit::quick_or_long(1500, 3000) {
-        let (key, value) = (key(dice.below(2000)), dice.value_of(&[100, 300]));
+        let (key, value) = (key(rng.below(2000)), rng.value_of(&[100, 300]));
         write(&db, &[(key, Some(value))]);
     }
     db.close().unwrap();
@@ -129,11 +129,11 @@ fn overwrite_with_workers(compactions_max: usize) {
 /// Fills a database, then flushes many small tables while a long compaction out of level 0 runs.
 fn fill_level_0() {
     const KEYS: u64 = 60_000;
-    let (world, mut dice) = (World::stepped(), Dice(8));
+    let (world, mut rng) = (World::stepped(), TestRng(8));
     let base = Options { base_bytes: 1 << 40, table_bytes: 1 << 20, compactions_max: 3, ..small() };
     let db = world.open(&Options { memtable_bytes_max: 16 << 20, ..base.clone() });
     for first in (0..KEYS).step_by(1000) {
-        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(dice.value_of(&[5])))).collect();
+        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(rng.value_of(&[5])))).collect();
         write(&db, &changes);
     }
     db.compact_range(&ScanRange::default()).unwrap();
@@ -143,7 +143,7 @@ fn fill_level_0() {
     for _ in 0..80 {
         let mut batch = WriteBatch::default();
         // More entries than `memtable_entries_max`, so each batch causes a flush.
-        (0..9).for_each(|_| _ = batch.put(&key(dice.below(KEYS)), dice.value_of(&[7])));
+        (0..9).for_each(|_| _ = batch.put(&key(rng.below(KEYS)), rng.value_of(&[7])));
         // Waits for the sync. Background work runs only during that time.
         db.write(batch).unwrap();
     }

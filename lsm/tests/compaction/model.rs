@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Options, ScanRange, Snapshot};
 
 use super::world::*;
@@ -43,19 +43,19 @@ fn option_sets() -> Vec<(&'static str, Options)> {
 struct Run {
     world: World,
     options: Options,
-    dice: Dice,
+    rng: TestRng,
     model: Contents,
 }
 
 impl Run {
     fn new(world: World, options: Options, seed: u64) -> Self {
-        Self { world, options, dice: Dice(seed), model: Contents::new() }
+        Self { world, options, rng: TestRng(seed), model: Contents::new() }
     }
 
     /// Returns a random change, and applies it to the model.
     fn change(&mut self) -> (bytes::Bytes, Option<bytes::Bytes>) {
-        let key = key(self.dice.below(KEYS));
-        let value = (self.dice.below(4) > 0).then(|| self.dice.value_of(&[0, 7, 100, 900, 1100, 3000]));
+        let key = key(self.rng.below(KEYS));
+        let value = (self.rng.below(4) > 0).then(|| self.rng.value_of(&[0, 7, 100, 900, 1100, 3000]));
         match &value {
             Some(value) => drop(self.model.insert(key.clone(), value.clone())),
             None => drop(self.model.remove(&key)),
@@ -69,24 +69,24 @@ impl Run {
         assert_eq!(contents(&db), self.model);
         let mut pinned: Vec<(Snapshot, Contents)> = Vec::new();
         for _ in 0..steps {
-            match self.dice.below(60) {
+            match self.rng.below(60) {
                 0 => db.store().flush().unwrap(),
                 1 => pinned.push((db.snapshot(), self.model.clone())),
                 2 if !pinned.is_empty() => {
-                    let index = self.dice.below(pinned.len() as u64) as usize;
+                    let index = self.rng.below(pinned.len() as u64) as usize;
                     let (snapshot, model) = pinned.swap_remove(index);
                     assert_eq!(contents_of(&db, &snapshot), model);
                 }
-                3 => self.world.advance(Duration::from_millis(self.dice.below(3000))),
-                4 if self.dice.below(4) == 0 => {
-                    let from = self.dice.below(KEYS);
-                    let to = from + self.dice.below(KEYS);
+                3 => self.world.advance(Duration::from_millis(self.rng.below(3000))),
+                4 if self.rng.below(4) == 0 => {
+                    let from = self.rng.below(KEYS);
+                    let to = from + self.rng.below(KEYS);
                     db.store().compact_range(&ScanRange { from: key(from), to: Some(key(to)) }).unwrap();
                     self.check_compacted(&db, from, to, pinned.is_empty());
                 }
                 5 => check_shape(&db),
                 _ => {
-                    let count = 1 + self.dice.below(3);
+                    let count = 1 + self.rng.below(3);
                     let changes: Vec<_> = (0..count).map(|_| self.change()).collect();
                     write(&db, &changes);
                     let (key, _) = &changes[0];
@@ -100,7 +100,7 @@ impl Run {
             assert_eq!(contents_of(&db, &snapshot), model);
         }
         check_shape(&db);
-        if self.dice.below(2) == 0 {
+        if self.rng.below(2) == 0 {
             db.close().unwrap();
         }
     }

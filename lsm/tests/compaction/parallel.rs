@@ -1,19 +1,19 @@
 //! Parallel compactions, and a large one that is split into parallel parts.
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{CompactionStats, Options, ScanRange, WriteBatch};
 
 use super::world::*;
 
 /// Overwrites random keys, so that many compactions run. Returns their statistics.
 fn churn(options: Options) -> CompactionStats {
-    let (world, mut dice, mut model) = (World::stepped(), Dice(3), Contents::new());
+    let (world, mut rng, mut model) = (World::stepped(), TestRng(3), Contents::new());
     let db = world.open(&options);
     for _ in 0..kv_testkit::quick_or_long(1500, 3000) {
-        let (key, value) = (key(dice.below(2000)), dice.value_of(&[100, 300]));
+        let (key, value) = (key(rng.below(2000)), rng.value_of(&[100, 300]));
         write(&db, &[(key.clone(), Some(value.clone()))]);
         model.insert(key, value);
-        if dice.below(20) == 0 {
+        if rng.below(20) == 0 {
             check_shape(&db);
         }
     }
@@ -35,13 +35,13 @@ fn two_compactions_run_at_once() {
 
 #[test]
 fn a_large_compaction_is_split_into_parts_that_are_recorded_together() {
-    let (world, mut dice) = (World::stepped(), Dice(5));
+    let (world, mut rng) = (World::stepped(), TestRng(5));
     let options = Options { compactions_max: 4, l0_tables_max: 8, base_bytes: 1 << 30, ..small() };
     let db = world.open(&options);
     let mut model = Contents::new();
     for round in 0..2 {
         for number in 0..1000 {
-            let value = dice.value_of(&[100]);
+            let value = rng.value_of(&[100]);
             write(&db, &[(key(number), Some(value.clone()))]);
             model.insert(key(number), value);
         }
@@ -60,12 +60,12 @@ fn a_large_compaction_is_split_into_parts_that_are_recorded_together() {
 
 #[test]
 fn parallel_parts_keep_the_versions_that_snapshots_see() {
-    let (world, mut dice) = (World::stepped(), Dice(6));
+    let (world, mut rng) = (World::stepped(), TestRng(6));
     let db = world.open(&Options { compactions_max: 4, base_bytes: 1 << 30, ..small() });
     let (mut model, mut pinned) = (Contents::new(), Vec::new());
     for _ in 0..6 {
         for number in 0..400 {
-            let value = (dice.below(5) > 0).then(|| dice.value_of(&[100]));
+            let value = (rng.below(5) > 0).then(|| rng.value_of(&[100]));
             write(&db, &[(key(number), value.clone())]);
             match value {
                 Some(value) => drop(model.insert(key(number), value)),
@@ -92,11 +92,11 @@ fn parallel_parts_keep_the_versions_that_snapshots_see() {
 #[test]
 fn level_0_is_merged_within_itself_during_a_long_compaction() {
     const KEYS: u64 = 60_000;
-    let (world, mut dice, mut model) = (World::stepped(), Dice(8), Contents::new());
+    let (world, mut rng, mut model) = (World::stepped(), TestRng(8), Contents::new());
     let base = Options { base_bytes: 1 << 40, table_bytes: 1 << 20, compactions_max: 2, ..small() };
     let db = world.open(&Options { memtable_bytes_max: 16 << 20, ..base.clone() });
     for first in (0..KEYS).step_by(1000) {
-        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(dice.value_of(&[5])))).collect();
+        let changes: Vec<_> = (first..first + 1000).map(|n| (key(n), Some(rng.value_of(&[5])))).collect();
         write(&db, &changes);
         model.extend(changes.into_iter().filter_map(|(key, value)| Some((key, value?))));
     }
@@ -110,7 +110,7 @@ fn level_0_is_merged_within_itself_during_a_long_compaction() {
     for _ in 0..80 {
         let mut batch = WriteBatch::default();
         for _ in 0..9 {
-            let (key, value) = (key(dice.below(KEYS)), dice.value_of(&[7]));
+            let (key, value) = (key(rng.below(KEYS)), rng.value_of(&[7]));
             model.insert(key.clone(), value.clone());
             batch.put(&key, value);
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{
     Db, Durability, Environment, Found, IterOptions, Options, ScanOrder, ScanRange, ScanStep, Snapshot,
     Store, StoreError, StoreIdentity, WriteBatch, WriteOutcome,
@@ -37,17 +37,17 @@ fn contents(db: &Db) -> BTreeMap<Bytes, Bytes> {
 #[test]
 fn answers_like_a_map_through_flushes_compactions_kills_and_restarts() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut model, mut dice) = (BTreeMap::new(), Dice(1));
+    let (mut model, mut rng) = (BTreeMap::new(), TestRng(1));
     for round in 0..6 {
         let db = Db::open(dir.path(), small()).unwrap();
         assert_eq!(contents(&db), model, "round {round}");
         for _ in 0..600 {
-            let key = Bytes::from(format!("key{:03}", dice.below(150)));
-            if dice.below(4) == 0 {
+            let key = Bytes::from(format!("key{:03}", rng.below(150)));
+            if rng.below(4) == 0 {
                 db.delete(&key).unwrap();
                 model.remove(&key);
             } else {
-                let value = dice.value_of(&LENGTHS);
+                let value = rng.value_of(&LENGTHS);
                 db.put(&key, value.clone()).unwrap();
                 model.insert(key, value);
             }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_fixture::dice::noise;
+use kv_fixture::rng::noise;
 use kv_lsm::gc::GcOptions;
 use kv_lsm::{Db, Durability, Environment, Options, ScanRange, StoreError};
 use kv_vfs::fault::{Fault, Rule, Times};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_fixture::dice::noise;
 use kv_fixture::heal::heal_alone;
+use kv_fixture::rng::noise;
 use kv_lsm::gc::{Eligibility, GcOptions, Priority, file_usage};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_fixture::{small, stepped, write_rounds};
 use kv_lsm::{Db, Options, ScanRange, StoreError};
 use kv_manifest::{Edit, Manifest, ManifestDump, names};
@@ -279,14 +279,14 @@ fn damage_is_reported_or_harmless() {
     let dir = closed_directory();
     let intact = assert_intact(dir.path());
     let files = listing(dir.path());
-    let mut dice = Dice(1);
+    let mut rng = TestRng(1);
     for round in 0..300 {
-        let (file, len, _) = &files[dice.below(files.len() as u64) as usize];
+        let (file, len, _) = &files[rng.below(files.len() as u64) as usize];
         if *len == 0 || file.ends_with("LOCK") {
             continue;
         }
         let damaged = linked_copy(dir.path());
-        let (target, at) = (damaged.path().join(file.file_name().unwrap()), dice.below(*len));
+        let (target, at) = (damaged.path().join(file.file_name().unwrap()), rng.below(*len));
         if round % 4 == 0 {
             truncate(&target, at)
         } else {

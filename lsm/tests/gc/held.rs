@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
 use kv_fixture::heal::heal_alone;
+use kv_fixture::rng::TestRng;
 use kv_lsm::gc::{GcOptions, Priority};
 use kv_lsm::key::InternalValue;
 use kv_lsm::{Db, HeldValue, Options, ScanItem, ScanRange, Store};
@@ -78,8 +78,8 @@ fn assert_kept(world: &World, store: &Store, downloads: &[Download], seed: u64) 
 fn a_held_value_keeps_its_bytes_and_only_its_files() {
     let (mut kept, mut generation) = (0, 0);
     for seed in 0..4 {
-        let mut dice = Dice::new(seed);
-        let mut below = |bound| dice.below(bound);
+        let mut rng = TestRng::new(seed);
+        let mut below = |bound| rng.below(bound);
         let (_disk, world) = memory();
         let gc = GcOptions { automatic: false, ..GcOptions::default() };
         let part_bytes = [10_000, 300_000][seed as usize % 2];

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use kv_fixture::dice::Dice;
 use kv_fixture::heal::{heal_alone, heal_from};
+use kv_fixture::rng::TestRng;
 use kv_lsm::{ScanRange, StoreError};
 use kv_manifest::names;
 use kv_vfs::Vfs as _;
@@ -117,9 +117,9 @@ fn tables_are_repaired_with_versions_of_a_replica() {
         }
         node.store.flush().unwrap();
         world.run_background_work();
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         for (path, bytes) in tables(&disk) {
-            let random = dice.roll();
+            let random = rng.roll();
             if (random >> 33).is_multiple_of(3) {
                 disk.corrupt(&path, (random >> 40) % bytes.len() as u64, 1).unwrap();
             }
@@ -227,9 +227,9 @@ fn damage_anywhere_in_the_segments_is_repaired() {
             .unwrap();
         node.store.log().wait_durable().unwrap();
         world.run_background_work();
-        let mut dice = Dice(seed);
+        let mut rng = TestRng(seed);
         for file in disk.list(dir()).unwrap() {
-            let random = dice.roll();
+            let random = rng.roll();
             let is_segment = matches!(names::parse(&file.name), Some(names::FileName::Segment(_)));
             // The header of a segment is only read when the store is opened.
             let at = 4096 + (random >> 40) % file.len.saturating_sub(4096).max(1);

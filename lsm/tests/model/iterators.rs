@@ -1,7 +1,7 @@
 //! Moves iterators forwards and backwards, and compares them with the sorted keys.
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Bookmark, Iter, IterOptions, ScanRange};
 
 use super::map::{Contents, in_range, is_equal};
@@ -26,21 +26,21 @@ pub struct Walked {
 }
 
 /// Returns a random range. It is empty if it ends before it begins.
-pub fn range(dice: &mut Dice) -> ScanRange {
-    match dice.below(4) {
+pub fn range(rng: &mut TestRng) -> ScanRange {
+    match rng.below(4) {
         0 => ScanRange::default(),
-        1 => ScanRange::prefix(format!("key{}", dice.below(10)).as_bytes()),
-        2 => ScanRange { from: dice.key(), to: None },
-        _ => ScanRange { from: dice.key(), to: Some(dice.key()) },
+        1 => ScanRange::prefix(format!("key{}", rng.below(10)).as_bytes()),
+        2 => ScanRange { from: rng.key(), to: None },
+        _ => ScanRange { from: rng.key(), to: Some(rng.key()) },
     }
 }
 
-pub fn options(dice: &mut Dice) -> IterOptions {
+pub fn options(rng: &mut TestRng) -> IterOptions {
     IterOptions {
-        range: range(dice),
-        read_ahead: [0, 1, 3, 100][dice.below(4) as usize],
-        read_ahead_bytes: [1, 2_000, 1 << 20][dice.below(3) as usize],
-        fill_cache: dice.once_in(2),
+        range: range(rng),
+        read_ahead: [0, 1, 3, 100][rng.below(4) as usize],
+        read_ahead_bytes: [1, 2_000, 1 << 20][rng.below(3) as usize],
+        fill_cache: rng.once_in(2),
     }
 }
 
@@ -51,9 +51,9 @@ impl Walked {
     }
 
     /// Moves the iterator in a random way, and checks its new position.
-    pub fn step(&mut self, dice: &mut Dice) {
-        let key = dice.key();
-        let (result, expected) = match dice.below(12) {
+    pub fn step(&mut self, rng: &mut TestRng) {
+        let key = rng.key();
+        let (result, expected) = match rng.below(12) {
             0 => (self.iter.seek_first(), self.keys.first().cloned().map_or(At::After, At::Key)),
             1 => (self.iter.seek_last(), self.keys.last().cloned().map_or(At::Before, At::Key)),
             2 => (self.iter.seek(&key), self.first_key(|k| *k >= key)),
@@ -64,7 +64,7 @@ impl Walked {
         let has_key = result.unwrap();
         self.at = expected;
         assert_eq!(has_key, matches!(self.at, At::Key(_)), "{:?}", self.at);
-        self.check(dice);
+        self.check(rng);
     }
 
     /// Continues with another iterator over the same contents, from the bookmark of the current one.
@@ -100,7 +100,7 @@ impl Walked {
         }
     }
 
-    fn check(&mut self, dice: &mut Dice) {
+    fn check(&mut self, rng: &mut TestRng) {
         let At::Key(key) = &self.at else {
             assert_eq!(self.iter.key(), None);
             assert_eq!(self.iter.value().unwrap(), None);
@@ -111,14 +111,14 @@ impl Walked {
         assert_eq!(self.iter.key(), Some(&key[..]));
         assert_eq!(self.iter.revision(), Some(*revision));
         assert_eq!(self.iter.value_bytes(), Some(value.len() as u64));
-        if dice.once_in(2) {
+        if rng.once_in(2) {
             let found = self.iter.value().unwrap();
             assert!(is_equal(Some(expected), found.as_ref()), "{key:?}: {found:?}");
         }
-        if dice.once_in(4) {
+        if rng.once_in(4) {
             let length = value.len() as u64;
             // The range can begin or end after the end of the value. It is empty if `from` is not below `to`.
-            let (from, to) = (dice.below(length + 2), dice.below(length + 1_000));
+            let (from, to) = (rng.below(length + 2), rng.below(length + 1_000));
             let found = self.iter.value_range(from..to).unwrap().unwrap();
             let from = from.min(length) as usize;
             let to = (to.min(length) as usize).max(from);

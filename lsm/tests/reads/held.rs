@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, HeldValue, Options};
 use kv_vfs::fault::{Fault, Rule, Times};
 use kv_vfs::{AlignedBuf, BLOCK, FaultVfs, IoMode, MemVfs, OpKind, RealVfs, Vfs};
@@ -15,9 +15,9 @@ const CHUNK: u64 = 256 << 10;
 
 /// Returns bytes without repetitions. Only those in the chunks for which `compresses` is true can be compressed.
 fn content(bytes: u64, compresses: impl Fn(u64) -> bool) -> Bytes {
-    let mut dice = Dice(bytes);
+    let mut rng = TestRng(bytes);
     let word = |number: u64| {
-        let state = dice.roll();
+        let state = rng.roll();
         let random = state ^ state >> 32;
         (if compresses(number * 8 / CHUNK) { random & 0xff } else { random }).to_le_bytes()
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
 use kv_lsm::{Batch, Db, Environment, Expect, Fork, ForkReaders, Options, ScanRange, Store, StoreIdentity};
 use kv_vfs::{ManualClock, MemVfs, SteppedExecutor, Vfs};
@@ -54,8 +54,8 @@ pub fn options() -> Options {
 /// Lengths of a value for a table, and of one for a segment.
 const LENGTHS: [usize; 2] = [40, 1_500];
 
-fn any_key(dice: &mut Dice) -> Bytes {
-    format!("key{:02}", dice.below(KEYS)).into()
+fn any_key(rng: &mut TestRng) -> Bytes {
+    format!("key{:02}", rng.below(KEYS)).into()
 }
 
 impl History {
@@ -67,7 +67,7 @@ impl History {
 
     pub fn run_with_last_writes(self) -> (MemVfs, Contents, LastWrites) {
         let mut last_writes = LastWrites::new();
-        let (disk, mut dice, mut contents) = (MemVfs::new(), Dice(self.seed), Contents::new());
+        let (disk, mut rng, mut contents) = (MemVfs::new(), TestRng(self.seed), Contents::new());
         disk.create_dir_all(Path::new(DIR)).unwrap();
         for (rounds, is_closed) in [(0..3, self.seed.is_multiple_of(2)), (3..5, self.is_closed)] {
             let (environment, executor) = environment(&disk);
@@ -82,8 +82,8 @@ impl History {
                 for _ in 0..12 {
                     let before = contents.clone();
                     match &db {
-                        Some(db) => write_embedded(db, &mut dice, &mut contents),
-                        None => write_node(store, &mut dice, &mut contents),
+                        Some(db) => write_embedded(db, &mut rng, &mut contents),
+                        None => write_node(store, &mut rng, &mut contents),
                     }
                     let keys = before.keys().chain(contents.keys());
                     for key in keys.filter(|key| before.get(*key) != contents.get(*key)) {
@@ -121,21 +121,21 @@ impl History {
     }
 }
 
-fn write_embedded(db: &Db, dice: &mut Dice, contents: &mut Contents) {
-    let key = any_key(dice);
-    let value = match dice.below(10) {
+fn write_embedded(db: &Db, rng: &mut TestRng, contents: &mut Contents) {
+    let key = any_key(rng);
+    let value = match rng.below(10) {
         0..3 => {
             db.delete(&key).unwrap();
             contents.remove(&key);
             return;
         }
         3 => {
-            let value = dice.bytes(9_000);
+            let value = rng.bytes(9_000);
             db.put_from(&key, &value[..]).unwrap();
             value
         }
         4 => {
-            let value = dice.value_of(&LENGTHS);
+            let value = rng.value_of(&LENGTHS);
             if db.commit(Batch::new().check(&key, Expect::Absent).put(&key, value.clone())).is_err() {
                 return assert!(contents.contains_key(&key));
             }
@@ -147,7 +147,7 @@ fn write_embedded(db: &Db, dice: &mut Dice, contents: &mut Contents) {
             return;
         }
         _ => {
-            let value = dice.value_of(&LENGTHS);
+            let value = rng.value_of(&LENGTHS);
             db.put(&key, value.clone()).unwrap();
             value
         }
@@ -161,7 +161,7 @@ pub fn open_node(environment: &Environment) -> Arc<Store> {
     Store::open(environment, Path::new(DIR), options, Some(identity)).unwrap()
 }
 
-pub fn write_node(store: &Store, dice: &mut Dice, contents: &mut Contents) {
+pub fn write_node(store: &Store, rng: &mut TestRng, contents: &mut Contents) {
     let log = store.log();
     let mut at = log
         .state()
@@ -175,18 +175,14 @@ pub fn write_node(store: &Store, dice: &mut Dice, contents: &mut Contents) {
         log.append(vec![Entry { at, time: 0, payload: Payload::Ops(vec![op]) }], Box::new(|_| {})).unwrap();
         log.wait_durable().unwrap();
     };
-    if dice.below(8) == 0 {
+    if rng.below(8) == 0 {
         // A new leader replaces this entry.
-        append(
-            at,
-            &[&any_key(dice)[..], b" never committed"].concat().into(),
-            Some(&dice.value_of(&LENGTHS)),
-        );
+        append(at, &[&any_key(rng)[..], b" never committed"].concat().into(), Some(&rng.value_of(&LENGTHS)));
         at.term += 1;
         log.save_vote(Vote { term: at.term, node: Some(2), committed: true }, Box::new(|_| {})).unwrap();
         log.truncate(at.index, Box::new(|_| {})).unwrap();
     }
-    let (key, value) = (any_key(dice), (dice.below(10) >= 3).then(|| dice.value_of(&LENGTHS)));
+    let (key, value) = (any_key(rng), (rng.below(10) >= 3).then(|| rng.value_of(&LENGTHS)));
     append(at, &key, value.as_ref());
     log.set_committed(at.index + 1);
     let (bytes_max, with_values) = (0, false);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use kv_api::system_keys::{ACCESS_CLOSED, ACCESS_KEY, BUCKET_PREFIX, HOLD_KEY, USER_PREFIX};
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{ScanRange, Store};
 use kv_tools::repair::{HoldRule, RepairOptions, repair};
 use kv_vfs::{MemVfs, Vfs as _};
@@ -27,17 +27,17 @@ fn rights_of(store: &Store) -> Contents {
 
 /// Returns a node's directory whose users and buckets have changed in tables of each age, and in the log. Also returns them.
 fn history(seed: u64) -> (MemVfs, Contents) {
-    let (disk, mut dice) = (MemVfs::new(), Dice(seed));
+    let (disk, mut rng) = (MemVfs::new(), TestRng(seed));
     disk.create_dir_all(Path::new(DIR)).unwrap();
     let (environment, _executor) = environment(&disk);
     let store = open_node(&environment);
     for index in 1..120 {
-        let prefix = [BUCKET_PREFIX, USER_PREFIX, b"object/", b"object/"][dice.below(4) as usize];
-        let key = Bytes::from([prefix, format!("name{}", dice.below(6)).as_bytes()].concat());
-        let op = match dice.below(4) {
+        let prefix = [BUCKET_PREFIX, USER_PREFIX, b"object/", b"object/"][rng.below(4) as usize];
+        let key = Bytes::from([prefix, format!("name{}", rng.below(6)).as_bytes()].concat());
+        let op = match rng.below(4) {
             0 => Op::Delete { key },
             size => {
-                let value = dice.bytes(if size == 1 { 3_000 } else { 60 });
+                let value = rng.bytes(if size == 1 { 3_000 } else { 60 });
                 Op::Put { value: OpValue::Full(StoredValue::new(&key, value, &Compression::default())), key }
             }
         };

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, ScanRange};
 use kv_manifest::{Edit, LoggedChangeSet, dump_manifest, names};
 use kv_tools::repair::{RepairOptions, RepairReport, RepairedKeys, repair};
@@ -238,7 +238,7 @@ fn older_copies_of_manifest_and_log_are_reported() {
         let later = disk.kill_clone();
         let (environment, _executor) = environment(&later);
         let store = open_node(&environment);
-        write_node(&store, &mut Dice(1), &mut Contents::new());
+        write_node(&store, &mut TestRng(1), &mut Contents::new());
         store.close().unwrap();
         store.stop();
         for path in later.files().into_iter().filter(|path| path.to_string_lossy().contains(evidence)) {

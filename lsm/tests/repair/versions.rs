@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_api::system_keys::BUCKET_PREFIX;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::keeping::{
     KeepOrder, KeepRule, KeepRules, RetainUntil, RetentionMode, VersionLock, VersionScan, VersionStamp,
     VersionStep, history_of, object_of,
@@ -82,16 +82,16 @@ fn put_spacers(script: &mut Script) {
 }
 
 /// Makes one random change. The rule may refuse it.
-fn change(script: &mut Script, dice: &mut Dice, uses_locks: bool) {
-    let key = OBJECTS[dice.below(OBJECTS.len() as u64) as usize];
+fn change(script: &mut Script, rng: &mut TestRng, uses_locks: bool) {
+    let key = OBJECTS[rng.below(OBJECTS.len() as u64) as usize];
     let name = format!("value {}", script.states.len());
-    let value = if dice.below(3) == 0 { name } else { long(&name) };
+    let value = if rng.below(3) == 0 { name } else { long(&name) };
     let versions = histories(&script.store).remove(key.as_bytes()).unwrap_or_default();
     // Mostly the newest version, because its removal moves another one.
-    let edited = versions.get(dice.below(4).saturating_sub(1) as usize);
+    let edited = versions.get(rng.below(4).saturating_sub(1) as usize);
     let edit = edited.map(|(stamp, _)| Op::EditVersion { key: key.into(), id: stamp.id });
     script.time += 1;
-    script.write(match (dice.below(10), edit) {
+    script.write(match (rng.below(10), edit) {
         (0 | 1, _) => vec![Op::Delete { key: key.into() }],
         (2 | 3, Some(edit)) => vec![edit, KeepOrder::Remove { bypasses_governance: false }.for_op(0)],
         (4, Some(edit)) if uses_locks => {
@@ -100,7 +100,7 @@ fn change(script: &mut Script, dice: &mut Dice, uses_locks: bool) {
             vec![edit, order.for_op(0)]
         }
         (5, _) if uses_locks => vec![put(key, &value), KeepOrder::Lock(COMPLIANCE).for_op(0)],
-        (5, _) => vec![set_rule(dice.below(2) == 0)],
+        (5, _) => vec![set_rule(rng.below(2) == 0)],
         _ => vec![put(key, &value)],
     });
 }
@@ -108,7 +108,7 @@ fn change(script: &mut Script, dice: &mut Dice, uses_locks: bool) {
 /// Runs a history in four rounds, the last of which is only in the log. Returns its disk, and the versions at its end.
 fn run(seed: u64) -> (MemVfs, Histories) {
     let [uses_locks, is_shifted, is_purged] = [1, IS_SHIFTED, 4].map(|bit| seed & bit > 0);
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut script = Script::new();
     if is_shifted {
         script.done(Ownership::change(None, &[ScanRange::default()], 1 << 40, b""));
@@ -117,7 +117,7 @@ fn run(seed: u64) -> (MemVfs, Histories) {
     script.done([put([BUCKET_PREFIX, b"v"].concat(), "settings"), set_rule(false)]);
     for round in 0..3 {
         put_spacers(&mut script);
-        (0..12).for_each(|_| change(&mut script, &mut dice, uses_locks));
+        (0..12).for_each(|_| change(&mut script, &mut rng, uses_locks));
         if is_purged || round == 0 {
             script = script.flush_and_purge();
             script.time += 100 * (round + 1);
@@ -125,7 +125,7 @@ fn run(seed: u64) -> (MemVfs, Histories) {
             script.store.flush().unwrap();
         }
     }
-    (0..2).for_each(|_| change(&mut script, &mut dice, uses_locks));
+    (0..2).for_each(|_| change(&mut script, &mut rng, uses_locks));
     let expected = histories(&script.store);
     script.stop();
     (script.disk.kill_clone(), expected)

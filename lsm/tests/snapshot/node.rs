@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{
     Environment, ExportRecord, Options, ScanRange, StateExport, StateImport, Store, StoreError, StoreIdentity,
 };
@@ -48,11 +48,11 @@ pub fn options() -> Options {
 
 /// Returns a value that differs for each seed. Values of odd seeds can be compressed, others cannot.
 pub fn value(seed: u64, length: usize) -> Bytes {
-    let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let mut rng = TestRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let repeats = if seed.is_multiple_of(2) { 1 } else { 64 };
     let mut bytes = Vec::with_capacity(length + repeats);
     while bytes.len() < length {
-        bytes.extend(std::iter::repeat_n(dice.byte(), repeats));
+        bytes.extend(std::iter::repeat_n(rng.byte(), repeats));
     }
     bytes.truncate(length);
     bytes.into()

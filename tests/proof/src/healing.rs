@@ -4,6 +4,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{ScanRange, Store, StoreError};
 use kv_manifest::names;
 use kv_tools::offline;
@@ -14,10 +15,10 @@ use parking_lot::Mutex;
 
 use crate::coverage::Coverage;
 use crate::crash::{Subject, survivals};
-use crate::dice::{Dice, INCOMPRESSIBLE, key};
 use crate::errors::faults;
 use crate::node::damage::StoreHealer;
 use crate::node::{Contents, Node, contents, entry, explain, stored, with_metadata};
+use crate::values::key;
 use crate::world::{TestProcess, dir, shared};
 
 const KEYS: u64 = 24;
@@ -33,7 +34,7 @@ struct Damaged {
 
 fn apply(store: &Store, op: Op) {
     let index = store.applied().map_or(0, |at| at.index + 1);
-    let (log, ops) = (store.log(), with_metadata(vec![op], &Dice(index)));
+    let (log, ops) = (store.log(), with_metadata(vec![op], &TestRng(index)));
     log.append(vec![entry(Position { term: 1, index }, Payload::Ops(ops))], Box::new(|_| {})).unwrap();
     log.set_committed(index + 1);
     let (bytes_max, with_values) = (0, false);
@@ -42,9 +43,9 @@ fn apply(store: &Store, op: Op) {
 
 /// Writes all keys into a deep level, and then a newer table that deletes or overwrites some of them.
 fn fill(store: &Store, seed: u64) {
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut put = |number: u64| {
-        let value = dice.bytes(if number.is_multiple_of(2) { 6_000 } else { 50 }, INCOMPRESSIBLE);
+        let value = rng.bytes(if number.is_multiple_of(2) { 6_000 } else { 50 });
         Op::Put { key: key(number), value: OpValue::Full(stored(&key(number), value, Expiry::NEVER)) }
     };
     store.log().save_vote(Vote { term: 1, node: Some(1), committed: true }, Box::new(|_| {})).unwrap();
@@ -64,15 +65,15 @@ impl Damaged {
         fill(node.store(), seed);
         fill(&replica, seed);
         node.store().close().unwrap();
-        let (state, mut dice) = (node.store().state(), Dice(seed));
+        let (state, mut rng) = (node.store().state(), TestRng(seed));
         drop(node);
         // The first block of each table, and a value of the first segment, which recovery does not read.
         for table in state.tables.keys() {
-            disk.corrupt(&dir().join(names::table_name(*table)), dice.below(20), 1).unwrap();
+            disk.corrupt(&dir().join(names::table_name(*table)), rng.below(20), 1).unwrap();
         }
         let first = state.segments.values().next().unwrap();
         for offset in [9_000, 30_000, 50_000] {
-            disk.corrupt(&dir().join(names::segment_name(first.file)), offset + dice.below(999), 1).unwrap();
+            disk.corrupt(&dir().join(names::segment_name(first.file)), offset + rng.below(999), 1).unwrap();
         }
         Self { disk, expected: contents(&replica).unwrap(), replica }
     }

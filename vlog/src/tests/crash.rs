@@ -135,9 +135,9 @@ impl History {
 }
 
 /// A simple random generator.
-struct Dice(u64);
+struct TestRng(u64);
 
-impl Dice {
+impl TestRng {
     fn roll(&mut self, below: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (self.0 >> 33) % below.max(1)
@@ -325,26 +325,26 @@ impl Life {
     }
 
     /// Sends `steps` random requests. Ends early if the log has stopped.
-    fn work(&self, log: &Vlog, dice: &mut Dice, steps: u64) -> Result<(), VlogError> {
+    fn work(&self, log: &Vlog, rng: &mut TestRng, steps: u64) -> Result<(), VlogError> {
         for _ in 0..steps {
             // The more numbers a request has, the more often it is sent.
-            match dice.roll(20) {
-                0..8 => self.append(log, 1 + dice.roll(4))?,
+            match rng.roll(20) {
+                0..8 => self.append(log, 1 + rng.roll(4))?,
                 8 => self.vote(log)?,
-                9 => self.truncate(log, dice)?,
-                10 => self.commit(log, dice),
+                9 => self.truncate(log, rng)?,
+                10 => self.commit(log, rng),
                 11 => self.flush(log)?,
                 // The log is idle for so long that it writes a sync marker.
                 12 => drop(self.executor.advance(Duration::from_millis(60))),
                 13 => log.wait_durable()?,
                 14 | 15 => drop(self.executor.run_until_idle()),
-                17 | 18 => self.snapshot(log, dice)?,
+                17 | 18 => self.snapshot(log, rng)?,
                 // The truncation may come while the first group of a new segment is queued, but not written.
                 _ => {
                     self.append(log, 4)?;
-                    self.truncate(log, dice)?;
+                    self.truncate(log, rng)?;
                     self.append(log, 2)?;
-                    self.commit(log, dice);
+                    self.commit(log, rng);
                 }
             }
         }
@@ -382,11 +382,11 @@ impl Life {
         log.save_vote(Vote { term, node: Some(1), committed: false }, self.acknowledgement())
     }
 
-    fn truncate(&self, log: &Vlog, dice: &mut Dice) -> Result<(), VlogError> {
+    fn truncate(&self, log: &Vlog, rng: &mut TestRng) -> Result<(), VlogError> {
         let next = {
             let mut history = self.history.lock();
             let (len, committed) = (history.terms().len() as u64, history.committed.len() as u64);
-            let next = committed.max(len.saturating_sub(dice.roll(9)));
+            let next = committed.max(len.saturating_sub(rng.roll(9)));
             history.requests.push(Request::Truncate(next));
             history.term += 1;
             next
@@ -394,21 +394,21 @@ impl Life {
         log.truncate(next, self.acknowledgement())
     }
 
-    fn commit(&self, log: &Vlog, dice: &mut Dice) {
+    fn commit(&self, log: &Vlog, rng: &mut TestRng) {
         let mut history = self.history.lock();
         let terms = history.terms();
-        let more = dice.roll((terms.len() - history.committed.len()) as u64 + 1) as usize;
+        let more = rng.roll((terms.len() - history.committed.len()) as u64 + 1) as usize;
         history.committed = terms[..history.committed.len() + more].to_vec();
         log.set_committed(history.committed.len() as u64);
     }
 
     /// Installs a snapshot: it may end within the log or beyond it.
-    fn snapshot(&self, log: &Vlog, dice: &mut Dice) -> Result<(), VlogError> {
+    fn snapshot(&self, log: &Vlog, rng: &mut TestRng) -> Result<(), VlogError> {
         log.wait_durable()?;
         let history = self.history.lock().clone();
         let (terms, committed) = (history.terms(), history.committed.len() as u64);
         // The snapshot ends at most 4 entries before or after the end of the log.
-        let next = committed.max((terms.len() as u64 + dice.roll(9)).saturating_sub(4));
+        let next = committed.max((terms.len() as u64 + rng.roll(9)).saturating_sub(4));
         if next <= log.state().purged.map_or(0, |purged| purged.index + 1) {
             return Ok(());
         }
@@ -490,8 +490,8 @@ fn first_life(seed: u64, n: u64) -> Life {
         life.vfs.stop_after(n);
     }
     let Ok((log, ..)) = life.boot() else { return life };
-    let mut dice = Dice(seed);
-    if life.work(&log, &mut dice, STEPS).is_ok() && seed.is_multiple_of(2) {
+    let mut rng = TestRng(seed);
+    if life.work(&log, &mut rng, STEPS).is_ok() && seed.is_multiple_of(2) {
         let _ = log.close();
     } else if seed % 4 == 1 {
         let _ = log.stop();
@@ -502,25 +502,25 @@ fn first_life(seed: u64, n: u64) -> Life {
 /// Checks the recovery from the power loss that ended the first life, before operation `n`. More power losses
 /// follow.
 fn check(first: &Life, seed: u64, n: u64, survival: Survival) {
-    let mut dice = Dice(seed ^ n << 8);
+    let mut rng = TestRng(seed ^ n << 8);
     let mut change_set_survives = true;
     let mut life = first.next(survival, change_set_survives);
     // Two more power losses follow, most often while the log starts.
     for round in 0..2 {
-        life.vfs.stop_after(1 + dice.roll(if round == 0 { 9 } else { 30 }));
+        life.vfs.stop_after(1 + rng.roll(if round == 0 { 9 } else { 30 }));
         if let Ok(log) = life.recover_and_check() {
             // The history also has refused requests, which the log does not have. So the states are equal
             // only if no request was refused.
-            let worked = life.work(&log, &mut dice, 6);
+            let worked = life.work(&log, &mut rng, 6);
             let terms = read_all(&log);
             assert!(worked.is_err() || terms == life.history.lock().terms());
         }
-        change_set_survives = dice.roll(2) == 0;
+        change_set_survives = rng.roll(2) == 0;
         life = life.next(survival, change_set_survives);
     }
     // After that, the power stays on.
     let log = life.recover_and_check().unwrap();
-    life.work(&log, &mut dice, 4).unwrap();
+    life.work(&log, &mut rng, 4).unwrap();
     log.close().unwrap();
     let requests = life.history.lock().requests.len();
     assert_eq!(life.history.lock().acknowledged, requests, "a callback was never called");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use base64::Engine as _;
-use kv_fixture::dice::noise;
+use kv_fixture::rng::noise;
 use kv_fixture::{CLOSED, COLLECTED, Fixture, stepped};
 use kv_lsm::{Db, Options};
 use kv_manifest::{SegmentKind, names};

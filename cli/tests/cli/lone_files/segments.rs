@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
-use kv_fixture::dice::noise;
+use kv_fixture::rng::noise;
 use kv_fixture::{CLOSED, COLLECTED, Fixture};
 use kv_lsm::{Db, Durability, Options, WriteBatch};
 use kv_manifest::{SegmentKind, names};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use kv_fixture::dice::noise;
+use kv_fixture::rng::noise;
 use kv_lsm::Options;
 use kv_lsm::table::TableInspector;
 use kv_vfs::MemVfs;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::system_keys::USER_PREFIX;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_fixture::stepped;
 use kv_lsm::cold::ColdOptions;
 use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
@@ -46,7 +46,7 @@ pub struct SweptNode {
 /// Writes entries as Raft would.
 struct Writer {
     store: Arc<Store>,
-    dice: Dice,
+    rng: TestRng,
     values: BTreeMap<Bytes, Bytes>,
 }
 
@@ -60,7 +60,7 @@ impl SweptNode {
         let (environment, executor) = stepped();
         let identity = StoreIdentity { cluster_id: [7; 16], node_id: 1, incarnation: seed + 1 };
         let open = || Store::open(&environment, &data, options(&cold), Some(identity)).unwrap();
-        let mut writer = Writer { store: open(), dice: Dice::new(seed), values: BTreeMap::new() };
+        let mut writer = Writer { store: open(), rng: TestRng::new(seed), values: BTreeMap::new() };
         let vote = Vote { term: 1, node: Some(1), committed: true };
         writer.store.log().save_vote(vote, Box::new(|_| {})).unwrap();
         writer.write(vec![KeepRules::put(&[("versions/".into(), KeepRule::default())].into())]);
@@ -175,7 +175,7 @@ impl Writer {
     }
 
     fn put(&mut self, key: String, length: usize) -> Op {
-        let value = self.dice.bytes(length);
+        let value = self.rng.bytes(length);
         self.values.insert(key.clone().into(), value.clone());
         put(key, value)
     }
@@ -184,7 +184,7 @@ impl Writer {
     fn round(&mut self, round: u8) {
         self.write_short_values(round);
         let upload = UploadId([round + 1; _]);
-        let value = self.dice.bytes(3 * PART_BYTES);
+        let value = self.rng.bytes(3 * PART_BYTES);
         let write_part = |(number, part): (u32, &[u8])| {
             let seq = self.write(vec![put(upload.part_key(number), value.slice_ref(part))]);
             PartName { number, seq, bytes: part.len() as u32 }
@@ -204,7 +204,7 @@ impl Writer {
         self.write(std::mem::take(&mut ops));
         for number in 0..6 {
             let key = format!("changes/{number}");
-            if self.dice.once_in(5) {
+            if self.rng.once_in(5) {
                 self.values.remove(key.as_bytes());
                 ops.push(Op::Delete { key: key.into() });
             } else {

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use kv_api::system_keys::USER_PREFIX;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::ScanRange;
 use kv_lsm::keeping::{history_of, object_of};
 use kv_lsm::key::RESERVED_PREFIX;
@@ -108,11 +108,11 @@ impl Sweep {
         }
 
         let mut failures = tools.failures.take();
-        let mut dice = Dice::new(seed);
+        let mut rng = TestRng::new(seed);
         let mut number = seed as usize;
         for file in files.iter().filter(|file| quick_or_long(is_killed || sweep.depends_on_stop(file), true))
         {
-            for damage in sweep.damages(file, number, &mut dice) {
+            for damage in sweep.damages(file, number, &mut rng) {
                 number += 1;
                 let found = sweep.try_damage(file, damage, number);
                 failures.extend(found.iter().map(|failure| format!("{file}, {damage:?}: {failure}")));
@@ -126,27 +126,27 @@ impl Sweep {
             || matches!(names::parse(file), Some(FileName::Changes | FileName::Manifest(_)))
     }
 
-    fn damages(&self, file: &str, number: usize, dice: &mut Dice) -> Vec<Damage> {
+    fn damages(&self, file: &str, number: usize, rng: &mut TestRng) -> Vec<Damage> {
         let bytes = fs::read(self.node.data().join(file)).unwrap();
         // Most zeros are padding, which nothing reads.
         let used: Vec<u64> = (0..).zip(&bytes).filter(|(_, byte)| **byte != 0).map(|(at, _)| at).collect();
         if used.is_empty() {
             return vec![Damage::Delete];
         }
-        let any_offset = |dice: &mut Dice| used[dice.below(used.len() as u64) as usize];
-        let flip = Damage::Flip(any_offset(dice), dice.below(8));
-        let mut damages = vec![Damage::Delete, Damage::Cut(any_offset(dice)), flip];
+        let any_offset = |rng: &mut TestRng| used[rng.below(used.len() as u64) as usize];
+        let flip = Damage::Flip(any_offset(rng), rng.below(8));
+        let mut damages = vec![Damage::Delete, Damage::Cut(any_offset(rng)), flip];
         if quick_or_long(true, false) {
             damages = vec![damages[number % 3]];
         } else {
             // Values have most bytes, so a random offset seldom meets a header or a footer.
             let in_heads: Vec<_> = used.iter().filter(|at| **at % 4096 < 160).collect();
-            let in_head = *in_heads[dice.below(in_heads.len() as u64) as usize];
-            let in_footer = used[used.len() - 1 - dice.below(used.len().min(40) as u64) as usize];
+            let in_head = *in_heads[rng.below(in_heads.len() as u64) as usize];
+            let in_footer = used[used.len() - 1 - rng.below(used.len().min(40) as u64) as usize];
             damages.extend([
                 Damage::Cut(0),
-                Damage::Flip(in_head, dice.below(8)),
-                Damage::Flip(in_footer, dice.below(8)),
+                Damage::Flip(in_head, rng.below(8)),
+                Damage::Flip(in_footer, rng.below(8)),
             ]);
         }
         // With this flip, the record of the secret no longer looks like that of a user.

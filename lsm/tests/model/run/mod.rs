@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{
     Db, Durability, Environment, Expect, Expiry, LogTime, Options, ScanRange, Snapshot, StoreError,
     WriteBatch, WriteOutcome,
@@ -45,7 +45,7 @@ enum End {
 }
 
 struct Run {
-    dice: Dice,
+    rng: TestRng,
     options: Options,
     disk: MemVfs,
     /// Simulated time. It continues through restarts.
@@ -65,7 +65,7 @@ struct Run {
 impl Run {
     fn new(seed: u64) -> Self {
         let mut run = Self {
-            dice: Dice::new(seed),
+            rng: TestRng::new(seed),
             options: options::of(seed).1,
             disk: MemVfs::new(),
             clock: Arc::default(),
@@ -77,7 +77,7 @@ impl Run {
             walks: Vec::new(),
             checkpoints: 0,
         };
-        run.key_space = run.dice.once_in(2).then_some("model");
+        run.key_space = run.rng.once_in(2).then_some("model");
         run.open();
         run
     }
@@ -90,7 +90,7 @@ impl Run {
     fn environment(&mut self) -> Environment {
         let vfs: Arc<dyn Vfs> = Arc::new(self.disk.clone());
         self.stepped = None;
-        if self.dice.once_in(3) {
+        if self.rng.once_in(3) {
             let clock = Watch { manual: self.clock.clone(), system: SystemClock::default() };
             return Environment { vfs, clock: Arc::new(clock), executor: Arc::new(ThreadExecutor) };
         }
@@ -112,7 +112,7 @@ impl Run {
     }
 
     fn step(&mut self) {
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             0..12 => self.put(),
             12..16 => self.put_in_parts(),
             16..20 => self.change_other_key_space(),
@@ -176,7 +176,7 @@ impl Run {
 
     fn durability(&mut self) -> Durability {
         [Durability::Sync, Durability::Written, Durability::Batched, Durability::Batched]
-            [self.dice.below(4) as usize]
+            [self.rng.below(4) as usize]
     }
 
     /// Writes a batch, and makes the same change in the model. `change` gets the contents and the revision of
@@ -199,11 +199,11 @@ impl Run {
 
     /// Adds a put to a batch. Returns its expiry.
     fn add_put(&mut self, batch: &mut WriteBatch, key: &Bytes, value: &Bytes) -> Expiry {
-        if !self.dice.once_in(3) {
+        if !self.rng.once_in(3) {
             batch.put(key, value.clone());
             return Expiry::NEVER;
         }
-        let time = Duration::from_millis(self.dice.below(6_000));
+        let time = Duration::from_millis(self.rng.below(6_000));
         batch.put_with_ttl(key, value.clone(), time);
         // Log time is never ahead of the clock here, so the time to live counts from the clock.
         Expiry::after(self.seconds(), time)
@@ -211,30 +211,30 @@ impl Run {
 
     /// Writes, clears or drops a key space that the model does not have. No read may notice that.
     fn change_other_key_space(&mut self) {
-        let name = format!("other {}", self.dice.below(2));
+        let name = format!("other {}", self.rng.below(2));
         let other = self.db().keyspace(&name).unwrap();
-        match self.dice.below(6) {
+        match self.rng.below(6) {
             0 => other.clear().unwrap(),
             1 => assert!(self.db().drop_keyspace(name).unwrap()),
             _ => {
                 let mut batch = WriteBatch::new();
-                batch.put_in(&other, self.dice.key(), self.dice.value());
+                batch.put_in(&other, self.rng.key(), self.rng.value());
                 self.write(batch, |_, _| {});
             }
         }
     }
 
     fn put(&mut self) {
-        let (key, value) = (self.dice.key(), self.dice.value());
+        let (key, value) = (self.rng.key(), self.rng.value());
         let mut batch = WriteBatch::default();
         let expires = self.add_put(&mut batch, &key, &value);
         self.write(batch, |now, revision| drop(now.insert(key, (value, revision, expires))));
     }
 
     fn put_in_parts(&mut self) {
-        let (key, value) = (self.dice.key(), self.dice.value());
+        let (key, value) = (self.rng.key(), self.rng.value());
         let value = value.slice(..value.len().min(30_000));
-        let time = self.dice.once_in(3).then(|| Duration::from_millis(self.dice.below(6_000)));
+        let time = self.rng.once_in(3).then(|| Duration::from_millis(self.rng.below(6_000)));
         let revision = match time {
             None => self.db().put_from(&key, &value[..]).unwrap(),
             Some(time) => self.db().put_from_with_ttl(&key, &value[..], time).unwrap(),
@@ -245,7 +245,7 @@ impl Run {
     }
 
     fn delete(&mut self) {
-        let key = self.dice.key();
+        let key = self.rng.key();
         let mut batch = WriteBatch::default();
         batch.delete(&key);
         self.write(batch, |now, _| drop(now.remove(&key)));
@@ -254,9 +254,9 @@ impl Run {
     fn batch(&mut self) {
         let mut batch = WriteBatch::default();
         let mut changes: Vec<(Bytes, Option<(Bytes, Expiry)>)> = Vec::new();
-        for _ in 0..1 + self.dice.below(8) {
-            let (key, value) = (self.dice.key(), self.dice.value());
-            if self.dice.once_in(3) {
+        for _ in 0..1 + self.rng.below(8) {
+            let (key, value) = (self.rng.key(), self.rng.value());
+            if self.rng.once_in(3) {
                 batch.delete(&key);
                 changes.push((key, None));
             } else {
@@ -276,13 +276,13 @@ impl Run {
 
     /// Does a write with a condition, which may hold or not.
     fn conditional(&mut self) {
-        let (key, value) = (self.dice.key(), self.dice.value());
+        let (key, value) = (self.rng.key(), self.rng.value());
         // The write sets log time to the clock before its condition is checked.
         let (_, log_time) = self.last_applied();
         let seen = self.model.at(log_time.max(self.seconds()));
         let current = seen.get(&key).map(|(_, revision, _)| *revision);
         let kept_expiry = seen.get(&key).map_or(Expiry::NEVER, |(.., expires)| *expires);
-        let expect = match (self.dice.below(3), current) {
+        let expect = match (self.rng.below(3), current) {
             (0, _) => Expect::Absent,
             (1, Some(revision)) => Expect::Seq(revision),
             // A revision that the key does not have.
@@ -292,7 +292,7 @@ impl Run {
             Expect::Absent => current.is_none(),
             Expect::Seq(revision) => current == Some(revision),
         };
-        let is_delete = self.dice.once_in(3);
+        let is_delete = self.rng.once_in(3);
         let applied = match is_delete {
             true => self.db().compare_and_delete(&key, expect),
             false => self.db().compare_and_set(&key, expect, value.clone()),
@@ -315,7 +315,7 @@ impl Run {
 
     /// Moves the first value of a range to another key, which keeps its time to live.
     fn transaction(&mut self) {
-        let (range, to) = (iterators::range(&mut self.dice), self.dice.key());
+        let (range, to) = (iterators::range(&mut self.rng), self.rng.key());
         let moved = self.db().transaction(|t| {
             let Some((from, found)) = t.scan(range.clone(), 1)?.pop() else { return Ok(None) };
             t.delete(&from);
@@ -338,7 +338,7 @@ impl Run {
     }
 
     fn get_and_delete(&mut self) {
-        let key = self.dice.key();
+        let key = self.rng.key();
         let found = self.db().get_and_delete(&key).unwrap();
         let (index, time) = self.last_applied();
         let expected = self.model.at(time);
@@ -350,7 +350,7 @@ impl Run {
     }
 
     fn delete_range(&mut self) {
-        let range = iterators::range(&mut self.dice);
+        let range = iterators::range(&mut self.rng);
         let (_, before) = self.last_applied();
         let is_everything = range == ScanRange::default();
         let deleted = if is_everything { self.db().clear() } else { self.db().delete_range(range.clone()) };
@@ -365,7 +365,7 @@ impl Run {
 
     /// Advances time, and runs the background work that is due.
     fn run_background_work(&mut self) {
-        let time = Duration::from_millis(if self.dice.once_in(3) { self.dice.below(4_000) } else { 100 });
+        let time = Duration::from_millis(if self.rng.once_in(3) { self.rng.below(4_000) } else { 100 });
         match &self.stepped {
             // After 100 ms, the log has written and synced all entries.
             Some(executor) => drop(executor.advance(time.max(Duration::from_millis(100)))),
@@ -405,7 +405,7 @@ impl Run {
         self.model.mark_durable();
         // The checkpoint also survives a power loss.
         let disk =
-            if self.dice.once_in(2) { self.disk.crash_clone(&Survival::Synced) } else { self.disk.clone() };
+            if self.rng.once_in(2) { self.disk.crash_clone(&Survival::Synced) } else { self.disk.clone() };
         let executor = SteppedExecutor::new(Arc::new(ManualClock::default()));
         let environment = Environment {
             vfs: Arc::new(disk),
@@ -428,7 +428,7 @@ impl Run {
         }
         // Iterators continue to work after the database is closed.
         if let Some(mut walk) = self.walks.pop() {
-            (0..10).for_each(|_| walk.step(&mut self.dice));
+            (0..10).for_each(|_| walk.step(&mut self.rng));
         }
         self.walks.clear();
         self.model.mark_durable();
@@ -446,8 +446,8 @@ impl Run {
     }
 
     fn lose_power(&mut self) {
-        let seed = self.dice.below(u64::from(u32::MAX));
-        let survival = match self.dice.below(5) {
+        let seed = self.rng.below(u64::from(u32::MAX));
+        let survival = match self.rng.below(5) {
             0 => Survival::Synced,
             1 => Survival::Everything,
             2 => Survival::Torn { sector: 512, seed },

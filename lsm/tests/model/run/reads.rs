@@ -10,13 +10,13 @@ use super::Run;
 
 impl Run {
     pub(super) fn get(&mut self) {
-        let key = self.dice.key();
+        let key = self.rng.key();
         let found = self.db().get(&key).unwrap();
         let now = self.now();
         let expected = now.get(&key);
         assert!(is_equal(expected, found.as_ref()), "{key:?}: {found:?}");
         let Some((value, ..)) = expected.cloned() else { return };
-        let (offset, length) = (self.dice.below(value.len() as u64 + 2), self.dice.below(300_000));
+        let (offset, length) = (self.rng.below(value.len() as u64 + 2), self.rng.below(300_000));
         // A read does not advance log time while another thread applies an entry. So the first read can find
         // a key that is due to expire, and the second one can then advance log time, and not find the key.
         let Some(part) = self.db().get_range(&key, offset, length).unwrap() else {
@@ -27,7 +27,7 @@ impl Run {
     }
 
     pub(super) fn multi_get(&mut self) {
-        let keys: Vec<Bytes> = (0..self.dice.below(20)).map(|_| self.dice.key()).collect();
+        let keys: Vec<Bytes> = (0..self.rng.below(20)).map(|_| self.rng.key()).collect();
         let found = self.db().multi_get(&keys).unwrap();
         let now = self.now();
         for (key, found) in keys.iter().zip(&found) {
@@ -37,7 +37,7 @@ impl Run {
     }
 
     pub(super) fn scan(&mut self) {
-        let range = iterators::range(&mut self.dice);
+        let range = iterators::range(&mut self.rng);
         let found: Vec<Bytes> =
             self.db().scan(range.clone()).unwrap().map(|item| item.unwrap().key).collect();
         assert!(found.iter().eq(in_range(&self.now(), &range)), "{range:?}");
@@ -52,17 +52,17 @@ impl Run {
 
     /// Moves a new iterator, or an older one, which must not see later writes.
     pub(super) fn walk(&mut self) {
-        if self.walks.len() < 3 && self.dice.once_in(2) {
-            let options = iterators::options(&mut self.dice);
+        if self.walks.len() < 3 && self.rng.once_in(2) {
+            let options = iterators::options(&mut self.rng);
             let iter = self.db().iter(options.clone());
             let now = self.now();
             self.walks.push(Walked::new(&now, &options, iter));
         }
         let Some(mut walk) = self.walks.pop() else { return };
         for _ in 0..10 {
-            walk.step(&mut self.dice);
+            walk.step(&mut self.rng);
         }
-        if !self.dice.once_in(4) {
+        if !self.rng.once_in(4) {
             self.walks.insert(0, walk);
         }
     }
@@ -73,9 +73,9 @@ impl Run {
             let now = self.now();
             return self.snapshots.push((snapshot, now));
         }
-        let (snapshot, contents) = self.snapshots.remove(self.dice.below(3) as usize);
+        let (snapshot, contents) = self.snapshots.remove(self.rng.below(3) as usize);
         self.check_snapshot(&snapshot, &contents);
-        if self.dice.once_in(2) {
+        if self.rng.once_in(2) {
             self.snapshots.push((snapshot, contents));
         }
     }
@@ -84,7 +84,7 @@ impl Run {
     pub(super) fn read_past_revision(&mut self) {
         // Chooses one of the last 40 states.
         let states = self.model.past().count() as u64;
-        let back = self.dice.below(states.min(40));
+        let back = self.rng.below(states.min(40));
         let state = self.model.past().nth_back(back as usize).unwrap().clone();
         let (revisions, age) = (self.options.keep_versions, self.options.keep_age.unwrap_or_default());
         self.advance_model();
@@ -94,7 +94,7 @@ impl Run {
             Ok(snapshot) => {
                 let contents = state.at(state.time);
                 self.check_snapshot(&snapshot, &contents);
-                if self.dice.once_in(3) && self.snapshots.len() < 3 {
+                if self.rng.once_in(3) && self.snapshots.len() < 3 {
                     self.snapshots.push((snapshot, contents));
                 }
             }
@@ -113,19 +113,19 @@ impl Run {
     }
 
     fn check_snapshot(&mut self, snapshot: &Snapshot, contents: &Contents) {
-        let key = self.dice.key();
+        let key = self.rng.key();
         assert!(is_equal(contents.get(&key), snapshot.get(&key, None).unwrap().as_ref()));
         let keys: Vec<Bytes> = contents.keys().cloned().collect();
         let found = snapshot.multi_get(&keys).unwrap();
         assert!(contents.values().zip(&found).all(|(value, found)| is_equal(Some(value), found.as_ref())));
-        let options = iterators::options(&mut self.dice);
+        let options = iterators::options(&mut self.rng);
         let mut walk = Walked::new(contents, &options, snapshot.iter(options.clone()));
         for _ in 0..10 {
-            walk.step(&mut self.dice);
+            walk.step(&mut self.rng);
         }
         walk.replace(snapshot.iter(options));
         for _ in 0..10 {
-            walk.step(&mut self.dice);
+            walk.step(&mut self.rng);
         }
         let found = snapshot.iter(kv_lsm::IterOptions::default()).entries().map(Result::unwrap);
         let found: Contents =

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::{DiskSet, DiskSetOptions, DiskState, home_name};
 use kv_lsm::{Store, StoreError};
 
 use super::driver::ColdNode;
-use crate::dice::Dice;
 use crate::shelf::{DiskCondition, DiskShelf, object_number};
 use crate::world::VALUE_DISKS;
 
@@ -34,13 +34,13 @@ pub enum DiskEvent {
 }
 
 impl DiskEvent {
-    pub(super) fn random(dice: &mut Dice) -> Self {
-        match dice.below(14) {
+    pub(super) fn random(rng: &mut TestRng) -> Self {
+        match rng.below(14) {
             0..3 => Self::Unmount,
             3 => Self::Become(DiskCondition::Hangs),
-            4 => Self::Become(dice.pick(&[DiskCondition::FailsSyncs, DiskCondition::FailsWrites])),
+            4 => Self::Become(rng.pick(&[DiskCondition::FailsSyncs, DiskCondition::FailsWrites])),
             5 => Self::Become(DiskCondition::Dead),
-            6 => Self::Fill(dice.pick(&[0, 50_000])),
+            6 => Self::Fill(rng.pick(&[0, 50_000])),
             7 => Self::Swap,
             8..11 => Self::Retire,
             11 => Self::Replace,

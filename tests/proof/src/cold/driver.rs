@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::heal::heal_damaged;
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::{self, home_name, waiting};
 use kv_lsm::heal::{FetchOutcome, FileFault, FileHealer, HealStep};
 use kv_lsm::{
@@ -20,8 +21,8 @@ use kv_vlog::{Expiry, Op, OpValue, Payload, Position};
 use super::disks::{add_unused_disks, set_of};
 use super::script::ColdStep;
 use crate::crash::Known;
-use crate::dice::{Dice, INCOMPRESSIBLE, key};
 use crate::node::{contents, entry, stored};
+use crate::values::key;
 use crate::world::{TestProcess, dir};
 
 const IDENTITY: StoreIdentity =
@@ -142,10 +143,10 @@ impl ColdNode {
         self.process.set_stage("cold");
         match step {
             ColdStep::Put { keys, seed } => {
-                let mut dice = Dice(*seed);
+                let mut rng = TestRng(*seed);
                 keys.clone().try_for_each(|number| {
-                    let length = LENGTHS[dice.below(LENGTHS.len() as u64) as usize];
-                    self.write(key(number), Some(dice.bytes(length, INCOMPRESSIBLE)))
+                    let length = LENGTHS[rng.below(LENGTHS.len() as u64) as usize];
+                    self.write(key(number), Some(rng.bytes(length)))
                 })
             }
             ColdStep::Thin(keys) => {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::StoreError;
 use kv_lsm::cold::DiskState;
 use kv_vfs::{MemVfs, ObjectFaults, ObjectService, is_bad_sector};
@@ -14,7 +15,6 @@ use super::mark_requests;
 use super::script::{ColdStep, random_disk_step, random_step};
 use crate::coverage::Coverage;
 use crate::crash::survivals;
-use crate::dice::Dice;
 use crate::share::{PanicContext, for_each};
 use crate::shelf::object_number;
 use crate::world::{ColdTarget, ObjectsWrapper, TestProcess, shared};
@@ -78,7 +78,7 @@ fn run_with(seeds: &[u64], target: ColdTarget, wrapper: ObjectsWrapper) -> Cover
 }
 
 struct FaultRun<'a> {
-    dice: Dice,
+    rng: TestRng,
     disk: MemVfs,
     node: ColdNode,
     faults: ObjectFaults,
@@ -102,8 +102,8 @@ fn open(disk: &MemVfs, process: &Arc<TestProcess<ColdModel>>, cache_bytes: u64) 
 
 impl<'a> FaultRun<'a> {
     fn new(seed: u64, target: ColdTarget, wrapper: ObjectsWrapper, coverage: &'a Coverage) -> Self {
-        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let mut rate = |max| if dice.once_in(3) { 0 } else { dice.below(max) as u32 };
+        let mut rng = TestRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut rate = |max| if rng.once_in(3) { 0 } else { rng.below(max) as u32 };
         let faults = ObjectFaults {
             errors: rate(60),
             lost_answers: rate(60),
@@ -112,12 +112,12 @@ impl<'a> FaultRun<'a> {
             wrong_uploads: rate(200),
             lost_uploads: rate(200),
         };
-        let (disk, cache_bytes) = (MemVfs::new(), [1, 200 << 10, 0][dice.below(3) as usize]);
+        let (disk, cache_bytes) = (MemVfs::new(), [1, 200 << 10, 0][rng.below(3) as usize]);
         let process = TestProcess::new(ColdModel::default());
         process.wrap_objects(wrapper);
         process.use_cold_target(target, seed);
         let node = open(&disk, &process, cache_bytes);
-        Self { loses_objects: dice.once_in(3), dice, disk, node, faults, cache_bytes, coverage }
+        Self { loses_objects: rng.once_in(3), rng, disk, node, faults, cache_bytes, coverage }
     }
 
     fn has_disks(&self) -> bool {
@@ -126,16 +126,16 @@ impl<'a> FaultRun<'a> {
 
     fn run(mut self) {
         for _ in 0..if self.has_disks() { STEPS * 3 / 2 } else { STEPS } {
-            let is_for_disks = self.has_disks() && self.dice.once_in(3);
+            let is_for_disks = self.has_disks() && self.rng.once_in(3);
             let step =
-                if is_for_disks { random_disk_step(&mut self.dice) } else { random_step(&mut self.dice) };
+                if is_for_disks { random_disk_step(&mut self.rng) } else { random_step(&mut self.rng) };
             if self.loses_objects && matches!(step, ColdStep::Checkpoint | ColdStep::Copy) {
                 self.lose_an_object();
                 continue;
             }
             let _doing = PanicContext(format!("{step:?}"));
             self.change_weather(&step);
-            if self.dice.once_in(8) { self.crash_in(&step) } else { self.step(&step) }
+            if self.rng.once_in(8) { self.crash_in(&step) } else { self.step(&step) }
         }
         self.calm();
         self.node.run(&[ColdStep::Restart]);
@@ -160,10 +160,10 @@ impl<'a> FaultRun<'a> {
                 .for_each(|disk| self.coverage.note(format!("steps with a disk that is {:?}", disk.state)));
         }
         let objects = self.node.process.objects();
-        objects.set_faults(self.dice.below(1 << 30), self.faults);
-        objects.set_service([Down, Denied, Slow].get(self.dice.below(14) as usize).copied().unwrap_or(Up));
+        objects.set_faults(self.rng.below(1 << 30), self.faults);
+        objects.set_service([Down, Denied, Slow].get(self.rng.below(14) as usize).copied().unwrap_or(Up));
         // A claim must not arrive after its deletion. Restarts ensure that, too.
-        if self.dice.once_in(2) || matches!(step, ColdStep::RecallAll) {
+        if self.rng.once_in(2) || matches!(step, ColdStep::RecallAll) {
             objects.deliver_late_uploads();
         }
     }
@@ -181,12 +181,12 @@ impl<'a> FaultRun<'a> {
     fn lose_an_object(&mut self) {
         let names = self.node.used_objects();
         let process = &self.node.process;
-        let Some(name) = names.get(self.dice.below(names.len().max(1) as u64) as usize) else { return };
-        let is_done = if self.dice.once_in(2) {
+        let Some(name) = names.get(self.rng.below(names.len().max(1) as u64) as usize) else { return };
+        let is_done = if self.rng.once_in(2) {
             process.known().lose_objects(object_number(name).as_slice());
             process.lose_object(name)
         } else {
-            process.damage_object(name, self.dice.below(40_000))
+            process.damage_object(name, self.rng.below(40_000))
         };
         self.coverage.add("objects lost or damaged", is_done.into());
     }
@@ -239,7 +239,7 @@ impl<'a> FaultRun<'a> {
 
     /// Runs a step, and continues with what a crash at one of its file operations has left.
     fn crash_in(&mut self, step: &ColdStep) {
-        let (at, model) = (self.disk.operations() + 1 + self.dice.below(40), self.dice.below(10) as usize);
+        let (at, model) = (self.disk.operations() + 1 + self.rng.below(40), self.rng.below(10) as usize);
         let crashed = Arc::new(Mutex::new(None));
         let (kept, process) = (crashed.clone(), self.node.process.clone());
         self.disk.before_each(move |pending| {

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use kv_fixture::rng::TestRng;
+
 use super::disks::DiskEvent;
-use crate::dice::Dice;
 use crate::shelf::DiskCondition;
 use crate::world::VALUE_DISKS;
 
@@ -106,19 +107,19 @@ pub(super) fn script_with_disks(seed: u64) -> Vec<ColdStep> {
 }
 
 /// Returns a random step that concerns value disks.
-pub(super) fn random_disk_step(dice: &mut Dice) -> ColdStep {
-    if dice.once_in(4) {
+pub(super) fn random_disk_step(rng: &mut TestRng) -> ColdStep {
+    if rng.once_in(4) {
         return ColdStep::MendDisks;
     }
-    ColdStep::Disk(dice.below(VALUE_DISKS as u64) as usize, DiskEvent::random(dice))
+    ColdStep::Disk(rng.below(VALUE_DISKS as u64) as usize, DiskEvent::random(rng))
 }
 
 /// Returns a random step.
-pub(super) fn random_step(dice: &mut Dice) -> ColdStep {
-    let first = dice.below(KEYS);
-    let keys = first..KEYS.min(first + 1 + dice.below(KEYS));
-    match dice.below(32) {
-        0..7 => ColdStep::Put { keys, seed: dice.below(1 << 30) },
+pub(super) fn random_step(rng: &mut TestRng) -> ColdStep {
+    let first = rng.below(KEYS);
+    let keys = first..KEYS.min(first + 1 + rng.below(KEYS));
+    match rng.below(32) {
+        0..7 => ColdStep::Put { keys, seed: rng.below(1 << 30) },
         7..9 => ColdStep::Thin(keys),
         9..16 => ColdStep::Settle,
         16..19 => ColdStep::Read,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::gc::{Eligibility, file_usage};
 use kv_lsm::{Options, Store, StoreIdentity};
 use kv_manifest::names::{self, FileName};
@@ -12,8 +13,8 @@ use kv_vlog::{
     Compression, Entry, Expiry, LogState, LogTime, Op, OpValue, Payload, Position, StoredValue, Vote, seq_of,
 };
 
-use crate::dice::{Dice, INCOMPRESSIBLE, key};
 use crate::node::{Contents, contents, records_of};
+use crate::values::key;
 use crate::world::{TestProcess, dir, options, shared};
 
 /// Data directory, and its expected contents.
@@ -46,16 +47,16 @@ impl Fixture {
             vote: None,
             state: LogState::default(),
         };
-        let mut dice = Dice(number.into());
+        let mut rng = TestRng(number.into());
         for (process, count) in (0..).zip(ENTRIES) {
             let store = fixture.open(&fixture.disk).unwrap();
             if process == 1 {
-                install(&store, &mut dice);
+                install(&store, &mut rng);
             }
             if process == 2 {
                 collect(&store);
             }
-            write(&store, &mut dice, count);
+            write(&store, &mut rng, count);
             store.close().unwrap();
         }
         let store = fixture.open(&fixture.disk).unwrap();
@@ -98,12 +99,12 @@ impl Fixture {
     }
 }
 
-fn write(store: &Store, dice: &mut Dice, count: u64) {
+fn write(store: &Store, rng: &mut TestRng, count: u64) {
     let first = store.log().state().last.map_or(0, |at| at.index + 1);
     // `entries` returns at least one entry, however small `bytes_max` is.
     let (bytes_max, with_values) = (0, false);
     for index in first..first + count {
-        let entry = crate::node::entry(Position { term: 1 + first / 4, index }, payload(dice, index));
+        let entry = crate::node::entry(Position { term: 1 + first / 4, index }, payload(rng, index));
         store.log().append(vec![entry], Box::new(|_| {})).unwrap();
         store.log().wait_durable().unwrap();
         store.log().set_committed(index + 1);
@@ -120,7 +121,7 @@ fn write(store: &Store, dice: &mut Dice, count: u64) {
 
 /// Installs a snapshot with the current contents and three more keys, so that there are value segments,
 /// too.
-fn install(store: &Store, dice: &mut Dice) {
+fn install(store: &Store, rng: &mut TestRng) {
     // The snapshot includes entries that this log does not have, as for a follower that lacks purged entries.
     let index = store.log().state().last.map_or(0, |at| at.index + 3);
     let mut all = contents(store).unwrap();
@@ -130,7 +131,7 @@ fn install(store: &Store, dice: &mut Dice) {
         let metadata = kv_lsm::VersionMetadata::new(Some(7), vec![b'a'; number.into()].into());
         all.insert(
             format!("sent{number}").into(),
-            (seq_of(index, number), dice.bytes(length, INCOMPRESSIBLE), expires, metadata),
+            (seq_of(index, number), rng.bytes(length), expires, metadata),
         );
     }
     let mut receiver = store.begin_import().unwrap();
@@ -149,21 +150,21 @@ fn collect(store: &Store) {
 }
 
 /// Returns payloads with each kind of value and operation in turn. Incompressible values are short, to keep
-/// files small. The others repeat each random byte: the second argument of [`Dice::bytes`] says how often.
-fn payload(dice: &mut Dice, index: u64) -> Payload {
+/// files small. The others repeat each random byte: the second argument of [`TestRng::bytes`] says how often.
+fn payload(rng: &mut TestRng, index: u64) -> Payload {
     let put = |number, value| {
         let (key, compression) = (key(number), Compression::default());
         let value = OpValue::Full(StoredValue::new(&key, value, &compression));
         Op::Put { key, value }
     };
     match index % 7 {
-        0 => Payload::Membership(dice.bytes(40, INCOMPRESSIBLE)),
-        1 => Payload::Ops(vec![put(index, dice.bytes(280_000, 70_000))]),
-        2 => Payload::Ops(vec![Op::Delete { key: key(index / 2) }, put(1, dice.bytes(30, INCOMPRESSIBLE))]),
-        3 => Payload::Ops(vec![put(index, dice.bytes(1_500, INCOMPRESSIBLE))]),
-        4 => Payload::Ops(vec![put(index, dice.bytes(4_000, 100))]),
+        0 => Payload::Membership(rng.bytes(40)),
+        1 => Payload::Ops(vec![put(index, rng.runs(280_000, 70_000))]),
+        2 => Payload::Ops(vec![Op::Delete { key: key(index / 2) }, put(1, rng.bytes(30))]),
+        3 => Payload::Ops(vec![put(index, rng.bytes(1_500))]),
+        4 => Payload::Ops(vec![put(index, rng.runs(4_000, 100))]),
         5 => Payload::Blank,
-        _ => Payload::Ops((0..4).map(|n| put(n + index, dice.bytes(100, INCOMPRESSIBLE))).collect()),
+        _ => Payload::Ops((0..4).map(|n| put(n + index, rng.bytes(100))).collect()),
     }
 }
 

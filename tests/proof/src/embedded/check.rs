@@ -4,7 +4,7 @@ use kv_lsm::{Bytes, Db, ScanRange, StoreError};
 
 use super::history::Contents;
 use super::script::{KEY_SPACE, KEYS};
-use crate::dice::key;
+use crate::values::key;
 
 /// Returns the name that a key of the key space has in the [`Contents`].
 pub fn in_key_space(key: &[u8]) -> Bytes {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Durability, ScanRange, StoreError, WriteBatch, WriteOutcome};
 use kv_vfs::Vfs;
 use kv_vlog::Expect;
@@ -15,7 +16,7 @@ use super::check::{contents, in_key_space};
 use super::history::History;
 use super::script::{Change, KEY_SPACE, Step};
 use crate::crash::Subject;
-use crate::dice::{Dice, key};
+use crate::values::{key, random_value};
 use crate::world::{TestProcess, dir};
 
 /// Runs all steps on a disk, or those up to the first error.
@@ -68,7 +69,7 @@ fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>) -> Result<Db,
 
 /// Continues after a crash: writes, closes the database and opens it again.
 pub fn continue_after_crash(db: Db, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>, seed: u64) {
-    let value = Dice(seed).value();
+    let value = random_value(&mut TestRng(seed));
     let write = Step::Write(vec![(Bytes::from("after"), Some(value))], Durability::Sync);
     Driver { db: &db, process }.step(&write).unwrap();
     close(db, process).unwrap();

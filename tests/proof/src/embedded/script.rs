@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::Durability;
 
-use crate::dice::{Dice, INCOMPRESSIBLE, key};
+use crate::values::{key, random_value};
 
 /// Key and its new value; `None` deletes the key.
 pub type Change = (Bytes, Option<Bytes>);
@@ -55,13 +56,13 @@ pub const KEY_SPACE: &str = "space";
 const STEPS: usize = 80;
 
 /// Chooses random steps.
-struct Chooser(Dice);
+struct Chooser(TestRng);
 
 impl Chooser {
     fn change(&mut self) -> Change {
         let key = self.key();
         let is_delete = self.0.once_in(4);
-        (key, (!is_delete).then(|| self.0.value()))
+        (key, (!is_delete).then(|| random_value(&mut self.0)))
     }
 
     fn key(&mut self) -> Bytes {
@@ -96,16 +97,14 @@ impl Chooser {
 
 /// Writes many groups without a sync, and then flushes. So the flusher starts while the log has written only
 /// the first group, and must wait for the others.
-fn burst(dice: &mut Dice) -> Vec<Step> {
-    let write = |number| {
-        Step::Write(vec![(key(number), Some(dice.bytes(5_000, INCOMPRESSIBLE)))], Durability::Batched)
-    };
+fn burst(rng: &mut TestRng) -> Vec<Step> {
+    let write = |number| Step::Write(vec![(key(number), Some(rng.bytes(5_000)))], Durability::Batched);
     (0..8).map(write).chain([Step::Flush]).collect()
 }
 
 /// Returns the script.
 pub fn script(seed: u64) -> Vec<Step> {
-    let mut chooser = Chooser(Dice(seed));
+    let mut chooser = Chooser(TestRng(seed));
     let mut steps = Vec::new();
     while steps.len() < STEPS {
         steps.append(&mut chooser.step());
@@ -126,7 +125,7 @@ pub fn script(seed: u64) -> Vec<Step> {
     }
     let moving_parts = vec![Step::Compact(0, KEYS), Step::Collect];
     for (at, meanwhile) in [(STEPS * 2 / 3, moving_parts), (STEPS / 5, Vec::new())] {
-        steps.insert(at, Step::Upload(chooser.key(), chooser.0.bytes(9_000, INCOMPRESSIBLE), meanwhile));
+        steps.insert(at, Step::Upload(chooser.key(), chooser.0.bytes(9_000), meanwhile));
     }
     steps.insert(STEPS - 2, Step::Move(chooser.key()));
     steps.insert(STEPS - 1, Step::Checkpoint(2));
@@ -140,9 +139,9 @@ pub fn script(seed: u64) -> Vec<Step> {
 /// Returns a script whose second write has the maximum number of operations. It overwrites each key many
 /// times. So if the last operations are lost, the values are wrong.
 pub fn longest_batch(seed: u64) -> Vec<Step> {
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let mut write = |changes: u64| {
-        let change = |number| (key(number % KEYS), Some(dice.bytes(4, INCOMPRESSIBLE)));
+        let change = |number| (key(number % KEYS), Some(rng.bytes(4)));
         Step::Write((0..changes).map(change).collect(), Durability::Sync)
     };
     vec![write(1), write(u64::from(u16::MAX)), write(1), Step::Flush, write(1), Step::Close]

@@ -14,13 +14,13 @@ mod versions;
 
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Options, Store, StoreError, StoreIdentity};
 use kv_manifest::names;
 use kv_vfs::{DirLock, LockError, MemVfs, Vfs};
 
 use crate::coverage::Coverage;
 use crate::crash::Subject;
-use crate::dice::Dice;
 use crate::manifest_history::check_history;
 use crate::world::{TestProcess, dir, shared};
 pub(crate) use check::explain;
@@ -51,7 +51,11 @@ const IDENTITY: StoreIdentity =
 /// # Errors
 /// Those of the store.
 pub fn run_versions(seed: u64) -> Result<(), StoreError> {
-    run::run(versions::script(&mut Dice(seed)), &shared(&MemVfs::new()), &TestProcess::new(Model::default()))
+    run::run(
+        versions::script(&mut TestRng(seed)),
+        &shared(&MemVfs::new()),
+        &TestProcess::new(Model::default()),
+    )
 }
 
 impl Opened {
@@ -160,7 +164,7 @@ impl Subject for Node {
     }
 
     fn run(self, seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<(), StoreError> {
-        run::run(script::script(&mut Dice(seed)), vfs, process)
+        run::run(script::script(&mut TestRng(seed)), vfs, process)
     }
 
     fn open(self, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<Opened, StoreError> {

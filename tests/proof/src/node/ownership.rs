@@ -5,7 +5,7 @@ use kv_vfs::varint;
 use kv_vlog::{Entry, Expect, OWNERSHIP_KEY, Op, OpValue, seq_of};
 
 use super::script::put;
-use crate::dice::key;
+use crate::values::key;
 
 /// Number in the refusal of an entry with a foreign key.
 pub const NOT_OWNED: usize = 65_535;

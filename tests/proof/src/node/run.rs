@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::gc::{SpaceReclaim, release_space};
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{ExportRecord, ExportValue, HeldValue, ScanRange, StateImport, Store, StoreError};
@@ -24,7 +25,6 @@ use super::versions::{entry_with_shared_parts, random_entry};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::Subject;
-use crate::dice::Dice;
 use crate::leader::{LateApplier, SoleVoter};
 use crate::transfer::LocalRound;
 use crate::world::{TestProcess, dir, options, shared};
@@ -130,11 +130,11 @@ pub fn continue_after_crash(
     process: &Arc<TestProcess<Model>>,
     seed: u64,
 ) {
-    let mut dice = Dice(seed);
+    let mut rng = TestRng(seed);
     let driver = Driver { store: &opened.store, process };
-    let entries = (0..3).map(|_| payload(&mut dice)).collect();
-    let mut steps = vec![Step::Vote, Step::NewLeader(dice.below(3)), Step::Append(entries)];
-    steps.extend([Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(dice.below(3))]);
+    let entries = (0..3).map(|_| payload(&mut rng)).collect();
+    let mut steps = vec![Step::Vote, Step::NewLeader(rng.below(3)), Step::Append(entries)];
+    steps.extend([Step::Sync, Step::Commit(u64::MAX), Step::Flush, Step::Purge(rng.below(3))]);
     for step in steps {
         driver.step(step).unwrap();
     }
@@ -249,7 +249,7 @@ impl Driver<'_> {
                 self.process.set_stage("append");
                 let trial = self.trial();
                 let leader = trial.as_ref().map_or(self.store, |trial| trial.twin.store());
-                if let Some(ops) = entry_with_shared_parts(leader, &object, &mut Dice(seed))? {
+                if let Some(ops) = entry_with_shared_parts(leader, &object, &mut TestRng(seed))? {
                     self.append(Payload::Ops(ops))?;
                 }
             }
@@ -269,7 +269,7 @@ impl Driver<'_> {
                 let history = ObjectHistory::take(&mut log.contents(u64::MAX), &object);
                 let ids: Vec<u64> = history.stamps().map(|stamp| stamp.id).collect();
                 let time = FIRST_TIME + log.entries.len() as u32;
-                self.append(Payload::Ops(random_entry(&object, &ids, time, &mut Dice(seed))))?;
+                self.append(Payload::Ops(random_entry(&object, &ids, time, &mut TestRng(seed))))?;
             }
             Step::ListVersions => {
                 compare_versions(self.store)?;
@@ -470,8 +470,8 @@ impl Driver<'_> {
 
     fn append_join(&self, key: Bytes, list: &PartList) -> Result<(), StoreError> {
         let value = list.to_stored(&key, Expiry::NEVER);
-        let dice = &Dice(value.crc.into());
-        self.append(Payload::Ops(with_metadata(vec![Op::Put { key, value: OpValue::Full(value) }], dice)))
+        let rng = &TestRng(value.crc.into());
+        self.append(Payload::Ops(with_metadata(vec![Op::Put { key, value: OpValue::Full(value) }], rng)))
     }
 
     fn commit(&self, more: u64) -> Result<(), StoreError> {

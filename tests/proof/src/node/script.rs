@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::key::CHECKSUM_KEY;
 use kv_vlog::{
     Compression, Expect, Expiry, LogTime, Op, OpValue, Payload, RangeCheck, StoredValue, UploadId,
@@ -10,7 +11,7 @@ use kv_vlog::{
 
 use super::damage::FlipTarget;
 use super::model::FIRST_TIME;
-use crate::dice::{Dice, INCOMPRESSIBLE, key};
+use crate::values::{key, random_value};
 
 /// One step of a script.
 #[derive(Clone, Debug)]
@@ -97,61 +98,61 @@ pub const KEYS: u64 = 12;
 const STEPS: usize = 90;
 
 /// Returns a random payload of an entry.
-pub fn payload(dice: &mut Dice) -> Payload {
-    match dice.below(12) {
+pub fn payload(rng: &mut TestRng) -> Payload {
+    match rng.below(12) {
         0 => Payload::Blank,
-        1 => Payload::Membership(dice.bytes(60, INCOMPRESSIBLE)),
-        2..5 => with_session((0..2 + dice.below(4)).map(|_| op(dice)).collect(), dice),
-        _ => with_session(vec![op(dice)], dice),
+        1 => Payload::Membership(rng.bytes(60)),
+        2..5 => with_session((0..2 + rng.below(4)).map(|_| op(rng)).collect(), rng),
+        _ => with_session(vec![op(rng)], rng),
     }
 }
 
 /// Gives some entries a session, and some of these an addition or a condition on a range.
-pub fn with_session(mut ops: Vec<Op>, dice: &Dice) -> Payload {
-    let dice = &mut Dice(!dice.0);
-    match dice.below(8) {
-        0..4 => return Payload::Ops(with_metadata(ops, dice)),
-        4 => ops.push(Op::Add { key: key(dice.below(KEYS)), summand: dice.below(9) as i64 - 4 }),
+pub fn with_session(mut ops: Vec<Op>, rng: &TestRng) -> Payload {
+    let rng = &mut TestRng(!rng.0);
+    match rng.below(8) {
+        0..4 => return Payload::Ops(with_metadata(ops, rng)),
+        4 => ops.push(Op::Add { key: key(rng.below(KEYS)), summand: rng.below(9) as i64 - 4 }),
         5 => {
-            let first = dice.below(KEYS - 1);
-            let range = RangeCheck::new(&key(first), Some(&key(first + 1)), u64::MAX, dice.below(2) as u32);
+            let first = rng.below(KEYS - 1);
+            let range = RangeCheck::new(&key(first), Some(&key(first + 1)), u64::MAX, rng.below(2) as u32);
             ops.splice(..0, range.map(Op::CheckRange));
         }
         _ => {}
     }
-    let mut ops = with_metadata(ops, dice);
+    let mut ops = with_metadata(ops, rng);
     // Few sessions and numbers, so that some writes are repeated or overtaken.
-    let id = [&FIRST_TIME.to_le_bytes()[..], &[dice.below(12) as u8; 10]].concat();
-    ops.push(Op::Session { id: id.into(), number: dice.below(4), is_repeated: false });
+    let id = [&FIRST_TIME.to_le_bytes()[..], &[rng.below(12) as u8; 10]].concat();
+    ops.push(Op::Session { id: id.into(), number: rng.below(4), is_repeated: false });
     Payload::Ops(ops)
 }
 
 /// Gives most entries a write time, and attributes to some of their operations, whether these are puts or not.
-pub fn with_metadata(mut ops: Vec<Op>, dice: &Dice) -> Vec<Op> {
-    let dice = &mut Dice(dice.0.rotate_left(32));
+pub fn with_metadata(mut ops: Vec<Op>, rng: &TestRng) -> Vec<Op> {
+    let rng = &mut TestRng(rng.0.rotate_left(32));
     for op in 0..ops.len() as u16 {
-        if dice.once_in(2) {
-            let length = if dice.once_in(16) { 600 } else { 1 + dice.below(40) as usize };
-            ops.push(Op::Attributes { op, attributes: dice.bytes(length, INCOMPRESSIBLE) });
+        if rng.once_in(2) {
+            let length = if rng.once_in(16) { 600 } else { 1 + rng.below(40) as usize };
+            ops.push(Op::Attributes { op, attributes: rng.bytes(length) });
         }
     }
     // Few times, so that neighbouring entries often have the same one.
-    ops.extend((!dice.once_in(4)).then(|| Op::WriteTime { seconds: FIRST_TIME + dice.below(3) as u32 }));
+    ops.extend((!rng.once_in(4)).then(|| Op::WriteTime { seconds: FIRST_TIME + rng.below(3) as u32 }));
     ops
 }
 
-fn op(dice: &mut Dice) -> Op {
-    let key = key(dice.below(KEYS));
-    match dice.below(10) {
+fn op(rng: &mut TestRng) -> Op {
+    let key = key(rng.below(KEYS));
+    match rng.below(10) {
         0..2 => Op::Delete { key },
         2 => Op::Check { key, expect: Expect::Absent },
         3 => {
             // Some values expire at once, others only after the end of the script.
-            let expires = Expiry::at(FIRST_TIME + dice.below(300) as LogTime);
-            let value = OpValue::Full(stored(&key, dice.value(), expires));
+            let expires = Expiry::at(FIRST_TIME + rng.below(300) as LogTime);
+            let value = OpValue::Full(stored(&key, random_value(rng), expires));
             Op::Put { key, value }
         }
-        _ => put(key, dice.value()),
+        _ => put(key, random_value(rng)),
     }
 }
 
@@ -169,15 +170,15 @@ pub fn stored(key: &[u8], value: Bytes, expires: Expiry) -> StoredValue {
 
 /// Appends entries of many groups without waiting for them, and then flushes. So the flusher starts while
 /// the log has written only the first group, and must wait for the others.
-fn burst(dice: &mut Dice) -> [Step; 3] {
-    let entry = |number| Payload::Ops(vec![put(key(number), dice.bytes(5_000, INCOMPRESSIBLE))]);
+fn burst(rng: &mut TestRng) -> [Step; 3] {
+    let entry = |number| Payload::Ops(vec![put(key(number), rng.bytes(5_000))]);
     [Step::Append((0..8).map(entry).collect()), Step::Commit(8), Step::Flush]
 }
 
 /// Truncates entries, so that the log gets a record of the truncation. Then a flush moves the start of the
 /// replay to a segment after the one with this record.
-fn truncation_below_the_replay_position(dice: &mut Dice) -> [Step; 7] {
-    let append = Step::Append((0..4).map(|_| payload(dice)).collect());
+fn truncation_below_the_replay_position(rng: &mut TestRng) -> [Step; 7] {
+    let append = Step::Append((0..4).map(|_| payload(rng)).collect());
     [append, Step::Sync, Step::Commit(1), Step::NewLeader(4), Step::Stop, Step::Flush, Step::Stop]
 }
 
@@ -186,8 +187,8 @@ fn truncation_below_the_replay_position(dice: &mut Dice) -> [Step; 7] {
 ///
 /// Then a flush moves the start of the replay to a segment after all of these. Only the header of the first
 /// replayed segment shows that the entries were truncated.
-fn truncation_that_only_a_header_records(dice: &mut Dice) -> [Step; 10] {
-    let mut entry = |length| Payload::Ops(vec![put(key(0), dice.bytes(length, INCOMPRESSIBLE))]);
+fn truncation_that_only_a_header_records(rng: &mut TestRng) -> [Step; 10] {
+    let mut entry = |length| Payload::Ops(vec![put(key(0), rng.bytes(length))]);
     // The last one does not fit into the segment of the others.
     let append = Step::Append(vec![entry(100), entry(100), entry(70_000)]);
     [
@@ -206,33 +207,33 @@ fn truncation_that_only_a_header_records(dice: &mut Dice) -> [Step; 10] {
 }
 
 /// Installs a snapshot while entries of the old leader are not committed, and appends entries after it.
-pub fn install(dice: &mut Dice) -> [Step; 5] {
-    let mut append = |count| Step::Append((0..count).map(|_| payload(dice)).collect());
+pub fn install(rng: &mut TestRng) -> [Step; 5] {
+    let mut append = |count| Step::Append((0..count).map(|_| payload(rng)).collect());
     let (before, after) = (append(2), append(2));
-    let installed = (0..5).map(|_| payload(dice)).collect();
+    let installed = (0..5).map(|_| payload(rng)).collect();
     [before, Step::Install(installed), after, Step::Commit(1), Step::Flush]
 }
 
 /// Receives a transfer with the values of several files, and appends entries after it.
-pub fn transfer(dice: &Dice) -> [Step; 4] {
-    let dice = &mut Dice(dice.0.rotate_left(8));
-    let mut long_put = |number| Payload::Ops(vec![put(key(number), dice.bytes(24_000, INCOMPRESSIBLE))]);
+pub fn transfer(rng: &TestRng) -> [Step; 4] {
+    let rng = &mut TestRng(rng.0.rotate_left(8));
+    let mut long_put = |number| Payload::Ops(vec![put(key(number), rng.bytes(24_000))]);
     let missed = (0..5).map(|number| long_put(2 * number)).collect();
-    [Step::Transfer(missed), Step::Append(vec![payload(dice)]), Step::Sync, Step::Commit(1)]
+    [Step::Transfer(missed), Step::Append(vec![payload(rng)]), Step::Sync, Step::Commit(1)]
 }
 
 /// [`upload_to`] for a random upload and key.
-fn upload(dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
-    let (id, joined) = (UploadId([dice.below(256) as u8; _]), key(dice.below(KEYS)));
-    upload_to(joined, id, dice, between)
+fn upload(rng: &mut TestRng, between: Vec<Step>) -> Vec<Step> {
+    let (id, joined) = (UploadId([rng.below(256) as u8; _]), key(rng.below(KEYS)));
+    upload_to(joined, id, rng, between)
 }
 
 /// Stores three parts, with the steps `between` before the last one. Tries to join one part too many, and then joins them.
-pub fn upload_to(joined: Bytes, id: UploadId, dice: &mut Dice, between: Vec<Step>) -> Vec<Step> {
+pub fn upload_to(joined: Bytes, id: UploadId, rng: &mut TestRng, between: Vec<Step>) -> Vec<Step> {
     let mut part = |number, length| {
         let key = Bytes::copy_from_slice(&id.part_key(number));
-        let value = stored(&key, dice.bytes(length, INCOMPRESSIBLE), Expiry::at(FIRST_TIME + 3_000));
-        Payload::Ops(with_metadata(vec![Op::Put { key, value: OpValue::Full(value) }], dice))
+        let value = stored(&key, rng.bytes(length), Expiry::at(FIRST_TIME + 3_000));
+        Payload::Ops(with_metadata(vec![Op::Put { key, value: OpValue::Full(value) }], rng))
     };
     let mut steps = vec![Step::Append(vec![part(0, 5_000), part(1, 5_000)]), Step::Commit(u64::MAX)];
     steps.extend(between);
@@ -246,13 +247,13 @@ pub fn upload_to(joined: Bytes, id: UploadId, dice: &mut Dice, between: Vec<Step
 }
 
 /// Stores parts with gaps between their numbers, and joins some of them, among them an empty one. Then touches the value.
-pub fn numbered_upload(dice: &Dice) -> [Step; 10] {
-    let dice = &mut Dice(!dice.0);
-    let (id, joined) = (UploadId([dice.below(256) as u8; _]), key(dice.below(KEYS)));
-    let numbers: Vec<u32> = (0..4).map(|n| (n << 18) + 1 + dice.below(2_000) as u32).collect();
+pub fn numbered_upload(rng: &TestRng) -> [Step; 10] {
+    let rng = &mut TestRng(!rng.0);
+    let (id, joined) = (UploadId([rng.below(256) as u8; _]), key(rng.below(KEYS)));
+    let numbers: Vec<u32> = (0..4).map(|n| (n << 18) + 1 + rng.below(2_000) as u32).collect();
     let part = |(number, length): (&u32, usize)| {
-        let put = put(Bytes::copy_from_slice(&id.part_key(*number)), dice.bytes(length, INCOMPRESSIBLE));
-        Payload::Ops(with_metadata(vec![put], dice))
+        let put = put(Bytes::copy_from_slice(&id.part_key(*number)), rng.bytes(length));
+        Payload::Ops(with_metadata(vec![put], rng))
     };
     [
         Step::Append(numbers.iter().zip([3_000, 10, 0, 2_000]).map(part).collect()),
@@ -269,21 +270,20 @@ pub fn numbered_upload(dice: &Dice) -> [Step; 10] {
 }
 
 /// Moves a key into the store, and another one out of it. Clients write the first key before and after its arrival.
-pub fn hand_over(dice: &Dice) -> [Step; 10] {
+pub fn hand_over(rng: &TestRng) -> [Step; 10] {
     const KEPT: u64 = 5_000 << 16;
-    let dice = &mut Dice(dice.0.rotate_left(16));
-    let number = 1 + dice.below(KEYS - 3);
+    let rng = &mut TestRng(rng.0.rotate_left(16));
+    let number = 1 + rng.below(KEYS - 3);
     let (arriving, leaving) = (key(number), key(number + 1));
     let page = vec![
-        put(arriving.clone(), dice.bytes(2_500, INCOMPRESSIBLE)),
+        put(arriving.clone(), rng.bytes(2_500)),
         Op::Attributes { op: 1, attributes: "moved".into() },
-        Op::Kept { op: 1, revision: KEPT, written_at: dice.once_in(2).then_some(FIRST_TIME - 1) },
+        Op::Kept { op: 1, revision: KEPT, written_at: rng.once_in(2).then_some(FIRST_TIME - 1) },
     ];
     let mut writes = || {
         let unchanged = Op::Check { key: arriving.clone(), expect: Expect::Seq(KEPT) };
         let conditions = [Op::Owned { key: arriving.clone() }, unchanged];
-        let write =
-            |condition| with_session(vec![condition, put(key(0), dice.bytes(20, INCOMPRESSIBLE))], dice);
+        let write = |condition| with_session(vec![condition, put(key(0), rng.bytes(20))], rng);
         Step::Append(conditions.map(write).into())
     };
     [
@@ -305,22 +305,22 @@ pub fn begin_checksum() -> Step {
     Step::Append(vec![Payload::Ops(vec![put(CHECKSUM_KEY.into(), Bytes::new())])])
 }
 
-pub fn step(dice: &mut Dice) -> Step {
-    match dice.below(17) {
-        0..6 => Step::Append((0..1 + dice.below(3)).map(|_| payload(dice)).collect()),
+pub fn step(rng: &mut TestRng) -> Step {
+    match rng.below(17) {
+        0..6 => Step::Append((0..1 + rng.below(3)).map(|_| payload(rng)).collect()),
         6..9 => Step::Sync,
-        9..12 => Step::Commit(1 + dice.below(9)),
+        9..12 => Step::Commit(1 + rng.below(9)),
         12 => Step::Vote,
-        13 => Step::NewLeader(dice.below(5)),
+        13 => Step::NewLeader(rng.below(5)),
         14 => Step::Flush,
-        15 => Step::Purge(dice.below(6)),
-        _ => Step::Advance(Duration::from_millis(dice.below(100))),
+        15 => Step::Purge(rng.below(6)),
+        _ => Step::Advance(Duration::from_millis(rng.below(100))),
     }
 }
 
 /// Returns the script.
-pub fn script(dice: &mut Dice) -> Vec<Step> {
-    let mut steps: Vec<_> = (0..STEPS).map(|_| step(dice)).collect();
+pub fn script(rng: &mut TestRng) -> Vec<Step> {
+    let mut steps: Vec<_> = (0..STEPS).map(|_| step(rng)).collect();
     let mut insert = |at: usize, more: Vec<Step>| drop(steps.splice(at..at, more));
     // From the end to the start, because each insertion moves the steps after it.
     insert(
@@ -329,24 +329,24 @@ pub fn script(dice: &mut Dice) -> Vec<Step> {
     );
     insert(
         STEPS,
-        super::versions::taken_during_compaction(UploadId([0xfd; _]), &mut Dice(dice.0.rotate_left(40))),
+        super::versions::taken_during_compaction(UploadId([0xfd; _]), &mut TestRng(rng.0.rotate_left(40))),
     );
-    insert(STEPS, super::versions::kept_through_maintenance(&mut Dice(dice.0.rotate_left(24))));
-    insert(STEPS * 9 / 10, transfer(dice).into());
-    insert(STEPS * 5 / 6, truncation_below_the_replay_position(dice).into());
-    insert(STEPS * 4 / 5, truncation_that_only_a_header_records(dice).into());
+    insert(STEPS, super::versions::kept_through_maintenance(&mut TestRng(rng.0.rotate_left(24))));
+    insert(STEPS * 9 / 10, transfer(rng).into());
+    insert(STEPS * 5 / 6, truncation_below_the_replay_position(rng).into());
+    insert(STEPS * 4 / 5, truncation_that_only_a_header_records(rng).into());
     // The installation makes all files of the held values obsolete.
-    insert(STEPS * 3 / 4, [Step::Hold].into_iter().chain(install(dice)).chain([Step::Release]).collect());
+    insert(STEPS * 3 / 4, [Step::Hold].into_iter().chain(install(rng)).chain([Step::Release]).collect());
     insert(STEPS * 2 / 3, vec![Step::Rewrite]);
-    insert(STEPS * 2 / 3, upload(dice, vec![Step::Install(vec![Payload::Blank])]));
-    insert(STEPS * 2 / 3, hand_over(dice).into());
+    insert(STEPS * 2 / 3, upload(rng, vec![Step::Install(vec![Payload::Blank])]));
+    insert(STEPS * 2 / 3, hand_over(rng).into());
     // The checksum of the log begins early (see below), and begins again here.
     insert(STEPS * 3 / 5, vec![begin_checksum()]);
-    insert(STEPS / 2, burst(dice).into());
-    insert(STEPS * 2 / 5, numbered_upload(dice).into());
+    insert(STEPS / 2, burst(rng).into());
+    insert(STEPS * 2 / 5, numbered_upload(rng).into());
     insert(STEPS / 3, vec![Step::Stop]);
-    insert(STEPS / 3, upload(dice, vec![Step::Flush]));
-    insert(STEPS / 5, install(dice).into());
+    insert(STEPS / 3, upload(rng, vec![Step::Flush]));
+    insert(STEPS / 5, install(rng).into());
     insert(STEPS / 8, vec![begin_checksum()]);
     steps
 }

@@ -1,11 +1,11 @@
 //! Seeks of a get of 1 MiB whose key is in memory, before and after GC has moved its value.
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{HeldValue, StoreError};
 use kv_vlog::Op;
 
 use super::disk::MeteredDisk;
 use super::{Goal, Report, ScaleFigure, random_key};
-use crate::dice::{Dice, INCOMPRESSIBLE};
 use crate::leader::SoleVoter;
 use crate::node::put;
 
@@ -17,7 +17,7 @@ type Start<'a> = &'a dyn Fn() -> Result<(SoleVoter, MeteredDisk), StoreError>;
 /// Measures a new store with so many values.
 pub(super) fn run(start: Start<'_>, values: u64, report: Report<'_>) -> Result<(), StoreError> {
     let (leader, _) = start()?;
-    let value = Dice(3).bytes(VALUE_BYTES as usize, INCOMPRESSIBLE);
+    let value = TestRng(3).bytes(VALUE_BYTES as usize);
     (0..values).try_for_each(|number| leader.write(vec![put(random_key(number), value.clone())]))?;
     leader.store.log().end_segment()?;
     let (deleted, mut live): (Vec<u64>, Vec<u64>) = (0..values).partition(|number| number % 2 == 0);

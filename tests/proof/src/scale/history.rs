@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Options, StoreError};
 use kv_manifest::history::{HistoryReader, HistoryStart};
 use kv_manifest::{current_manifest, names};
 
 use super::Goal;
 use super::model::{STRIDES, ScaleModel, key, scaled_options, timed};
-use crate::dice::Dice;
 use crate::node::put;
 
 /// Length of a segment at the full size, in bytes.
@@ -22,13 +22,13 @@ impl ScaleModel<'_> {
         let dir = self.dir.join("leader");
         let leader = self.open("leader", scaled_options())?;
         let per_segment = Duration::from_secs_f64(SEGMENT_BYTES / BYTES_PER_SECOND);
-        let mut dice = Dice(2);
+        let mut rng = TestRng(2);
         // Returns the time until the rewrite, and the length of the history after it.
         let mut until_rewrite = || {
             let manifest = current_manifest(&*self.vfs, &dir)?;
             let mut time = Duration::ZERO;
             while current_manifest(&*self.vfs, &dir)? == manifest {
-                let overwrite = |stride| put(key(dice.below(self.files), stride), self.value.clone());
+                let overwrite = |stride| put(key(rng.below(self.files), stride), self.value.clone());
                 leader.write((0..STRIDES).map(overwrite).collect())?;
                 leader.purge()?;
                 leader.process.skip(per_segment);

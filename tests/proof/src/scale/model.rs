@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::waiting;
 use kv_lsm::gc::GcOptions;
 use kv_lsm::transfer::RoundLimits;
@@ -22,7 +23,6 @@ use super::disk::MeteredDisk;
 use super::versions::{BUCKETS, keep_rules};
 use super::{Goal, Report, ScaleFigure, random_key};
 use crate::allocator::allocated_bytes;
-use crate::dice::{Dice, INCOMPRESSIBLE};
 use crate::leader::{SoleVoter, join};
 use crate::node::put;
 use crate::transfer::{LocalRound, transfer};
@@ -126,7 +126,7 @@ pub fn run_history(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_
 
 impl<'a> ScaleModel<'a> {
     fn new(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'a>) -> Self {
-        let (disk, value) = (MeteredDisk::new(vfs.clone()), Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE));
+        let (disk, value) = (MeteredDisk::new(vfs.clone()), TestRng(1).bytes(VALUE_BYTES));
         Self { vfs: vfs.clone(), dir: dir.into(), disk, files, value, report }
     }
 

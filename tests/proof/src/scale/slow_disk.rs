@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::gc::GcOptions;
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{Options, StoreError};
@@ -12,7 +13,6 @@ use kv_vlog::Op;
 
 use super::disk::MeteredDisk;
 use super::{Goal, Report, ScaleFigure, gets, random_key};
-use crate::dice::{Dice, INCOMPRESSIBLE};
 use crate::leader::SoleVoter;
 use crate::node::put;
 use crate::transfer::transfer;
@@ -35,12 +35,11 @@ pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, values: u64, report: Report<'_>) -> R
             .map(|voter| (voter, disk))
     };
     let ((leader, disk), (new, new_disk)) = (open("leader")?, open("new")?);
-    let value = Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE);
+    let value = TestRng(1).bytes(VALUE_BYTES);
     (0..values).try_for_each(|number| leader.write(vec![put(random_key(number), value.clone())]))?;
     // Each fourth value is garbage: with fewer, GC leaves a file alone.
-    let mut dice = Dice(2);
-    let deleted =
-        (0..values).filter(|_| dice.once_in(4)).map(|number| Op::Delete { key: random_key(number) });
+    let mut rng = TestRng(2);
+    let deleted = (0..values).filter(|_| rng.once_in(4)).map(|number| Op::Delete { key: random_key(number) });
     let deletes: Vec<Op> = deleted.collect();
     let live = (values - deletes.len() as u64) as f64;
 

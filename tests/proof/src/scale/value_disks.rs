@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::{self, ColdOptions, DiskSetOptions, open_disks};
 use kv_lsm::gc::GcOptions;
 use kv_lsm::{Options, StoreError};
@@ -18,7 +19,6 @@ use super::model::{scaled_options, timed};
 use super::{Goal, Report, ScaleFigure, random_key};
 use crate::allocator::allocated_bytes;
 use crate::cold::set_of;
-use crate::dice::{Dice, INCOMPRESSIBLE};
 use crate::leader::SoleVoter;
 use crate::node::put;
 use crate::world::TestProcess;
@@ -50,7 +50,7 @@ struct DisksModel<'a> {
 /// # Errors
 /// Those of the store.
 pub fn run(vfs: &Arc<dyn Vfs>, dir: &Path, files: u64, report: Report<'_>) -> Result<(), StoreError> {
-    let value = Dice(1).bytes(VALUE_BYTES, INCOMPRESSIBLE);
+    let value = TestRng(1).bytes(VALUE_BYTES);
     let mut model =
         DisksModel { disk: MeteredDisk::new(vfs.clone()), dir: dir.into(), files, value, starts: 0, report };
     model.paths().iter().try_for_each(|path| vfs.create_dir_all(path))?;

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::gc::{Eligibility, GcOptions, file_usage};
 use kv_lsm::keeping::{KeepOrder, KeepRule, KeepRules};
 use kv_lsm::{Options, ScanRange, StoreError};
@@ -15,7 +16,6 @@ use kv_vlog::{Op, UploadId, seq_of};
 
 use super::model::{STRIDES, ScaleModel, scaled_options, timed};
 use super::{Goal, random_key};
-use crate::dice::Dice;
 use crate::leader::{SoleVoter, join};
 use crate::node::{FIRST_TIME, put};
 
@@ -98,11 +98,11 @@ impl ScaleModel<'_> {
             if due > 0 { voter.write(expiries(replaced.drain(..due))) } else { Ok(()) }
         };
         (0..files).try_for_each(|file| write((file * STRIDES..(file + 1) * STRIDES).collect()))?;
-        let dice = &mut Dice(1);
+        let rng = &mut TestRng(1);
         let mut churn = Churn { segments: 0, files: 0, seconds: vec![0.0; TURNOVER as usize] };
         for file in 0..TURNOVER * files {
             let (written, seconds) = timed(|| {
-                write((0..STRIDES - 3).map(|_| dice.below(objects)).collect())?;
+                write((0..STRIDES - 3).map(|_| rng.below(objects)).collect())?;
                 self.add_object(&voter, objects + file, keeps_versions && file % 2 == 1)?;
                 voter.store.flushed().map_or(Ok(()), |at| voter.store.purge(at))?;
                 voter.process.advance(Duration::from_secs(1) / (files / 32).clamp(1, 20) as u32);

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Options, Store, StoreError, StoreIdentity};
 use kv_vfs::{MemVfs, Survival, Vfs};
 use kv_vlog::{Callback, Entry, Op, OpValue, Payload, Position, VlogError};
 use parking_lot::Mutex;
 
 use crate::crash::survivals;
-use crate::dice::{Dice, INCOMPRESSIBLE};
 use crate::node::{Contents, contents, records_of, stored};
 use crate::share::PanicContext;
 use crate::world::{TestProcess, dir, shared};
@@ -165,7 +165,7 @@ impl Run {
 /// Returns the payload of a put, with a value of this length.
 pub(super) fn put(name: &str, length: usize) -> Payload {
     let seed = length as u64;
-    let (key, value) = (Bytes::copy_from_slice(name.as_bytes()), Dice(seed).bytes(length, INCOMPRESSIBLE));
+    let (key, value) = (Bytes::copy_from_slice(name.as_bytes()), TestRng(seed).bytes(length));
     let value = OpValue::Full(stored(&key, value, kv_vlog::Expiry::NEVER));
     Payload::Ops(vec![Op::Put { key, value }])
 }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::home_name;
 use kv_manifest::names;
 use kv_vfs::{MemVfs, MountVfs, OpKind, Survival, Vfs};
@@ -17,7 +18,6 @@ use parking_lot::Mutex;
 pub use self::gate::DiskCondition;
 use self::gate::{BehindGate, CallRecords, DiskGate};
 use crate::crash::survivals;
-use crate::dice::Dice;
 
 /// Directory with the mount points.
 const MOUNTS: &str = "/mnt";
@@ -37,7 +37,7 @@ struct ShelfState {
     /// Gate of its data directory, if that ends with the process.
     data_gate: Option<Arc<DiskGate>>,
     records: Arc<CallRecords>,
-    dice: Dice,
+    rng: TestRng,
 }
 
 struct DiskBay {
@@ -53,18 +53,18 @@ impl DiskShelf {
     /// Returns so many empty disks, which are mounted. The seed decides what power losses leave.
     #[must_use]
     pub fn new(count: usize, seed: u64) -> Self {
-        let mut dice = Dice(seed);
-        let bays = (0..count).map(|_| DiskBay::empty(&mut dice)).collect();
-        Self::with(bays, dice)
+        let mut rng = TestRng(seed);
+        let bays = (0..count).map(|_| DiskBay::empty(&mut rng)).collect();
+        Self::with(bays, rng)
     }
 
-    fn with(bays: Vec<DiskBay>, dice: Dice) -> Self {
+    fn with(bays: Vec<DiskBay>, rng: TestRng) -> Self {
         let below = MemVfs::new();
         for bay in 0..bays.len() {
             below.create_dir_all(Path::new(&format!("/d{bay}"))).unwrap();
         }
         let records = Arc::default();
-        Self(Arc::new(Mutex::new(ShelfState { bays, below, mounts: None, data_gate: None, records, dice })))
+        Self(Arc::new(Mutex::new(ShelfState { bays, below, mounts: None, data_gate: None, records, rng })))
     }
 
     /// Returns the mount point of a bay.
@@ -88,7 +88,7 @@ impl DiskShelf {
     /// Returns another number for each call, also after a crash.
     #[must_use]
     pub fn next_seed(&self) -> u64 {
-        self.0.lock().dice.below(1 << 31)
+        self.0.lock().rng.below(1 << 31)
     }
 
     /// Ends the running process, and returns all files of the next one: those of `data`, and the mounted disks.
@@ -144,7 +144,7 @@ impl DiskShelf {
             state.assert_mount_points_are_empty();
             let bays =
                 state.bays.iter().map(|bay| DiskBay { disk: bay.disk.kill_clone(), gate: None, ..*bay });
-            Self::with(bays.collect(), Dice(state.dice.below(1 << 31)))
+            Self::with(bays.collect(), TestRng(state.rng.below(1 << 31)))
         };
         copy.lose_power();
         copy
@@ -174,7 +174,7 @@ impl DiskShelf {
     pub fn replace(&self, bay: usize) {
         self.unmount(bay);
         let state = &mut *self.0.lock();
-        state.bays[bay] = DiskBay::empty(&mut state.dice);
+        state.bays[bay] = DiskBay::empty(&mut state.rng);
         state.connect(bay);
     }
 
@@ -325,12 +325,12 @@ impl ShelfState {
 
     /// Chooses the fate of one disk in a crash. A missing sync shows best if one disk loses all, and another one nothing.
     fn survival(&mut self) -> Option<Survival> {
-        match self.dice.below(4) {
+        match self.rng.below(4) {
             0 => None,
             1 => Some(Survival::Synced),
             _ => {
-                let models = survivals(self.dice.below(1 << 30));
-                Some(self.dice.pick(&models))
+                let models = survivals(self.rng.below(1 << 30));
+                Some(self.rng.pick(&models))
             }
         }
     }
@@ -344,8 +344,8 @@ impl ShelfState {
 }
 
 impl DiskBay {
-    fn empty(dice: &mut Dice) -> Self {
-        let serial = dice.below(1 << 31);
+    fn empty(rng: &mut TestRng) -> Self {
+        let serial = rng.below(1 << 31);
         Self { disk: MemVfs::new(), serial, is_mounted: true, condition: DiskCondition::Working, gate: None }
     }
 }

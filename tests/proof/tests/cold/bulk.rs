@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::waiting;
 use kv_lsm::{Db, ExportRecord, IterOptions, ScanRange, StateExport, StoreError};
-use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
+use kv_proof::values::key;
 use kv_proof::world::{TestProcess, dir, shared};
 use kv_vfs::{MemVfs, ObjectFaults, ObjectService, Patience};
 
@@ -48,7 +49,7 @@ impl Shuffled {
         (options.table_bytes, options.freed_bytes_max) = (MIB, 8 * MIB);
         (options.part_bytes, options.cold.cache_bytes) = (part_bytes, cache_bytes);
         let db = Db::open_in(&process.environment(&shared(&MemVfs::new())), dir(), options).unwrap();
-        let noise = Dice(1).bytes(length + count as usize, INCOMPRESSIBLE);
+        let noise = TestRng(1).bytes(length + count as usize);
         let values: BTreeMap<_, _> =
             (0..count).map(|n| (key(n), noise.slice(n as usize..).slice(..length))).collect();
         for (key, value) in shuffled(values.iter(), 1) {
@@ -119,8 +120,8 @@ impl Shuffled {
 }
 
 fn shuffled<T>(items: impl Iterator<Item = T>, seed: u64) -> Vec<T> {
-    let mut dice = Dice(seed);
-    let mut items: Vec<_> = items.map(|item| (dice.below(u64::MAX), item)).collect();
+    let mut rng = TestRng(seed);
+    let mut items: Vec<_> = items.map(|item| (rng.below(u64::MAX), item)).collect();
     items.sort_by_key(|(order, _)| *order);
     items.into_iter().map(|(_, item)| item).collect()
 }

@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::StoreError;
 use kv_objects::{EncryptedObjects, KeyRing};
 use kv_proof::cold::{AllCold, ColdWorkload, faults};
 use kv_proof::coverage::Coverage;
 use kv_proof::crash::Subject;
-use kv_proof::dice::{Dice, INCOMPRESSIBLE};
 use kv_proof::node::Node;
 use kv_proof::world::{ColdTarget, TestProcess};
 use kv_vfs::{MemObjects, MemVfs, OBJECT_PART_BYTES, ObjectError, ObjectErrorKind, Objects, Patience, Vfs};
@@ -37,7 +37,7 @@ fn read(objects: &dyn Objects, name: &str, range: Range<u64>) -> Vec<u8> {
 }
 
 fn noise(length: usize) -> Vec<u8> {
-    Dice(length as u64 + 1).bytes(length, INCOMPRESSIBLE).to_vec()
+    TestRng(length as u64 + 1).bytes(length).to_vec()
 }
 
 /// Checks that a request is refused for lack of the key with this digit.

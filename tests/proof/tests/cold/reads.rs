@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_fixture::heal::heal_alone;
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::{ColdOptions, Stub, waiting};
 use kv_lsm::{DiskPart, StoreError};
 use kv_manifest::names;
 use kv_proof::cold::ColdStep::{Put, Read, Restart, Settle, Thin, Wait};
 use kv_proof::cold::{ColdNode, ColdStep};
-use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
+use kv_proof::values::key;
 use kv_proof::world::dir;
 use kv_vfs::{
     File, IoMode, MemObjects, ObjectErrorKind, ObjectFaults, ObjectService, Patience, Vfs, is_bad_sector,
@@ -285,7 +286,7 @@ fn node_with_a_long_file(values: u64, cache_bytes: u64) -> ColdNode {
         options.log_flush_bytes_max = 128 << 20;
         options.cold.cache_bytes = cache_bytes;
     });
-    let value = Dice(1).bytes(64 << 10, INCOMPRESSIBLE);
+    let value = TestRng(1).bytes(64 << 10);
     (1000..1000 + values).for_each(|number| node.write(key(number), Some(value.clone())).unwrap());
     node.run(&[Settle]);
     assert_eq!(node.cold_files().len(), 1);

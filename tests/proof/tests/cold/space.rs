@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::ColdDecision;
 use kv_lsm::gc::Priority;
 use kv_lsm::{Options, Position};
 use kv_proof::cold::ColdStep::{Put, Read, Settle, Thin};
 use kv_proof::cold::{ColdModel, ColdNode};
-use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
+use kv_proof::values::key;
 use kv_proof::world::{ColdTarget, TestProcess, shared};
 use kv_vfs::{FaultVfs, MemVfs, ObjectService, OpKind, Vfs};
 
@@ -37,7 +38,7 @@ fn for_small_disk(options: &mut Options) {
 fn puts_slow_down_to_the_speed_of_the_moves_and_are_refused_only_in_an_outage() {
     let (disk, mut node) = empty_node(for_small_disk);
     disk.set_space(DISK_BYTES);
-    let value = Dice(1).bytes(128 << 10, INCOMPRESSIBLE);
+    let value = TestRng(1).bytes(128 << 10);
     let put = |number: u64| {
         while node.store.disk_space().is_ok_and(|space| space.available_bytes < space.reserve_bytes) {
             if !node.store.cold_frees_disk_space() && !node.store.frees_disk_space() {
@@ -77,7 +78,7 @@ fn moves_from_a_disk_with_space_are_slow_and_make_short_reads() {
         (options.gc.automatic, options.cold.disk_percent) = (false, 0);
     })
     .unwrap();
-    let value = Dice(1).bytes(128 << 10, INCOMPRESSIBLE);
+    let value = TestRng(1).bytes(128 << 10);
     (0..160).for_each(|number| node.write(key(number), Some(value.clone())).unwrap());
     node.store.flush().unwrap();
     let moved_after = |files| {
@@ -110,7 +111,7 @@ fn receive_large_snapshot(target: ColdTarget) {
         options.cold.age_min = Duration::MAX;
     });
     disk.set_space(DISK_BYTES);
-    let value = Dice(1).bytes(128 << 10, INCOMPRESSIBLE);
+    let value = TestRng(1).bytes(128 << 10);
     let receive = || {
         let mut import = node.store.begin_import().unwrap();
         for key in (1000..1200).map(key) {
@@ -187,7 +188,7 @@ fn a_file_moves_if_long_values_have_half_of_its_bytes() {
         });
         let lengths = [2 << 10; 60].into_iter().chain(std::iter::repeat_n(50 << 10, long_values));
         for (number, length) in (0..).zip(lengths) {
-            node.write(key(number), Some(Dice(number).bytes(length, INCOMPRESSIBLE))).unwrap();
+            node.write(key(number), Some(TestRng(number).bytes(length))).unwrap();
         }
         node.run(&[Settle, Read]);
         let decision = node.store.cold_report().unwrap().remove(0).decision;

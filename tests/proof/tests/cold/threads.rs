@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::{ColdOptions, waiting};
 use kv_lsm::gc::{GcOptions, Priority};
 use kv_lsm::{Db, Environment, Options, ScanRange, StoreError};
-use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
+use kv_proof::values::key;
 use kv_proof::world::{dir, options};
 use kv_testkit::wait;
 use kv_vfs::{MemObjects, MemVfs, ObjectService, Patience, SystemClock, ThreadExecutor};
@@ -41,7 +42,7 @@ fn open(environment: &Environment, dir: &Path, objects: &MemObjects, home: u64, 
 
 /// Puts values that begin with their key, and makes their files complete.
 fn fill(db: &Db, keys: impl Iterator<Item = u64>) {
-    let noise = Dice(1).bytes(20_000, INCOMPRESSIBLE);
+    let noise = TestRng(1).bytes(20_000);
     keys.for_each(|number| _ = db.put(key(number), [key(number), noise.clone()].concat()).unwrap());
     db.compact_range(&ScanRange::default()).unwrap();
     db.store().purge(db.store().flushed().unwrap()).unwrap();
@@ -105,11 +106,11 @@ fn reads_backups_and_checkpoints_work_while_files_move_both_ways() {
             }
         });
         let changes = scope.spawn(|| {
-            let mut dice = Dice(1);
+            let mut rng = TestRng(1);
             for round in 1..=super::number_from_env("KV_COLD_ROUNDS").unwrap_or(20) {
-                fill(&db, (0..5).map(|_| dice.below(KEYS)));
+                fill(&db, (0..5).map(|_| rng.below(KEYS)));
                 let (path, files) = (format!("/copies/{round}"), store.cold_report().unwrap());
-                let file = files[dice.below(files.len() as u64) as usize].file;
+                let file = files[rng.below(files.len() as u64) as usize].file;
                 for result in [store.move_to_cold(file), store.recall(&[file]).map(drop)] {
                     assert!(
                         matches!(result, Ok(()) | Err(StoreError::Cancelled(_) | StoreError::Invalid(_))),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kv_lsm::{Db, Environment, Options, ScanRange};
 use kv_manifest::history::{JobFigures, JobVolume};
-use kv_proof::dice::{INCOMPRESSIBLE, key};
 use kv_proof::manifest_history::check_history;
+use kv_proof::values::key;
 use kv_proof::world::{dir, shared};
 use kv_vfs::{FaultVfs, MemVfs, OpKind, SystemClock, ThreadExecutor};
 
@@ -34,8 +34,7 @@ fn each_job_tells_input_output_and_time() {
     let db = machine.open(slow);
     let mut tables = Vec::new();
     for keys in [(0..60).chain(0..10).collect(), (0..60).step_by(2).collect::<Vec<_>>()] {
-        keys.into_iter()
-            .for_each(|number| _ = db.put(key(number), machine.dice.bytes(2_000, INCOMPRESSIBLE)).unwrap());
+        keys.into_iter().for_each(|number| _ = db.put(key(number), machine.rng.bytes(2_000)).unwrap());
         db.flush().unwrap();
         tables.push(db.tables().into_iter().max_by_key(|table| table.id).unwrap().bytes);
     }

@@ -8,10 +8,11 @@ mod past;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Environment, Options, StoreError};
 use kv_manifest::history::{HistoryChangeSet, HistoryItem, HistoryReader, HistoryStart};
 use kv_manifest::names;
-use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
+use kv_proof::values::key;
 use kv_proof::world::{dir, shared};
 use kv_vfs::{DirEntry, ManualClock, MemVfs, SteppedExecutor, Vfs as _};
 
@@ -27,7 +28,7 @@ struct Machine {
     disk: MemVfs,
     clock: Arc<ManualClock>,
     executor: SteppedExecutor,
-    dice: Dice,
+    rng: TestRng,
 }
 
 impl Machine {
@@ -36,8 +37,8 @@ impl Machine {
     }
 
     fn with(disk: MemVfs, clock: Arc<ManualClock>) -> Self {
-        let dice = Dice(kv_vfs::Clock::unix_ms(&*clock));
-        Self { disk, executor: SteppedExecutor::new(clock.clone()), clock, dice }
+        let rng = TestRng(kv_vfs::Clock::unix_ms(&*clock));
+        Self { disk, executor: SteppedExecutor::new(clock.clone()), clock, rng }
     }
 
     /// Returns this machine with another disk.
@@ -59,7 +60,7 @@ impl Machine {
 
     /// Overwrites a key, flushes, and lets the workers finish.
     fn flush(&mut self, db: &Db) -> Result<(), StoreError> {
-        db.put(key(self.dice.below(40)), self.dice.bytes(2_000, INCOMPRESSIBLE))?;
+        db.put(key(self.rng.below(40)), self.rng.bytes(2_000))?;
         db.flush()?;
         self.executor.run_timers();
         Ok(())

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Db, Options};
 use kv_manifest::history::{HistoryItem, HistoryReader, HistoryStart};
 use kv_manifest::{Edit, Manifest, ManifestState, dump_manifest, names};
-use kv_proof::dice::Dice;
 use kv_proof::manifest_history::check_history;
 use kv_proof::world::{dir, shared};
 use kv_tools::repair::make_independent;
@@ -22,19 +22,19 @@ fn state_at(reader: &mut HistoryReader, unix_ms: u64) -> Option<&ManifestState> 
 /// Flushes so many times, and crashes after up to `operations_max` file operations of each process.
 fn assert_past_is_kept(flushes: usize, operations_max: u64, options: &Options) {
     let mut machine = Machine::new();
-    let mut dice = Dice(3);
+    let mut rng = TestRng(3);
     let mut recorded: Vec<(u64, ManifestState)> = Vec::new();
     let mut crashes = 0;
     while recorded.len() < flushes {
-        machine.disk.stop_after(1 + dice.below(operations_max));
+        machine.disk.stop_after(1 + rng.below(operations_max));
         if let Ok(db) = Db::open_in(&machine.environment(), dir(), options.clone()) {
             while recorded.len() < flushes && machine.flush(&db).is_ok() && !machine.disk.is_off() {
                 recorded.push((machine.clock.unix_ms(), db.store().state()));
                 machine.clock.advance(Duration::from_secs(30));
             }
         }
-        let seed = dice.below(1 << 30);
-        machine = machine.on(match dice.below(5) {
+        let seed = rng.below(1 << 30);
+        machine = machine.on(match rng.below(5) {
             0 => machine.disk.kill_clone(),
             1 => machine.disk.crash_clone(&Survival::Synced),
             2 => machine.disk.crash_clone(&Survival::Torn { sector: 512, seed }),

@@ -2,10 +2,10 @@
 
 use kv_lsm::transfer::{RoundLimits, distrust};
 use kv_lsm::{Options, Ownership, ScanRange, StoreError};
-use kv_proof::dice::key;
 use kv_proof::leader::{SoleVoter, join};
 use kv_proof::node::put;
 use kv_proof::transfer::LocalRound;
+use kv_proof::values::key;
 use kv_proof::world::{TestProcess, dir, shared};
 use kv_vfs::MemVfs;
 use kv_vlog::{Op, PartList, PartSource, UploadId};

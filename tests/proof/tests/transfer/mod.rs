@@ -12,12 +12,13 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::transfer::RoundLimits;
 use kv_lsm::{ManifestState, Options, TableMeta};
-use kv_proof::dice::{Dice, INCOMPRESSIBLE, key};
 use kv_proof::leader::SoleVoter;
 use kv_proof::node::{Contents, assert_parts_are_stored_once, contents, put};
 use kv_proof::transfer::{LocalRound, transfer};
+use kv_proof::values::key;
 use kv_proof::world::{TestProcess, dir, shared};
 use kv_tools::offline;
 use kv_vfs::{FaultVfs, MemVfs, Patience, Survival, Vfs};
@@ -26,7 +27,7 @@ use kv_vlog::Op;
 const VALUE_BYTES: usize = 8_000;
 
 fn value(seed: u64) -> Bytes {
-    Dice(seed).bytes(VALUE_BYTES, INCOMPRESSIBLE)
+    TestRng(seed).bytes(VALUE_BYTES)
 }
 
 /// Returns the number of whole values in records of this length.

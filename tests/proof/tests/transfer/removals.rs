@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::Options;
 use kv_lsm::keeping::{KeepOrder, KeepRule, VersionStamp, can_read, kept_key};
-use kv_proof::dice::{Dice, key};
 use kv_proof::node::put;
+use kv_proof::values::key;
 use kv_vfs::{FaultVfs, MemVfs, OpKind};
 use kv_vlog::{Expect, OWNERSHIP_KEY, Op, seq_of};
 use parking_lot::Mutex;
@@ -97,25 +98,25 @@ fn removal_costs_the_same_after_any_number_of_others() {
 #[test]
 fn removal_uncovers_the_newest_version_of_a_long_history() {
     let (member, _) = quiet_member();
-    let dice = &mut Dice(1);
+    let rng = &mut TestRng(1);
     let mut is_marker = BTreeMap::new();
     let mut removed = Vec::new();
     for _ in 0..600 {
-        match dice.below(8) {
+        match rng.below(8) {
             0 => {
-                let period = dice.pick(&[2, 100]);
-                let ids = member.add_versions(30 + dice.below(2) as u16, |op| op % period == 1);
+                let period = rng.pick(&[2, 100]);
+                let ids = member.add_versions(30 + rng.below(2) as u16, |op| op % period == 1);
                 is_marker.extend(ids.into_iter().map(|id| (id, id as u16 % period == 1)));
             }
             1 | 2 if !removed.is_empty() => {
-                let id = removed
-                    .swap_remove(removed.len() - 1 - dice.below(removed.len().min(40) as u64) as usize);
+                let id =
+                    removed.swap_remove(removed.len() - 1 - rng.below(removed.len().min(40) as u64) as usize);
                 member.write(restore(id)).unwrap();
                 is_marker.insert(id, false);
             }
             _ => {
-                let newest_first = is_marker.keys().rev().skip(dice.pick(&[0, 0, 1, 5]));
-                let ids = Vec::from_iter(newest_first.take(dice.pick(&[1, 1, 3, 20])).copied());
+                let newest_first = is_marker.keys().rev().skip(rng.pick(&[0, 0, 1, 5]));
+                let ids = Vec::from_iter(newest_first.take(rng.pick(&[1, 1, 3, 20])).copied());
                 if !ids.is_empty() {
                     member.remove_versions(&ids, &WITHDRAW);
                 }

@@ -5,10 +5,10 @@ use std::ops::Range;
 use kv_lsm::keeping::{KeepRefusal, KeepRule, VersionStamp, find_version, history_of, list_to_share};
 use kv_lsm::transfer::{RoundLimits, distrust};
 use kv_lsm::{DiskPart, WriteOutcome};
-use kv_proof::dice::key;
 use kv_proof::leader::join;
 use kv_proof::node::put;
 use kv_proof::transfer::LocalRound;
+use kv_proof::values::key;
 use kv_vlog::{Op, PartList, PartSource, UploadId};
 
 use super::versions::{keep, outcome, remove};

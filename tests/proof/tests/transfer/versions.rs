@@ -6,9 +6,9 @@ use kv_lsm::keeping::{
     visit_changes_with_kept,
 };
 use kv_lsm::{ScanRange, Store, WriteOutcome};
-use kv_proof::dice::key;
 use kv_proof::leader::join;
 use kv_proof::node::{entry, put, run_versions};
+use kv_proof::values::key;
 use kv_vlog::{
     Compression, Entry, Expiry, Op, OpValue, Payload, Position, RangeCheck, StoredValue, UploadId,
 };

@@ -3,7 +3,7 @@
 //! Steps at random would rarely give a restore something to restore. So a script has a few *stories*, whose steps prepare each
 //! other, and mostly concern one key. The stories overlap, and writes of clients come between their steps.
 
-use kv_fixture::dice::Dice;
+use kv_fixture::rng::TestRng;
 
 use super::machines::Shape::{self, Replicated, Sharded, Single};
 use super::machines::has_disks;
@@ -79,13 +79,13 @@ pub struct Step {
     pub key: String,
     /// True if a client writes meanwhile. Only some kinds of steps allow that.
     pub has_writer: bool,
-    /// Decides all else. A step that is left out does not change the dice of the others.
-    pub dice: Dice,
+    /// Decides all else. A step that is left out does not change the random numbers of the others.
+    pub rng: TestRng,
 }
 
 impl Step {
     pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
-        pick(&mut self.dice, choices)
+        pick(&mut self.rng, choices)
     }
 
     /// Picks a choice for the step's key if there is one, or else for any key.
@@ -110,7 +110,7 @@ impl Step {
 
     /// Picks the folder or the bucket.
     pub fn prefix(&mut self) -> String {
-        if self.dice.once_in(2) { self.folder() } else { self.whole_bucket() }
+        if self.rng.once_in(2) { self.folder() } else { self.whole_bucket() }
     }
 
     /// Returns the key for the writer, which is in the folder.
@@ -121,49 +121,49 @@ impl Step {
 
 /// Returns the steps of a seed, without the kinds that are left out.
 pub fn script(seed: u64, shape: Shape, left_out: &[&str]) -> Vec<Step> {
-    let dice = &mut Dice::new(seed);
+    let rng = &mut TestRng::new(seed);
     let mut steps = Vec::new();
     for bucket in BUCKETS {
-        steps.extend(NAMES.map(|name| step(dice, "put|put|put-locked", bucket, name)).into_iter().flatten());
+        steps.extend(NAMES.map(|name| step(rng, "put|put|put-locked", bucket, name)).into_iter().flatten());
     }
-    let with_disks = has_disks(seed).then(|| dice.below(STORIES_PER_SCRIPT as u64) as usize);
+    let with_disks = has_disks(seed).then(|| rng.below(STORIES_PER_SCRIPT as u64) as usize);
     let mut stories = Vec::from_iter((0..STORIES_PER_SCRIPT).map(|position| {
         let all = if with_disks == Some(position) { DISK_STORIES } else { STORIES };
         let suitable = Vec::from_iter(all.iter().filter(|story| story.0.contains(&shape)));
-        let Story(_, buckets, slots) = pick(dice, &suitable);
-        (pick(dice, buckets), pick(dice, &NAMES), slots.split_whitespace())
+        let Story(_, buckets, slots) = pick(rng, &suitable);
+        (pick(rng, buckets), pick(rng, &NAMES), slots.split_whitespace())
     }));
     while !stories.is_empty() {
-        let turn = if dice.once_in(4) { dice.below(stories.len() as u64) as usize } else { 0 };
+        let turn = if rng.once_in(4) { rng.below(stories.len() as u64) as usize } else { 0 };
         let (bucket, name, slots) = &mut stories[turn];
         let Some(slot) = slots.next() else {
             _ = stories.remove(turn);
             continue;
         };
-        steps.extend(step(dice, slot, bucket, name));
-        while dice.once_in(2) {
-            let bucket = if dice.once_in(2) { *bucket } else { pick(dice, &BUCKETS) };
-            let name = pick(dice, &NAMES);
-            steps.extend(step(dice, EVERYDAY, bucket, name));
+        steps.extend(step(rng, slot, bucket, name));
+        while rng.once_in(2) {
+            let bucket = if rng.once_in(2) { *bucket } else { pick(rng, &BUCKETS) };
+            let name = pick(rng, &NAMES);
+            steps.extend(step(rng, EVERYDAY, bucket, name));
         }
     }
     // Half of the scripts have a feed from their start, so that it meets each story.
     let bucket = steps.last().unwrap().bucket;
-    let name = pick(dice, &NAMES);
-    steps.splice(0..0, step(dice, "add-feed|-", bucket, name));
+    let name = pick(rng, &NAMES);
+    steps.splice(0..0, step(rng, "add-feed|-", bucket, name));
     steps.retain(|step| !left_out.contains(&step.kind.name));
     steps.iter_mut().for_each(|step| step.has_writer &= !left_out.contains(&WRITER));
     steps
 }
 
-fn step(dice: &mut Dice, slot: &str, bucket: &'static str, name: &str) -> Option<Step> {
-    let chosen = pick(dice, &Vec::from_iter(slot.split('|')));
+fn step(rng: &mut TestRng, slot: &str, bucket: &'static str, name: &str) -> Option<Step> {
+    let chosen = pick(rng, &Vec::from_iter(slot.split('|')));
     let kind = KINDS.iter().find(|kind| kind.name == chosen);
     assert!(kind.is_some() || chosen == "-", "no kind of step is called {chosen}");
     let key = format!("{bucket}/{name}");
-    Some(Step { kind: kind?, bucket, key, has_writer: dice.once_in(2), dice: Dice::new(dice.roll()) })
+    Some(Step { kind: kind?, bucket, key, has_writer: rng.once_in(2), rng: TestRng::new(rng.roll()) })
 }
 
-fn pick<T: Clone>(dice: &mut Dice, choices: &[T]) -> T {
-    choices[dice.below(choices.len() as u64) as usize].clone()
+fn pick<T: Clone>(rng: &mut TestRng, choices: &[T]) -> T {
+    choices[rng.below(choices.len() as u64) as usize].clone()
 }

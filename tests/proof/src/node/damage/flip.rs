@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::waiting;
 use kv_lsm::key::{InternalValue, ValuePointer};
 use kv_lsm::table::TableReader;
@@ -13,7 +14,6 @@ use kv_vfs::{MemVfs, Patience, Vfs, is_bad_sector};
 use kv_vlog::{Record, SegmentScanner};
 
 use super::reads::next_index;
-use crate::dice::Dice;
 use crate::node::model::Model;
 use crate::world::{TestProcess, dir};
 
@@ -130,7 +130,7 @@ pub struct BitFlipper<'a> {
     pub disk: &'a MemVfs,
     /// Has the cold files, if there are any.
     pub process: &'a TestProcess<Model>,
-    pub dice: Dice,
+    pub rng: TestRng,
 }
 
 impl BitFlipper<'_> {
@@ -162,12 +162,11 @@ impl BitFlipper<'_> {
     }
 
     fn choose<T: Clone>(&mut self, items: Vec<T>) -> Option<T> {
-        (!items.is_empty()).then(|| self.dice.pick(&items))
+        (!items.is_empty()).then(|| self.rng.pick(&items))
     }
 
     fn flip_in(&mut self, kind: FlipKind, file: String, from: u64, bytes: u64) -> BitFlip {
-        let flip =
-            BitFlip { kind, file, offset: from + self.dice.below(bytes), mask: 1 << self.dice.below(8) };
+        let flip = BitFlip { kind, file, offset: from + self.rng.below(bytes), mask: 1 << self.rng.below(8) };
         self.toggle(&flip);
         flip
     }
@@ -231,7 +230,7 @@ impl BitFlipper<'_> {
         }
         let object =
             self.store.cold_report().unwrap().into_iter().find(|cold| cold.file == meta.file)?.object?;
-        let offset = u64::from(offset) + self.dice.below(length.into());
+        let offset = u64::from(offset) + self.rng.below(length.into());
         assert!(self.process.damage_object(&object, offset));
         Some(BitFlip { kind: FlipKind::ColdValue, file, offset, mask: 0 })
     }
@@ -260,10 +259,10 @@ impl BitFlipper<'_> {
             }
         }
         // Mostly an early entry, so that later ones depend on it.
-        records.truncate(1 + self.dice.below(3) as usize);
+        records.truncate(1 + self.rng.below(3) as usize);
         let (file, group, offset, length) = self.choose(records)?;
         let (from, bytes) =
-            self.dice.pick(&[(group, HEADERS_BYTES), (offset, HEADERS_BYTES), (offset, length)]);
+            self.rng.pick(&[(group, HEADERS_BYTES), (offset, HEADERS_BYTES), (offset, length)]);
         Some(self.flip_in(FlipKind::Log, file, from, bytes))
     }
 }

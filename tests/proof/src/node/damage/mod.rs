@@ -31,6 +31,7 @@ mod twin;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::StoreError;
 use kv_vfs::{MemVfs, Vfs};
 
@@ -39,7 +40,6 @@ use super::run::{self, Driver};
 use super::{Node, Opened};
 use crate::coverage::Coverage;
 use crate::crash::{Share, Subject, enumerate};
-use crate::dice::Dice;
 use crate::share::for_each;
 use crate::world::{ColdTarget, TestProcess, shared};
 pub use flip::FlipTarget;
@@ -133,7 +133,7 @@ impl Subject for DamagedNode {
     }
 
     fn run(self, seed: u64, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<Model>>) -> Result<(), StoreError> {
-        if let Err(error) = run::run(script::script(&mut Dice(seed)), vfs, process) {
+        if let Err(error) = run::run(script::script(&mut TestRng(seed)), vfs, process) {
             Trial::of(process).judge_stop("in the script", &error, process);
         }
         Ok(())

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{COUNTER_BYTES_END, Options};
 
-use crate::dice::Dice;
 use crate::world::TestProcess;
 
 /// Settings in which the stores of a cluster may differ. For the meaning of a field, see [`Options`].
@@ -29,21 +29,21 @@ pub struct RandomSettings {
 }
 
 impl RandomSettings {
-    pub fn new(dice: &mut Dice) -> Self {
+    pub fn new(rng: &mut TestRng) -> Self {
         Self {
-            separate_bytes_min: dice.pick(&[COUNTER_BYTES_END, 200, 1 << 10, 1 << 10, 4_000, 1 << 20]),
-            is_cold: dice.once_in(2),
-            keep_versions: dice.pick(&[0, 0, 5, 40]),
-            keep_age: dice.once_in(5).then_some(Duration::from_secs(20)),
-            compression_level: dice.pick(&[None, Some(-1), Some(1)]),
-            block_bytes: dice.pick(&[64, 256, 4 << 10]),
-            partition_bytes: dice.pick(&[64, 16 << 10]),
-            table_bytes: dice.pick(&[1 << 10, 8 << 10, 1 << 20]),
-            memtable_scale: dice.pick(&[1, 4, 32]),
-            cache_bytes: dice.pick(&[0, 0, 1 << 20]),
-            garbage_ratio_min: dice.pick(&[0.1, 0.5, 0.99]),
-            idle_after: Duration::from_millis(dice.pick(&[500, 10_000])),
-            l0_tables_max: dice.pick(&[2, 6]),
+            separate_bytes_min: rng.pick(&[COUNTER_BYTES_END, 200, 1 << 10, 1 << 10, 4_000, 1 << 20]),
+            is_cold: rng.once_in(2),
+            keep_versions: rng.pick(&[0, 0, 5, 40]),
+            keep_age: rng.once_in(5).then_some(Duration::from_secs(20)),
+            compression_level: rng.pick(&[None, Some(-1), Some(1)]),
+            block_bytes: rng.pick(&[64, 256, 4 << 10]),
+            partition_bytes: rng.pick(&[64, 16 << 10]),
+            table_bytes: rng.pick(&[1 << 10, 8 << 10, 1 << 20]),
+            memtable_scale: rng.pick(&[1, 4, 32]),
+            cache_bytes: rng.pick(&[0, 0, 1 << 20]),
+            garbage_ratio_min: rng.pick(&[0.1, 0.5, 0.99]),
+            idle_after: Duration::from_millis(rng.pick(&[500, 10_000])),
+            l0_tables_max: rng.pick(&[2, 6]),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::waiting;
 use kv_lsm::keeping::EntryResult;
 use kv_lsm::key::InternalValue;
@@ -19,7 +20,6 @@ use super::reads::next_index;
 use super::tally::Violation;
 use super::trial::Trial;
 use crate::crash::Subject;
-use crate::dice::Dice;
 use crate::node::model::{Log, Request};
 use crate::node::run::Driver;
 use crate::node::script::Step;
@@ -157,7 +157,8 @@ impl<'a> DamagedStore<'a> {
         let process = self.driver.process;
         self.driver.step(Step::Record)?;
         process.advance(LAST_GROUP_PROTECTED_AFTER);
-        let mut flipper = BitFlipper { store: self.store, disk: &self.trial.disk, process, dice: Dice(seed) };
+        let mut flipper =
+            BitFlipper { store: self.store, disk: &self.trial.disk, process, rng: TestRng(seed) };
         if let Some(flip) = flipper.flip(target) {
             self.trial.trace(|| format!("  {flip:?}"));
             self.trial.coverage.note(format!("flips in {}", flip.kind.name()));

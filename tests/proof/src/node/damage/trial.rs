@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::{Snapshot, Store, StoreError};
 use kv_vfs::MemVfs;
 use kv_vlog::{Entry, Op, OpValue};
@@ -13,7 +14,6 @@ use super::settings::RandomSettings;
 use super::tally::Violation;
 use super::twin::Twin;
 use crate::coverage::Coverage;
-use crate::dice::Dice;
 use crate::node::model::Model;
 use crate::node::script::Step;
 use crate::world::{TestProcess, dir};
@@ -40,9 +40,9 @@ pub struct Trial {
 
 impl Trial {
     pub(super) fn new(seed: u64, disk: &MemVfs, coverage: &Arc<Coverage>, is_traced: bool) -> Self {
-        let mut dice = Dice(xxhash_rust::xxh3::xxh3_64(&seed.to_le_bytes()));
+        let mut rng = TestRng(xxhash_rust::xxh3::xxh3_64(&seed.to_le_bytes()));
         let [settings, twin_settings, repair_settings] =
-            std::array::from_fn(|_| RandomSettings::new(&mut dice));
+            std::array::from_fn(|_| RandomSettings::new(&mut rng));
         if is_traced {
             eprintln!("node: {settings:?}\ntwin: {twin_settings:?}\nrepair: {repair_settings:?}");
         }
@@ -52,7 +52,7 @@ impl Trial {
             disk: disk.clone(),
             settings,
             repair_settings,
-            twin: Twin::new(&twin_settings, dice),
+            twin: Twin::new(&twin_settings, rng),
             coverage: coverage.clone(),
             is_traced,
             step: AtomicU64::new(0),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kv_fixture::rng::TestRng;
 use kv_lsm::cold::waiting;
 use kv_lsm::{EntryEffect, ExportRecord, ScanRange, Store, StoreError, StoreIdentity};
 use kv_vfs::{MemVfs, Patience};
@@ -9,7 +10,6 @@ use kv_vlog::Entry;
 use parking_lot::Mutex;
 
 use super::settings::RandomSettings;
-use crate::dice::Dice;
 use crate::node::IDENTITY;
 use crate::node::model::Log;
 use crate::world::{TestProcess, dir, shared};
@@ -20,11 +20,11 @@ pub struct Twin {
     process: Arc<TestProcess<()>>,
     /// All committed entries, each with its effect.
     applied: Mutex<Vec<(Arc<Entry>, EntryEffect)>>,
-    dice: Mutex<Dice>,
+    rng: Mutex<TestRng>,
 }
 
 impl Twin {
-    pub fn new(settings: &RandomSettings, dice: Dice) -> Self {
+    pub fn new(settings: &RandomSettings, rng: TestRng) -> Self {
         let vfs = shared(&MemVfs::new());
         let process = TestProcess::new(());
         kv_vfs::create_dir(&*vfs, dir()).unwrap();
@@ -32,7 +32,7 @@ impl Twin {
         let store =
             Store::open(&process.environment(&vfs), dir(), settings.options(&process), Some(identity))
                 .unwrap();
-        Self { store, process, applied: Mutex::default(), dice: Mutex::new(dice) }
+        Self { store, process, applied: Mutex::default(), rng: Mutex::new(rng) }
     }
 
     pub fn store(&self) -> &Arc<Store> {
@@ -65,7 +65,7 @@ impl Twin {
         log.set_committed(index + 1);
         let (bytes_max, with_values) = (0, false);
         let effect = self.store.apply_as(&log.entries(index..index + 1, bytes_max, with_values)?[0], None)?;
-        if self.dice.lock().once_in(16) {
+        if self.rng.lock().once_in(16) {
             self.store.compact_range(&ScanRange::default())?;
             self.store.purge(entry.at)?;
             self.process.skip(2 * self.store.options().gc.interval);

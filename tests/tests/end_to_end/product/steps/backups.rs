@@ -31,7 +31,7 @@ pub fn backup(world: &mut World, _: &mut Step) -> Option<()> {
 pub fn backup_encrypted(world: &mut World, step: &mut Step) -> Option<()> {
     let dir = world.site.machines.dir();
     let key_file = dir.join("backup.key");
-    if !key_file.exists() || step.dice.once_in(2) {
+    if !key_file.exists() || step.rng.once_in(2) {
         world.site.must(&format!("key new {}", key_file.display()));
     }
     create(world, format!("{}/encrypted --key-file {}", dir.display(), key_file.display()))

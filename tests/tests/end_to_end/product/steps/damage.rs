@@ -41,7 +41,7 @@ pub fn heal(world: &mut World, step: &mut Step) -> Option<()> {
     let (key, version) = pick_victim(&world.site, step, |_, _| true)?;
     let group = purge_log(world, step);
     let site = &mut world.site;
-    flip_value(site, &site.machines.groups[group][step.dice.below(members as u64) as usize], &key, &version);
+    flip_value(site, &site.machines.groups[group][step.rng.below(members as u64) as usize], &key, &version);
     site.check_versions(&key);
     scrub(site, group);
     Some(())
@@ -62,7 +62,7 @@ pub fn mend(world: &mut World, step: &mut Step) -> Option<()> {
     })?;
     let group = lose_value(world, step, &key, &version);
     let mut restore = KeyRestore::of_prefix(world.backups.last()?, &step.whole_bucket());
-    restore.overwrites = !has_versions || step.dice.once_in(3);
+    restore.overwrites = !has_versions || step.rng.once_in(3);
     restore.mends = !restore.overwrites;
     restore.run(&mut world.site, step);
     world.site.check_versions(&key);

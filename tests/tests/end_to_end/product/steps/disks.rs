@@ -26,7 +26,7 @@ impl ChosenDisk {
     /// Moves the files of the step's group to its disks, and picks the fullest one of a member. Needs a second disk.
     fn pick(world: &mut World, step: &mut Step) -> Option<Self> {
         let group = world.site.group_of(&step.key);
-        let member = step.dice.below(world.site.machines.groups[group].len() as u64) as usize;
+        let member = step.rng.below(world.site.machines.groups[group].len() as u64) as usize;
         (world.site.machines.groups[group][member].disks.len() > 1).then_some(())?;
         purge_log(world, step);
         let machine = &world.site.machines.groups[group][member];
@@ -74,7 +74,7 @@ impl ChosenDisk {
 pub fn add(world: &mut World, step: &mut Step) -> Option<()> {
     let site = &mut world.site;
     let group = site.group_of(&step.key);
-    let member = step.dice.below(site.machines.groups[group].len() as u64) as usize;
+    let member = step.rng.below(site.machines.groups[group].len() as u64) as usize;
     let disk = ChosenDisk { group, member, path: site.machines.new_disk() };
     site.machines.groups[group][member].kill();
     site.machines.groups[group][member].disks.push(disk.path.clone());

@@ -77,7 +77,7 @@ fn current_revisions(site: &Site, prefix: &str) -> BTreeMap<String, u64> {
 pub fn add(world: &mut World, step: &mut Step) -> Option<()> {
     let site = &mut world.site;
     site.model.feed.is_none().then_some(())?;
-    let name = format!("feed{}", step.dice.roll());
+    let name = format!("feed{}", step.rng.roll());
     let prefix = step.prefix();
     site.must(&format!("feed add {name} --prefix {prefix}"));
     site.check_prediction();

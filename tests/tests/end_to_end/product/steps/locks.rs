@@ -17,7 +17,7 @@ pub const DOORS: [Door; 2] = [Door::Client, Door::S3];
 
 pub fn put_locked(world: &mut World, step: &mut Step) -> Option<()> {
     (step.bucket == VAULT).then_some(())?;
-    let lock = ObjectLock { retention: Some(step.pick(&RETENTIONS)), has_legal_hold: step.dice.once_in(4) };
+    let lock = ObjectLock { retention: Some(step.pick(&RETENTIONS)), has_legal_hold: step.rng.once_in(4) };
     let content = world.new_content(Size::Separated);
     store(&mut world.site, step.pick(&DOORS), &step.key, content, lock);
     Some(())
@@ -28,9 +28,9 @@ pub fn lock(world: &mut World, step: &mut Step) -> Option<()> {
     let site = &mut world.site;
     let values = site.model.contents.versions(VAULT).filter(|(_, version)| version.content.is_some());
     let (key, version) = step.pick_near(values)?;
-    let bypasses_governance = step.dice.once_in(2);
+    let bypasses_governance = step.rng.once_in(2);
     let mut lock = version.lock;
-    let (edit, is_allowed) = if step.dice.once_in(3) {
+    let (edit, is_allowed) = if step.rng.once_in(3) {
         lock.has_legal_hold = !lock.has_legal_hold;
         (VersionEdit::Hold(lock.has_legal_hold), true)
     } else {
@@ -70,7 +70,7 @@ pub fn purge(world: &mut World, step: &mut Step) -> Option<()> {
 fn remove_each(site: &mut Site, step: &mut Step, versions: &[(String, Version)]) -> Option<()> {
     (site.model.versioning[step.bucket] != Versioning::Off).then_some(())?;
     for (key, version) in versions {
-        try_removal(site, step.pick(&DOORS), key, version, step.dice.once_in(2));
+        try_removal(site, step.pick(&DOORS), key, version, step.rng.once_in(2));
     }
     site.check_prediction();
     Some(())

@@ -17,7 +17,7 @@ use crate::product::writer::meanwhile;
 pub fn kill(world: &mut World, step: &mut Step) -> Option<()> {
     let site = &mut world.site;
     let group = site.group_of(&step.key);
-    let member = step.dice.below(site.machines.groups[group].len() as u64) as usize;
+    let member = step.rng.below(site.machines.groups[group].len() as u64) as usize;
     site.journal.note(format!("node {} of group {}", site.machines.groups[group][member].id, group + 1));
     meanwhile(site, step, &step.busy_key(), |site| {
         site.machines.groups[group][member].kill();

@@ -109,7 +109,7 @@ pub fn copy_version(world: &mut World, step: &mut Step) -> Option<()> {
     site.journal.note(format!("{key} {old}"));
     let id = old.shown_id();
     // The model does not predict whether a restored version is public again.
-    let answer = if step.dice.once_in(2) && !old.has_acl {
+    let answer = if step.rng.once_in(2) && !old.has_acl {
         site.doors().http(&format!("PUT /{key}?restore&versionId={id}"), &[], "")
     } else {
         site.doors().s3(

@@ -42,7 +42,7 @@ pub fn intact(world: &mut World, step: &mut Step) -> Option<()> {
 
 /// Repairs a directory with a damaged value. Only that version may be lost.
 pub fn value(world: &mut World, step: &mut Step) -> Option<()> {
-    let is_current = step.dice.once_in(2);
+    let is_current = step.rng.once_in(2);
     let (key, version) = pick_victim(&world.site, step, |_, version| version.is_current || !is_current)?;
     let group = purge_log(world, step);
     let site = &mut world.site;
@@ -94,8 +94,8 @@ pub fn without_disk(world: &mut World, step: &mut Step) -> Option<()> {
 
 /// Repairs a directory with a flipped bit anywhere in a table.
 pub fn table(world: &mut World, step: &mut Step) -> Option<()> {
-    let table = step.dice.roll();
-    let offset = step.dice.below(1 << 30);
+    let table = step.rng.roll();
+    let offset = step.rng.below(1 << 30);
     repair_tables(world, step, |tables| {
         let file = &tables[table as usize % tables.len()];
         files::flip_bit(file, offset % files::read(file).len() as u64);
@@ -176,7 +176,7 @@ pub fn recover(world: &mut World, step: &mut Step) -> Option<()> {
     let members = &mut site.machines.groups[group];
     members.iter_mut().for_each(Machine::kill);
     if members.len() > 2 {
-        members.remove(step.dice.below(members.len() as u64) as usize);
+        members.remove(step.rng.below(members.len() as u64) as usize);
     }
     let mut surveys = String::new();
     for member in &site.machines.groups[group] {

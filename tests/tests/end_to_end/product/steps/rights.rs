@@ -26,8 +26,8 @@ pub fn misuse(world: &mut World, step: &mut Step) -> Option<()> {
     let content = world.new_content(Size::Separated);
     let site = &mut world.site;
     let name = "app";
-    let is_pinned = site.model.versioning[step.bucket] == Versioning::On && step.dice.once_in(2);
-    let is_changed = !is_pinned && step.dice.once_in(2);
+    let is_pinned = site.model.versioning[step.bucket] == Versioning::On && step.rng.once_in(2);
+    let is_changed = !is_pinned && step.rng.once_in(2);
     let option = if is_pinned || is_changed { "" } else { "--objects-only" };
     let grants = format!("--read * --write {}", step.whole_bucket());
     let token = text(&site.must(&format!("user add {name} --s3 {grants} {option}"))["token"]);
@@ -42,7 +42,7 @@ pub fn misuse(world: &mut World, step: &mut Step) -> Option<()> {
     let bucket = step.whole_bucket();
     // The lifecycle may remove an idle marker, and S3 accepts the removal of what is missing.
     for (key, version) in site.model.contents.versions(&bucket).filter(|(_, it)| it.content.is_some()) {
-        let mut edits = vec![VersionEdit::Remove { bypasses_governance: step.dice.once_in(2) }];
+        let mut edits = vec![VersionEdit::Remove { bypasses_governance: step.rng.once_in(2) }];
         edits.extend((version.lock.has_legal_hold && !is_pinned).then_some(VersionEdit::Hold(false)));
         for edit in edits {
             let answer = edit_version(&doors, step.pick(&locks::DOORS), key, version, edit);

@@ -56,8 +56,8 @@ impl<'a> KeyRestore<'a> {
     /// Picks a backup, mostly the newest one, and keys that include the step's key.
     fn pick(backups: &'a [Backup], step: &mut Step) -> Option<Self> {
         let newest = backups.last()?;
-        let backup = if step.dice.once_in(5) { step.pick(&Vec::from_iter(backups)) } else { newest };
-        if !step.dice.once_in(3) {
+        let backup = if step.rng.once_in(5) { step.pick(&Vec::from_iter(backups)) } else { newest };
+        if !step.rng.once_in(3) {
             return Some(Self::of_prefix(backup, &step.prefix()));
         }
         let from = step.pick(&["a".to_owned(), step.folder(), step.key.clone()]);
@@ -80,7 +80,7 @@ impl<'a> KeyRestore<'a> {
     pub fn run(&self, site: &mut Site, step: &mut Step) {
         let ended = meanwhile(site, step, &step.busy_key(), |site| site.kvadmin(&self.command()));
         self.check(site, &ended);
-        if site.busy_key.is_none() && step.dice.once_in(3) {
+        if site.busy_key.is_none() && step.rng.once_in(3) {
             site.kvadmin(&self.command());
             // It may bring back a marker that the lifecycle took from the first run.
             site.check_changes(|change| change.ensure_only_removals(|_| false));
@@ -110,7 +110,7 @@ pub fn overwrite(world: &mut World, step: &mut Step) -> Option<()> {
 }
 
 pub fn current_only(world: &mut World, step: &mut Step) -> Option<()> {
-    let overwrites = step.dice.once_in(2);
+    let overwrites = step.rng.once_in(2);
     let restore = KeyRestore { overwrites, is_current_only: true, ..KeyRestore::pick(&world.backups, step)? };
     restore.run(&mut world.site, step);
     Some(())
@@ -156,7 +156,7 @@ pub fn killed(world: &mut World, step: &mut Step) -> Option<()> {
 
 /// Restores to another store, which begins empty.
 pub fn elsewhere(world: &mut World, step: &mut Step) -> Option<()> {
-    let overwrites = step.dice.once_in(3);
+    let overwrites = step.rng.once_in(3);
     let restore = KeyRestore { overwrites, is_foreign: true, ..KeyRestore::pick(&world.backups, step)? };
     world.journal.note("in another store");
     let site = world.elsewhere.get_or_insert_with(|| {
