@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use kv_vlog::LogTime;
 
-use super::sum::SignedSize;
+use super::sum::SizeDelta;
 
 /// A value stays in its slot until the time of the slot, which is its expiry, rounded up.
 #[derive(Debug, Default)]
 pub(super) struct ExpirySlots {
-    slots: BTreeMap<LogTime, SignedSize>,
+    slots: BTreeMap<LogTime, SizeDelta>,
     /// The times of the slots are multiples of `1 << rounded_bits`.
     rounded_bits: u32,
 }
@@ -19,19 +19,19 @@ impl ExpirySlots {
         self.slots.keys().next().copied()
     }
 
-    /// Adds figures, which are negative for a value that is removed before its expiry.
-    pub(super) fn add(&mut self, expires: LogTime, figures: SignedSize) {
+    /// Adds delta, which are negative for a value that is removed before its expiry.
+    pub(super) fn add(&mut self, expires: LogTime, delta: SizeDelta) {
         let time = expires.checked_next_multiple_of(1 << self.rounded_bits).unwrap_or(LogTime::MAX);
         let slot = self.slots.entry(time).or_default();
-        *slot = slot.plus(figures);
-        if *slot == SignedSize::default() {
+        *slot = slot.plus(delta);
+        if *slot == SizeDelta::default() {
             self.slots.remove(&time);
         }
     }
 
     /// Removes the slots up to `now`, and returns their sum.
-    pub(super) fn take_until(&mut self, now: LogTime) -> SignedSize {
-        let mut expired = SignedSize::default();
+    pub(super) fn take_until(&mut self, now: LogTime) -> SizeDelta {
+        let mut expired = SizeDelta::default();
         while let Some(first) = self.slots.first_entry().filter(|first| *first.key() <= now) {
             expired = expired.plus(first.remove());
         }
@@ -45,8 +45,8 @@ impl ExpirySlots {
     pub(super) fn limit(&mut self, slots_max: usize) {
         while self.slots.len() > slots_max && self.rounded_bits < LogTime::BITS - 1 {
             self.rounded_bits += 1;
-            for (time, figures) in std::mem::take(&mut self.slots) {
-                self.add(time, figures);
+            for (time, delta) in std::mem::take(&mut self.slots) {
+                self.add(time, delta);
             }
         }
     }
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn merged_slots_expire_late_and_lose_nothing() {
         let mut slots = ExpirySlots::default();
-        let value = SignedSize::of_object;
+        let value = SizeDelta::of_object;
         (1..=100).for_each(|time| slots.add(time, value(time.into())));
         slots.limit(13);
         slots.add(9, value(9).negated());

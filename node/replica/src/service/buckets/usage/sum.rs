@@ -24,50 +24,67 @@ const STEP_VERSIONS: u64 = 8_192;
 
 /// The fields of a [`BucketSize`] and the length of keys and attributes, or a difference of two such sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct SignedSize([i64; 5]);
+pub(super) struct SizeDelta {
+    keys: i64,
+    value_bytes: i64,
+    old_versions: i64,
+    old_bytes: i64,
+    key_bytes: i64,
+}
 
-impl SignedSize {
+impl SizeDelta {
     pub(super) fn of_object(bytes: i64) -> Self {
-        Self([1, bytes, 0, 0, 0])
+        Self { keys: 1, value_bytes: bytes, ..Self::default() }
     }
 
     fn of(item: &ScanItem) -> Self {
         let bytes = item.slot.value_bytes().cast_signed();
-        let key_bytes = (item.key.len() + item.attributes().len()) as i64;
-        let figures = match item.key.starts_with(KEPT_PREFIX) {
+        let of_value = match item.key.starts_with(KEPT_PREFIX) {
             false => Self::of_object(bytes),
             true if VersionStamp::of(item).is_marker => Self::default(),
-            true => Self([0, 0, 1, bytes, 0]),
+            true => Self { old_versions: 1, old_bytes: bytes, ..Self::default() },
         };
-        figures.plus(Self([0, 0, 0, 0, key_bytes]))
+        Self { key_bytes: (item.key.len() + item.attributes().len()) as i64, ..of_value }
     }
 
-    pub(super) fn plus(mut self, other: Self) -> Self {
-        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own = own.wrapping_add(other));
-        self
+    pub(super) fn plus(self, other: Self) -> Self {
+        self.combined(other, i64::wrapping_add)
     }
 
     pub(super) fn negated(self) -> Self {
-        Self(self.0.map(i64::wrapping_neg))
+        Self::default().combined(self, i64::wrapping_sub)
+    }
+
+    fn combined(self, other: Self, combine: fn(i64, i64) -> i64) -> Self {
+        Self {
+            keys: combine(self.keys, other.keys),
+            value_bytes: combine(self.value_bytes, other.value_bytes),
+            old_versions: combine(self.old_versions, other.old_versions),
+            old_bytes: combine(self.old_bytes, other.old_bytes),
+            key_bytes: combine(self.key_bytes, other.key_bytes),
+        }
     }
 
     pub(super) fn size(self) -> BucketSize {
         let mut size = BucketSize::default();
-        [size.keys, size.value_bytes, size.old_versions, size.old_bytes, _] = self.figures();
+        size.keys = at_least_zero(self.keys);
+        size.value_bytes = at_least_zero(self.value_bytes);
+        size.old_versions = at_least_zero(self.old_versions);
+        size.old_bytes = at_least_zero(self.old_bytes);
         size
-    }
-
-    fn figures(self) -> [u64; 5] {
-        self.0.map(|figure| figure.try_into().unwrap_or(0))
     }
 }
 
+fn at_least_zero(sum: i64) -> u64 {
+    sum.try_into().unwrap_or(0)
+}
+
 /// Contribution of one value to a sum, and its expiry.
-type Term = (SignedSize, Option<LogTime>);
+type Term = (SizeDelta, Option<LogTime>);
 
 fn term_of(item: &ScanItem, is_added: bool) -> Term {
-    let figures = SignedSize::of(item);
-    (if is_added { figures } else { figures.negated() }, item.slot.expires().time())
+    let delta = SizeDelta::of(item);
+    (if is_added { delta } else { delta.negated() }, item.slot.expires().time())
 }
 
 /// Changes that were taken from the journal, and are not all applied yet.
@@ -83,7 +100,7 @@ pub(super) struct BucketSum {
     journal: Arc<KeyJournal>,
     /// Stored keys, the hidden ones of old versions included.
     counted: SpanSet,
-    total: SignedSize,
+    total: SizeDelta,
     expiries: ExpirySlots,
     taken: Option<TakenChanges>,
 }
@@ -104,7 +121,7 @@ impl BucketSum {
         Self {
             journal: Arc::new(KeyJournal::open(store, prefix)),
             counted: SpanSet::default(),
-            total: SignedSize::default(),
+            total: SizeDelta::default(),
             expiries: ExpirySlots::default(),
             taken: None,
         }
@@ -120,8 +137,7 @@ impl BucketSum {
 
     /// Returns the length of the keys and attributes of objects, old versions and delete markers.
     pub(super) fn key_bytes(&self) -> u64 {
-        let [.., key_bytes] = self.total.figures();
-        key_bytes
+        at_least_zero(self.total.key_bytes)
     }
 
     pub(super) fn next_expiry(&self) -> Option<LogTime> {
@@ -199,10 +215,10 @@ impl BucketSum {
         }
     }
 
-    fn add(&mut self, (figures, expires): Term) {
-        self.total = self.total.plus(figures);
+    fn add(&mut self, (delta, expires): Term) {
+        self.total = self.total.plus(delta);
         if let Some(time) = expires {
-            self.expiries.add(time, figures);
+            self.expiries.add(time, delta);
         }
     }
 
