@@ -5,7 +5,7 @@ use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit};
 use kv_api::ranges::RecordedGroup;
 use kv_api::system_keys::{
     ACCESS_KEY, BACKUP_PREFIX, BUCKET_PREFIX, FEED_PREFIX, HOLD_KEY, LIFECYCLE_PREFIX, MARK_PREFIX,
-    USER_PREFIX,
+    RecordKind, USER_PREFIX,
 };
 use kv_api::users::Grant;
 use kv_api::users::record::{UserRecord, UserRights};
@@ -28,7 +28,7 @@ const SECRET_BYTES: usize = 32;
 /// Describes the rest of a key after its prefix, and the value if that is known. `None`: they cannot be decoded.
 type Describe = fn(&[u8], Option<&[u8]>) -> Option<String>;
 
-/// All kinds of reserved keys, by their prefixes.
+/// Reserved keys, by their prefixes. A [`RecordKind`] that is missing here is shown by its description.
 const KINDS: &[(&[u8], Describe)] = &[
     (ACCESS_KEY, access),
     (HOLD_KEY, |_, _| Some("hold after a repair".into())),
@@ -51,8 +51,10 @@ const KINDS: &[(&[u8], Describe)] = &[
 
 /// Describes a reserved key, and its value if that is given. Returns `None` for other keys.
 pub fn meaning(key: &[u8], value: Option<&[u8]>) -> Option<String> {
-    let (rest, describe) =
-        KINDS.iter().find_map(|(prefix, describe)| Some((key.strip_prefix(*prefix)?, describe)))?;
+    let known = KINDS.iter().find_map(|(prefix, describe)| Some((key.strip_prefix(*prefix)?, describe)));
+    let Some((rest, describe)) = known else {
+        return RecordKind::of(key).map(|kind| kind.description().into());
+    };
     Some(describe(rest, value).unwrap_or_else(|| UNKNOWN_FORMAT.into()))
 }
 

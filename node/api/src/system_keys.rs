@@ -32,11 +32,23 @@ pub const LIFECYCLE_PREFIX: &[u8] = b"\0kv/lifecycle/";
 /// Beginning of the keys that mark a state of the group. Programs without a cluster version refuse one that they do not know.
 pub const MARK_PREFIX: &[u8] = b"\0kv/feature/";
 
+/// The groups that have the records of a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordScope {
+    /// Each group has its own records.
+    EachGroup,
+    /// Only the first group has them.
+    FirstGroup,
+    /// They change in the first group, which copies them to all others. A restored first group takes them back from these.
+    AllGroups,
+}
+
 /// A kind of system records. The rest of a key after the prefix is the name of its record.
 #[derive(Debug)]
 pub struct RecordKind {
     prefix: &'static [u8],
     description: &'static str,
+    scope: RecordScope,
     invalidates_caches: bool,
     survives_restore: bool,
 }
@@ -46,6 +58,7 @@ impl RecordKind {
     pub const USERS: Self = Self {
         prefix: USER_PREFIX,
         description: "a user of the cluster: see `kvadmin user`",
+        scope: RecordScope::AllGroups,
         invalidates_caches: true,
         survives_restore: true,
     };
@@ -53,6 +66,7 @@ impl RecordKind {
     pub const BUCKETS: Self = Self {
         prefix: BUCKET_PREFIX,
         description: "the settings of a bucket: see `kvadmin bucket`",
+        scope: RecordScope::AllGroups,
         invalidates_caches: true,
         survives_restore: true,
     };
@@ -60,6 +74,7 @@ impl RecordKind {
     pub const FEEDS: Self = Self {
         prefix: FEED_PREFIX,
         description: "the record of a feed: see `kvadmin feed`",
+        scope: RecordScope::FirstGroup,
         invalidates_caches: false,
         survives_restore: false,
     };
@@ -67,6 +82,7 @@ impl RecordKind {
     pub const BACKUPS: Self = Self {
         prefix: BACKUP_PREFIX,
         description: "the record of the last backup to a target: see `kvadmin backup forget`",
+        scope: RecordScope::EachGroup,
         invalidates_caches: true,
         survives_restore: false,
     };
@@ -74,17 +90,20 @@ impl RecordKind {
     pub const LIFECYCLE: Self = Self {
         prefix: LIFECYCLE_PREFIX,
         description: "the progress of the lifecycle in a bucket, and cannot be read or changed",
+        scope: RecordScope::EachGroup,
         invalidates_caches: false,
         survives_restore: true,
     };
     const MARKS: Self = Self {
         prefix: MARK_PREFIX,
         description: "the version of the cluster or one of its marks, and cannot be read or changed",
+        scope: RecordScope::EachGroup,
         invalidates_caches: true,
         survives_restore: true,
     };
 
-    const ALL: &[Self] =
+    /// All kinds.
+    pub const ALL: &[Self] =
         &[Self::USERS, Self::BUCKETS, Self::FEEDS, Self::BACKUPS, Self::LIFECYCLE, Self::MARKS];
 
     /// Returns the kind of the record with this key; `None` for all other keys.
@@ -115,6 +134,12 @@ impl RecordKind {
     #[must_use]
     pub fn description(&self) -> &'static str {
         self.description
+    }
+
+    /// Returns the groups that have these records.
+    #[must_use]
+    pub fn scope(&self) -> RecordScope {
+        self.scope
     }
 
     /// Returns true if each change makes all nodes read their cached records again, and wakes all watchers. That is too

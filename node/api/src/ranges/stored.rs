@@ -41,7 +41,7 @@ struct Fields {
     handovers: Vec<Handover>,
     _forgotten: (Revision, u64),
     _revision_floor: Revision,
-    _users_at: Revision,
+    _records_at: Revision,
     _last_abort: Option<String>,
     _uncancelled: Vec<Ticket>,
 }

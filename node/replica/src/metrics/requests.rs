@@ -115,7 +115,7 @@ replies!(AdminResponse, kind_of_error:
     Disks ChangeDisks DiskHolds Reclaim VotersAt Access SetAnonymous ConfirmAccess;
     Self::RemoveUser(Ok(false)) | Self::RotateUser(Ok(None)) | Self::ChangeUser(Ok(None)) => "no such user");
 replies!(GroupPeerResponse, kind_of_error: Describe Enroll Survey Share Reset Start Abort Begin Page Accept Cancel
-    NewerMap Users ShareBuckets Buckets ReportBuckets Weigh Restored Recall DirectoryEntry EmptyParts Provision
+    NewerMap ShareRecords Records ExchangeBucketBytes Weigh Restored Recall DirectoryEntry EmptyParts Provision
     CreateBucket ClusterSecret);
 replies!(PeerResponse, kind_of_refusal:
     Append Vote PreVote Transfer ReadIndex Status SpaceForSnapshot Moved Facts Versions Outcome Entry Compare

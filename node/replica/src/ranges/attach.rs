@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use kv_api::KvError;
 use kv_api::ranges::{FIRST_GROUP, GroupClaim, GroupId, KeySpan, MappedGroup, MovePhase, SpanSet, StoreMap};
 
-use super::buckets::BucketSharing;
 use super::commands::{first_record, group_in, require};
 use super::group::{OwnGroup, no_ranges};
 use super::links::{CALL_TIME, GroupLinks, group_call};
 use super::record::GroupRecord;
+use super::records::RecordSharing;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports};
-use super::wire::{GroupReport, ReportDetail, SharedUsers};
+use super::wire::{GroupReport, ReportDetail};
 
 /// Distance by which numbers of moves and versions of settings leap, beyond any that the restore has lost.
 const NUMBER_LEAP: u64 = 1 << 20;
@@ -26,7 +26,7 @@ const NAMED_MAX: usize = 8;
 pub(super) struct GroupAttacher<'a> {
     group: &'a OwnGroup,
     links: &'a GroupLinks,
-    buckets: &'a BucketSharing,
+    records: &'a RecordSharing,
     /// Groups that leave the store without handing over their keys.
     lost: &'a BTreeSet<GroupId>,
     accepts_loss: bool,
@@ -38,11 +38,11 @@ impl<'a> GroupAttacher<'a> {
     pub(super) fn new(
         group: &'a OwnGroup,
         links: &'a GroupLinks,
-        buckets: &'a BucketSharing,
+        records: &'a RecordSharing,
         lost: &'a BTreeSet<GroupId>,
         accepts_loss: bool,
     ) -> Self {
-        Self { group, links, buckets, lost, accepts_loss, places: BTreeMap::new() }
+        Self { group, links, records, lost, accepts_loss, places: BTreeMap::new() }
     }
 
     /// Attaches the first group if it needs that, and the groups at these addresses. Returns the new map, and the keys
@@ -107,25 +107,6 @@ impl<'a> GroupAttacher<'a> {
             .iter()
             .filter(|id| !newest.claims.contains_key(id))
             .try_for_each(|id| group_in(newest, *id).map(drop))
-    }
-
-    /// Gives a restored first group the newest users of the running ones. Otherwise it would revive removed tokens in them all.
-    /// Returns the revision of these users: the others ignore changes that do not have a higher one.
-    async fn recover_users(&self, store: &StoreReports) -> Result<u64, KvError> {
-        let mut newest = None::<SharedUsers>;
-        for (id, _) in store.answers().filter(|(id, report)| !is_behind(store.map(), *id, report)) {
-            if id == FIRST_GROUP {
-                return Ok(0);
-            }
-            let users = self.links.call(group_in(store.map(), id)?, CALL_TIME, group_call!(users())).await?;
-            if users.revision > newest.as_ref().map_or(0, |newest| newest.revision) {
-                newest = Some(users);
-            }
-        }
-        let Some(users) = newest else { return Ok(0) };
-        let revision = users.revision;
-        let ops = users.replacing(&SharedUsers::of(self.group).await?);
-        if ops.is_empty() { Ok(revision) } else { self.group.write(ops).await.map(|_| revision) }
     }
 
     async fn find(&mut self, addresses: &BTreeMap<GroupId, String>) -> Result<(), KvError> {
@@ -212,16 +193,15 @@ impl<'a> GroupAttacher<'a> {
         map.settings.version += NUMBER_LEAP;
         let Reconciliation { claims, lost } = reconcile(store, self.accepts_loss)?;
         let mut claims = Vec::from_iter(claims);
-        let users_at = self.recover_users(store).await?;
-        let others = store.answers().filter(|(id, _)| *id != FIRST_GROUP).map(|(id, _)| group_in(&map, id));
-        self.buckets.recover(others.collect::<Result<_, _>>()?).await?;
+        let current = store.answers().filter(|(id, report)| !is_behind(store.map(), *id, report));
+        let records_at = self.records.recover(&map, &Vec::from_iter(current.map(|(id, _)| id))).await?;
         for (id, _) in claims.iter().filter(|(id, _)| *id != FIRST_GROUP) {
-            self.buckets.share_before_attach(map.store, group_in(&map, *id)?).await?;
+            self.records.share_before_attach(map.store, group_in(&map, *id)?).await?;
         }
         let known = store.answers().map(|(_, report)| report.status.last_move);
         let number =
             known.chain(map.claims.values().map(|claim| claim.number)).max().unwrap_or(0) + NUMBER_LEAP;
-        let newest = store.answers().map(|(_, report)| report.status.revision).fold(users_at, u64::max);
+        let newest = store.answers().map(|(_, report)| report.status.revision).fold(records_at, u64::max);
         // An earlier leap may be lost with its group. So the numbers of moves, which all groups know, leap as far.
         let floor = (newest + REVISION_LEAP).max(number / NUMBER_LEAP * REVISION_LEAP);
         let number = number.max(floor.div_ceil(REVISION_LEAP) * NUMBER_LEAP);

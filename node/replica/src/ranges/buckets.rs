@@ -1,45 +1,35 @@
-//! Copies of the bucket settings. They change in the first group, and each group enforces them by itself.
+//! The bucket settings of one group. `records.rs` copies them from the first group.
 //!
 //! Each change also writes the [`SettingsHead`], on condition that it is unchanged. So changes have one order, and the head
-//! alone tells whether a copy is current. Each second, the first group compares the heads, and passes on how many bytes the
-//! other groups have in the buckets with a quota.
+//! alone tells whether a copy is current.
 //!
 //! The entry that changes the settings in a group also replaces the keep rules of its engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kv_api::KvError;
-use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit, prefix_of, split_key};
+use kv_api::buckets::{BucketExtras, BucketSettings, RetentionLimit, split_key};
 use kv_api::cause::texts;
 use kv_api::erased::join_all;
 use kv_api::kv::Revision;
-use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan, MappedGroup, SpanSet};
+use kv_api::ranges::{FIRST_GROUP, KeySpan, SpanSet};
 use kv_api::system_keys::RecordKind;
 use kv_api::users::{SecretKey, Token};
 use kv_lsm::keeping::{KeepRule, KeepRules, kept_range};
-use kv_lsm::{ScanRange, Store, StoreError, WriteOutcome};
+use kv_lsm::{ScanRange, Store, StoreError};
 use kv_vlog::{Expect, Op, index_of};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
-use super::commands::require;
-use super::group::{OwnGroup, again, put};
+use super::group::{OwnGroup, again};
 use super::keep_rules::{record_for, rules_for};
 use super::links::{CALL_TIME, GroupLinks, group_call};
-use super::state::GroupState;
-use super::status::REPORT_TIME;
-use super::wire::{BucketBytes, BucketReport, SharedBuckets};
-use crate::catalog::Catalog;
+use super::wire::SharedBuckets;
+use crate::catalog::{Catalog, RecordChange, put};
 
-const LOG: &str = "kvnode::ranges::buckets";
-
-/// Pause between two rounds.
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
-
+/// Name of the [`SettingsHead`].
+const HEAD_NAME: &str = "";
 /// Key that is written with the first head. If a repair loses the head, it shows that the records are settings.
 const IN_USE_KEY: &[u8] = b"\0kv/feature/buckets";
 
@@ -79,7 +69,7 @@ impl StoredBuckets {
         let has_rules = !rules.by_prefix().is_empty();
         let mut older_than_rules = BTreeSet::new();
         for (name, record) in catalog.records(&RecordKind::BUCKETS)? {
-            if name.is_empty() {
+            if name == HEAD_NAME {
                 stored.head = postcard::from_bytes(&record.value).ok().map(|head| (head, record.revision));
             } else if stored.head.is_some() || has_rules {
                 if rules.seq().is_some_and(|seq| index_of(record.seq) < index_of(seq)) {
@@ -148,20 +138,24 @@ impl StoredBuckets {
     /// Returns the condition that no setting has changed.
     pub(crate) fn unchanged(&self) -> Op {
         let expect = self.head.as_ref().map_or(Expect::Absent, |(_, revision)| Expect::Seq(*revision));
-        Op::Check { key: key_of(""), expect }
+        Op::Check { key: RecordKind::BUCKETS.key(HEAD_NAME), expect }
     }
 
-    fn head_bytes(&self) -> Bytes {
-        self.head.as_ref().map(|(head, _)| head.encode()).unwrap_or_default()
+    /// Begins a change with that condition.
+    fn begin_change(&self) -> RecordChange {
+        let mut change = RecordChange::of(&RecordKind::BUCKETS);
+        change.require(HEAD_NAME, self.head.as_ref().map(|(_, revision)| *revision));
+        change
     }
 
     pub(super) fn shared(&self) -> SharedBuckets {
-        SharedBuckets { head: self.head_bytes(), records: self.records.clone() }
+        let head = self.head.as_ref().map(|(head, _)| head.encode()).unwrap_or_default();
+        SharedBuckets { head, records: self.records.clone() }
     }
 
-    /// Returns the operations that replace these settings by newer ones, or by those of another store, and the resulting
+    /// Returns the change that replaces these settings by newer ones, or by those of another store, and the resulting
     /// records. Settings of the same version only give the records that a repair has lost here.
-    fn replaced_by(&self, new: SharedBuckets) -> Option<(Vec<Op>, BTreeMap<String, Bytes>)> {
+    fn replaced_by(&self, new: SharedBuckets) -> Option<(RecordChange, BTreeMap<String, Bytes>)> {
         let SharedBuckets { head, mut records } = new;
         let SettingsHead::V1 { version, public } = postcard::from_bytes(&head).ok()?;
         let is_same_store = self.public_token().is_some_and(|own| own.hash() == public.token().hash());
@@ -175,15 +169,15 @@ impl StoredBuckets {
                 return None;
             }
         }
-        let mut ops = vec![self.unchanged(), put(key_of(""), head)];
-        ops.extend(self.head.is_none().then(|| put(IN_USE_KEY.into(), Bytes::new())));
-        let removed = self.records.keys().filter(|name| !records.contains_key(*name));
-        ops.extend(removed.map(|name| Op::Delete { key: key_of(name) }));
+        let mut change = self.begin_change();
+        change.put(HEAD_NAME, head);
+        change.include(self.head.is_none().then(|| put(IN_USE_KEY.into(), Bytes::new())));
+        self.records.keys().filter(|name| !records.contains_key(*name)).for_each(|name| change.delete(name));
         let changed = records
             .iter()
             .filter(|(name, value)| self.records.get(*name) != Some(*value) || self.lost.contains(*name));
-        ops.extend(changed.map(|(name, value)| put(key_of(name), value.clone())));
-        Some((ops, records))
+        changed.for_each(|(name, value)| change.put(name, value.clone()));
+        Some((change, records))
     }
 }
 
@@ -194,35 +188,30 @@ impl SettingsHead {
     }
 }
 
-fn key_of(name: &str) -> Bytes {
-    RecordKind::BUCKETS.key(name)
-}
-
-/// Writes the settings, and exchanges them with the other groups.
-pub(crate) struct BucketSharing {
+/// Writes the settings, and keeps the rules of the engine in step with them.
+pub(crate) struct GroupBuckets {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
-    /// Bytes of this group in the buckets with a quota.
-    own_bytes: Mutex<BucketBytes>,
-    /// The same for all other groups together, as last known. Only a leader keeps them.
-    other_bytes: Mutex<BucketBytes>,
 }
 
-impl BucketSharing {
+impl GroupBuckets {
     pub(super) fn new(group: Arc<OwnGroup>, links: Arc<GroupLinks>) -> Self {
-        Self { group, links, own_bytes: Mutex::default(), other_bytes: Mutex::default() }
+        Self { group, links }
     }
 
     /// Writes the first head. The caller leads the first group.
     pub(crate) async fn prepare(&self) -> Result<(), KvError> {
         let head = SettingsHead::V1 { version: 1, public: SecretKey::new(&Token::new(rand::random())) };
-        self.write(vec![put(key_of(""), head.encode()), put(IN_USE_KEY.into(), Bytes::new())]).await
+        let mut change = RecordChange::of(&RecordKind::BUCKETS);
+        change.put(HEAD_NAME, head.encode());
+        change.include([put(IN_USE_KEY.into(), Bytes::new())]);
+        change.commit(self.group.raft()).await
     }
 
     /// Fails unless each key of an interval has neither a value nor a version in the group that serves it.
     pub(crate) async fn check_is_empty(&self, span: &KeySpan) -> Result<(), KvError> {
         let mut empty = self.empty_parts(span.clone()).await?;
-        let groups = self.other_groups();
+        let groups = self.group.other_groups();
         let asking =
             groups.values().map(|group| self.links.call(group, CALL_TIME, group_call!(empty_parts(span))));
         for parts in join_all(Vec::from_iter(asking)).await {
@@ -260,25 +249,25 @@ impl BucketSharing {
         let (SettingsHead::V1 { version, public }, _) = before.head.clone().ok_or_else(again)?;
         let head = SettingsHead::V1 { version: version + 1, public };
         let mut records = before.records.clone();
-        let mut ops = vec![before.unchanged(), put(key_of(""), head.encode())];
+        let mut change = before.begin_change();
+        change.put(HEAD_NAME, head.encode());
         for (name, record) in [
             (name.to_owned(), (*settings != BucketSettings::default()).then(|| settings.encode())),
             (RetentionLimit::record_name(name), settings.retention_max.map(RetentionLimit::encode)),
             (BucketExtras::record_name(name), settings.extras.encode()),
         ] {
-            let key = key_of(&name);
             if let Some(record) = record {
-                records.insert(name, record.clone());
-                ops.push(put(key, record));
+                change.put(&name, record.clone());
+                records.insert(name, record);
             } else if records.remove(&name).is_some() {
-                ops.push(Op::Delete { key });
+                change.delete(&name);
             }
         }
-        self.write_with_rules(ops, &records, &[]).await
+        self.write_with_rules(change, &records, &[]).await
     }
 
     /// Writes what a repair has lost beside the records: the head, or keep rules. `recent` may be outdated. The
-    /// caller has the turn to change settings.
+    /// caller keeps other changes of this node out.
     pub(crate) async fn mend(&self, recent: &StoredBuckets) -> Result<(), KvError> {
         if !self.group.raft().is_leader() || !(recent.lacks_head || recent.lacks_rules) {
             return Ok(());
@@ -292,16 +281,16 @@ impl BucketSharing {
             return if is_first && stored.lacks_head { self.prepare().await } else { Ok(()) };
         }
         if stored.lacks_rules {
-            self.write_with_rules(vec![stored.unchanged()], &stored.records, &[]).await?;
+            self.write_with_rules(stored.begin_change(), &stored.records, &[]).await?;
         }
         Ok(())
     }
 
-    /// Writes operations that result in these records. Their condition on the head also covers the rules.
+    /// Writes a change that results in these records. Its condition on the head also covers the rules.
     /// `deleted`: prefixes whose rules end without being closed.
     async fn write_with_rules(
         &self,
-        mut ops: Vec<Op>,
+        mut change: RecordChange,
         records: &BTreeMap<String, Bytes>,
         deleted: &[Bytes],
     ) -> Result<(), KvError> {
@@ -309,51 +298,14 @@ impl BucketSharing {
         let mut rules = rules_for(records, before.by_prefix());
         rules.retain(|prefix, _| !deleted.contains(prefix));
         if rules != *before.by_prefix() {
-            ops.push(KeepRules::put(&rules));
+            change.include([KeepRules::put(&rules)]);
         }
-        self.write(ops).await
+        change.commit(self.group.raft()).await
     }
 
-    /// Tells all groups the settings. The error names those that have not confirmed them.
-    pub(crate) async fn share(&self) -> Result<(), String> {
-        self.share_with(self.other_groups()).await
-    }
-
-    async fn share_with(&self, groups: BTreeMap<GroupId, MappedGroup>) -> Result<(), String> {
-        if groups.is_empty() {
-            return Ok(());
-        }
-        let store = self.group.leading().await.map_err(|error| error.to_string())?.record().map.store;
-        let buckets = &self.stored().await.map_err(|error| error.to_string())?.shared();
-        let tell = |(id, group): (GroupId, MappedGroup)| async move {
-            let told = self.links.call(&group, REPORT_TIME, group_call!(share_buckets(store, buckets))).await;
-            told.err().map(|_| format!("group {id}"))
-        };
-        let silent: Vec<String> =
-            join_all(groups.into_iter().map(tell)).await.into_iter().flatten().collect();
-        if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
-    }
-
-    /// Tells a new or restored group the settings, before it answers for a bucket or deletes by its old rules.
-    pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
-        let stored = self.stored().await?;
-        if stored.head.is_none() {
-            return Ok(());
-        }
-        let buckets = &stored.shared();
-        self.links.call(group, CALL_TIME, group_call!(share_buckets(store, buckets))).await
-    }
-
-    /// Takes the settings of the first group, also if this group is not attached yet.
-    pub(super) async fn accept(&self, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {
-        let is_addressed =
-            |state: Arc<GroupState>| state.record().map.store == store && state.record().group != FIRST_GROUP;
-        require!(self.group.newest().await?.is_some_and(is_addressed), "this is another group");
-        self.adopt(buckets).await
-    }
-
-    async fn adopt(&self, buckets: SharedBuckets) -> Result<(), KvError> {
-        let Some((ops, records)) = self.stored().await?.replaced_by(buckets) else { return Ok(()) };
+    /// Takes the settings of another group, unless those here are newer.
+    pub(super) async fn adopt(&self, buckets: SharedBuckets) -> Result<(), KvError> {
+        let Some((change, records)) = self.stored().await?.replaced_by(buckets) else { return Ok(()) };
         // A restored group has missed the closing of the buckets that were deleted since. It keeps the rule of each one in
         // which it has versions: it cannot tell a deletion from lost settings.
         let is_unwanted = |(prefix, rule): &(&Bytes, &KeepRule)| {
@@ -373,115 +325,18 @@ impl BucketSharing {
                 deleted.push(prefix);
             }
         }
-        self.write_with_rules(ops, &records, &deleted).await
+        self.write_with_rules(change, &records, &deleted).await
     }
 
-    /// Returns the settings as the first group has last told them.
-    pub(super) async fn copy(&self) -> Result<SharedBuckets, KvError> {
-        self.group.newest().await?;
-        Ok(self.stored().await?.shared())
-    }
-
-    /// Gives a restored first group the newest settings of these groups. Otherwise it would make a bucket public again, or
-    /// revive a rule that deletes.
-    pub(super) async fn recover(&self, groups: Vec<&MappedGroup>) -> Result<(), KvError> {
-        for group in groups {
-            self.adopt(self.links.call(group, CALL_TIME, group_call!(buckets())).await?).await?;
-        }
-        Ok(())
-    }
-
-    /// Publishes the bytes of this group in the buckets with a quota.
-    pub(crate) fn publish_bytes(&self, own: BucketBytes) {
-        self.other_bytes.lock().retain(|name, _| own.contains_key(name));
-        *self.own_bytes.lock() = own;
-    }
-
-    /// Returns the bytes of all other groups in a bucket with a quota; `None` if they are not known yet.
-    pub(crate) fn other_bytes(&self, bucket: &str) -> Option<u64> {
-        self.other_bytes.lock().get(bucket).copied()
-    }
-
-    /// Answers the round of the first group.
-    pub(super) async fn report(&self, others: BucketBytes) -> Result<BucketReport, KvError> {
-        self.group.leading().await?;
-        self.other_bytes.lock().extend(others);
-        let head = self.head_bytes().await?;
-        Ok(BucketReport { head, bytes: self.own_bytes.lock().clone() })
-    }
-
-    /// Runs until aborted.
-    pub(super) async fn run(&self) {
-        // A group that does not answer keeps its last figures.
-        let mut reported = BTreeMap::new();
-        loop {
-            if self.group.next_turn().await.record().group == FIRST_GROUP
-                && let Err(why) = self.round(&mut reported).await
-            {
-                tracing::debug!(target: LOG, why, "cannot share the settings of buckets");
-            }
-            sleep(ROUND_PAUSE).await;
-        }
-    }
-
-    async fn round(&self, reported: &mut BTreeMap<GroupId, BucketBytes>) -> Result<(), String> {
-        let head = self.head_bytes().await.map_err(|error| error.to_string())?;
-        if head.is_empty() {
-            return Ok(());
-        }
-        let mut groups = self.other_groups();
-        reported.retain(|id, _| groups.contains_key(id));
-        reported.insert(FIRST_GROUP, self.own_bytes.lock().clone());
-        let mut owners = BTreeMap::<GroupId, Vec<KeySpan>>::new();
-        for (range, id) in self.group.state().map(|state| state.record().map.placement()).unwrap_or_default()
-        {
-            owners.entry(id).or_default().push(range);
-        }
-        owners.retain(|id, _| groups.contains_key(id));
-        let asking =
-            groups.iter().map(|(id, group)| {
-                let others = sum_without(reported, &owners, *id);
-                async move {
-                    (*id, self.links.call(group, REPORT_TIME, group_call!(report_buckets(others))).await)
-                }
-            });
-        let mut behind = Vec::new();
-        for (id, report) in join_all(Vec::from_iter(asking)).await {
-            let Ok(report) = report else { continue };
-            behind.extend((report.head != head).then_some(id));
-            // A new leader reports nothing before its first count.
-            reported.entry(id).or_default().extend(report.bytes);
-        }
-        let has_quota = self.own_bytes.lock().clone();
-        reported.values_mut().for_each(|bytes| bytes.retain(|name, _| has_quota.contains_key(name)));
-        self.other_bytes.lock().extend(sum_without(reported, &owners, FIRST_GROUP));
-        groups.retain(|id, _| behind.contains(id));
-        self.share_with(groups).await
-    }
-
-    fn other_groups(&self) -> BTreeMap<GroupId, MappedGroup> {
-        let mut groups =
-            self.group.state().map(|state| state.record().map.settings.groups.clone()).unwrap_or_default();
-        groups.remove(&FIRST_GROUP);
-        groups
-    }
-
-    async fn stored(&self) -> Result<StoredBuckets, KvError> {
+    pub(super) async fn stored(&self) -> Result<StoredBuckets, KvError> {
         self.group.read(StoredBuckets::read).await
     }
 
-    async fn head_bytes(&self) -> Result<Bytes, KvError> {
-        let head = self.group.read(|store| Catalog::of(store).record(&RecordKind::BUCKETS, "")).await?;
+    /// Returns the stored head; no bytes if there is none.
+    pub(super) async fn head_bytes(&self) -> Result<Bytes, KvError> {
+        let head =
+            self.group.read(|store| Catalog::of(store).record(&RecordKind::BUCKETS, HEAD_NAME)).await?;
         Ok(head.map(|head| head.value).unwrap_or_default())
-    }
-
-    /// A disk that is too full for puts takes the write, because a rule of expiry may be what makes space.
-    async fn write(&self, ops: Vec<Op>) -> Result<(), KvError> {
-        if matches!(self.group.write(ops).await?.outcome(), WriteOutcome::Refused { .. }) {
-            return Err(again());
-        }
-        self.group.raft().core().seal_last_entry().await;
-        Ok(())
     }
 }
 
@@ -493,23 +348,4 @@ fn has_versions(store: &Arc<Store>, ranges: &[ScanRange]) -> Result<bool, StoreE
         }
     }
     Ok(false)
-}
-
-/// Returns the sums of all groups but one, for the buckets that the first group has counted. Omits a bucket while one of the
-/// other `owners` has a share of it, and has not reported it.
-fn sum_without(
-    reported: &BTreeMap<GroupId, BucketBytes>,
-    owners: &BTreeMap<GroupId, Vec<KeySpan>>,
-    left_out: GroupId,
-) -> BucketBytes {
-    let sum_of = |name: &String| {
-        let figure = |id: &GroupId| reported.get(id)?.get(name).copied();
-        // The figure of a bucket's keys has the slash in its name.
-        let bucket = KeySpan::prefix(&prefix_of(name.trim_end_matches('/')));
-        let mut silent = owners.iter().filter(|(id, _)| **id != left_out && figure(id).is_none());
-        let is_known = silent.all(|(_, ranges)| ranges.iter().all(|range| range.overlap(&bucket).is_none()));
-        let figures = reported.keys().filter(|id| **id != left_out).filter_map(figure);
-        is_known.then(|| (name.clone(), figures.fold(0, u64::saturating_add)))
-    };
-    reported.get(&FIRST_GROUP).into_iter().flat_map(BucketBytes::keys).filter_map(sum_of).collect()
 }

@@ -1,4 +1,4 @@
-//! The leader of the first group: runs the operator's commands and the planner, and tells all groups the map and the users.
+//! The leader of the first group: runs the operator's commands and the planner, and tells all groups the map.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use kv_api::erased::join_all;
 use kv_api::ranges::{
     FIRST_GROUP, GroupId, KeySpan, MappedGroup, PlannedMove, RangeCommand, SpanSet, StoreMap, StoreStatus,
 };
+use kv_api::system_keys::RecordKind;
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
 use super::attach::{GroupAttacher, unmark};
-use super::buckets::BucketSharing;
 use super::commands::{
     change_settings, check_move, check_new_group, check_removal, first_record, group_in, require,
 };
@@ -23,12 +23,13 @@ use super::departures::Departures;
 use super::emptied::recall;
 use super::fit::FitCheck;
 use super::group::{OwnGroup, no_ranges};
-use super::links::{CALL_TIME, GroupLinks, group_call};
+use super::links::{CALL_TIME, GroupLinks, group_call, tell_each};
 use super::record::GroupRecord;
+use super::records::RecordSharing;
 use super::state::GroupState;
 use super::status::{REPORT_TIME, StoreReports, problem};
 use super::watch::StoreWatch;
-use super::wire::{GroupTerms, ReportDetail, SharedUsers};
+use super::wire::{GroupTerms, ReportDetail};
 use crate::users::{StoredUsers, TokenRule};
 
 const LOG: &str = "kvnode::ranges::coordinator";
@@ -54,7 +55,7 @@ fn unreachable(error: KvError) -> KvError {
 pub(crate) struct Coordinator {
     group: Arc<OwnGroup>,
     links: Arc<GroupLinks>,
-    buckets: Arc<BucketSharing>,
+    records: Arc<RecordSharing>,
     terms: GroupTerms,
     tokens: TokenRule,
     watch: Arc<StoreWatch>,
@@ -77,7 +78,7 @@ impl Coordinator {
     pub(super) fn new(
         group: Arc<OwnGroup>,
         links: Arc<GroupLinks>,
-        buckets: Arc<BucketSharing>,
+        records: Arc<RecordSharing>,
         terms: GroupTerms,
         tokens: TokenRule,
         watch: Arc<StoreWatch>,
@@ -85,7 +86,7 @@ impl Coordinator {
         Self {
             group,
             links,
-            buckets,
+            records,
             terms,
             tokens,
             watch,
@@ -130,11 +131,13 @@ impl Coordinator {
             return Box::pin(self.rearrange(command)).await.map(|()| SpanSet::default());
         };
         let _turn = self.take_turn().await?;
-        let attacher = GroupAttacher::new(&self.group, &self.links, &self.buckets, &lost, accepts_loss);
+        let attacher = GroupAttacher::new(&self.group, &self.links, &self.records, &lost, accepts_loss);
         let (map, lost_keys) = attacher.attach(&addresses).await?;
         self.learn(&StoreReports::new(map, BTreeMap::new())).await?;
         // Later rounds tell the groups that do not answer now.
         let _ = self.share(|_| true).await;
+        // Only now does the first group have a revision above that of each copy.
+        let _ = self.records.share(&RecordKind::USERS).await;
         Ok(lost_keys)
     }
 
@@ -185,25 +188,13 @@ impl Coordinator {
         }
     }
 
-    /// Tells all groups the users, after a change. The error names the groups that have not confirmed them.
-    pub(crate) async fn share_users(&self) -> Result<(), String> {
-        if self.group.state().is_some() { Box::pin(self.share(|_| true)).await } else { Ok(()) }
-    }
-
-    /// Tells the map and the users to those of the other groups that need them.
+    /// Tells the map to those of the other groups that need it.
     async fn share(&self, is_needed: impl Fn(GroupId) -> bool) -> Result<(), String> {
         let state = self.group.leading().await.map_err(|error| error.to_string())?;
-        let users = &Some(SharedUsers::of(&self.group).await.map_err(|error| error.to_string())?);
         let map = &state.record().map;
         let mut groups = map.settings.groups.clone();
         groups.retain(|id, _| *id != FIRST_GROUP && is_needed(*id));
-        let tell = |(id, group): (GroupId, MappedGroup)| async move {
-            let told = self.links.call(&group, REPORT_TIME, group_call!(share(map, users))).await;
-            told.err().map(|_| format!("group {id}"))
-        };
-        let silent: Vec<String> =
-            join_all(groups.into_iter().map(tell)).await.into_iter().flatten().collect();
-        if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
+        tell_each(&groups, |group| self.links.call(group, REPORT_TIME, group_call!(share(map)))).await
     }
 
     async fn found(&self) -> Result<(), KvError> {
@@ -289,10 +280,8 @@ impl Coordinator {
         let store_id = map.store;
         let place =
             self.links.call(&any, CALL_TIME, group_call!(enroll(id, map))).await.map_err(unreachable)?;
-        self.buckets.share_before_attach(store_id, &place).await.map_err(unreachable)?;
         // No key may reach the group before the access record.
-        let users = Some(SharedUsers::of(&self.group).await?);
-        self.links.call(&place, CALL_TIME, group_call!(share(map, users))).await.map_err(unreachable)?;
+        self.records.share_before_attach(store_id, &place).await.map_err(unreachable)?;
         self.record_group(id, place).await
     }
 
@@ -320,9 +309,9 @@ impl Coordinator {
         };
         self.change(remove).await?;
         // While it runs, it sends its clients on.
-        let (map, users) = (self.group.map(&*self.group.leading().await?), None::<SharedUsers>);
+        let map = self.group.map(&*self.group.leading().await?);
         if store.of(id).is_ok() {
-            let _ = self.links.call(group, REPORT_TIME, group_call!(share(map, users))).await;
+            let _ = self.links.call(group, REPORT_TIME, group_call!(share(map))).await;
         }
         Ok(())
     }
@@ -380,19 +369,16 @@ impl Coordinator {
         if !needs_plan {
             self.watch.note(&store, Vec::new());
         }
+        let shared = self.records.share_missed(&store).await;
         self.learn(&store).await?;
         join_all(Vec::from_iter(store.failures().map(|id| recall(&self.links, store.map(), id)))).await;
-        let (state, users_hash) = (self.group.leading().await?, SharedUsers::of(&self.group).await?.hash());
-        let is_behind = |id| {
-            store.of(id).is_ok_and(|report| {
-                report.users_hash != users_hash || state.record().map.is_newer_than(&report.stamp)
-            })
-        };
+        let state = self.group.leading().await?;
+        let is_behind = |id| store.of(id).is_ok_and(|report| state.record().map.is_newer_than(&report.stamp));
         if state.record().map.settings.groups.keys().copied().any(is_behind) {
             let _ = self.share(is_behind).await;
         }
-        if !needs_plan {
-            return Ok(());
+        if !needs_plan || shared.is_err() {
+            return shared;
         }
         let mut store = self.collect(ReportDetail::Slices).await?;
         let reports = Vec::from_iter(store.answers().map(|(_, report)| report));

@@ -5,11 +5,11 @@ use kv_api::ranges::PlannedMove;
 use kv_vfs::SystemClock;
 
 use super::*;
+use crate::catalog::put;
 use crate::raft::RaftNode;
 use crate::raft::storage_tests::{new_store, single_node};
 use crate::ranges::cleaner::clean;
 use crate::ranges::commands::first_record;
-use crate::ranges::group::put;
 use crate::ranges::record::{GroupRecord, MoveTicket};
 
 async fn first_group() -> Arc<OwnGroup> {

@@ -1,11 +1,11 @@
 //! The group of this node: reads its record, and changes it through the log.
 
 use std::any::type_name_of_val;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use kv_api::blocking::run_blocking_as;
 use kv_api::cause::texts::{self, GROUP_REPLACED};
@@ -15,7 +15,7 @@ use kv_api::ranges::{FIRST_GROUP, GroupId, MappedGroup, StoreMap};
 use kv_api::{Cause, KvError, Reason};
 use kv_lsm::{EntryEffect, Fork, Ownership, ScanRange, Store, StoreError, WriteOutcome};
 use kv_vfs::Patience;
-use kv_vlog::{Compression, Entry, Op, OpValue, StoredValue};
+use kv_vlog::{Entry, Op};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -50,10 +50,6 @@ pub(super) struct OwnGroup {
     changed: Notify,
     /// Time of the last progress of a move, and the bytes that it has sent.
     progress: Mutex<(Instant, u64)>,
-}
-
-pub(crate) fn put(key: Bytes, value: Bytes) -> Op {
-    Op::Put { value: OpValue::Full(StoredValue::new(&key, value, &Compression::default())), key }
 }
 
 pub(super) fn no_ranges() -> KvError {
@@ -188,6 +184,14 @@ impl OwnGroup {
             *own = MappedGroup { is_draining: own.is_draining, ..self.place() };
         }
         map
+    }
+
+    /// Returns all groups but the first one.
+    pub(super) fn other_groups(&self) -> BTreeMap<GroupId, MappedGroup> {
+        let mut groups =
+            self.state().map(|state| state.record().map.settings.groups.clone()).unwrap_or_default();
+        groups.remove(&FIRST_GROUP);
+        groups
     }
 
     /// Returns the newest state, if this node leads.

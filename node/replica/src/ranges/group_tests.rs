@@ -3,6 +3,7 @@
 use kv_vfs::{Survival, SystemClock};
 
 use super::*;
+use crate::catalog::put;
 use crate::raft::storage_tests::{disk_with_directory, single_node, store_on};
 
 /// Catches: `group add` or `group attach` that succeeds, but records only the addresses from before a restart.

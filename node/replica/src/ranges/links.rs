@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv_api::erased::{AnyValue, TypedFuture, erase, spawn};
+use kv_api::erased::{AnyValue, TypedFuture, erase, join_all, spawn};
 use kv_api::members::BootstrapId;
-use kv_api::ranges::{GROUPS_MAX, MappedGroup};
+use kv_api::ranges::{GROUPS_MAX, GroupId, MappedGroup};
 use kv_api::transport::client::connect;
 use kv_api::transport::{ClientTransport, ConnectionRefusal, Dialer, PreambleError, context};
 use kv_api::{Cause, KvError};
@@ -41,6 +41,17 @@ pub(super) use group_call;
 type GroupAnswer<T> = Result<Result<T, KvError>, RpcError>;
 type ErasedCall<'a> =
     Box<dyn Fn(GroupPeerClient, Context) -> BoxFuture<'a, GroupAnswer<AnyValue>> + Send + Sync + 'a>;
+
+/// Calls these groups at once. The error names those that have not confirmed the call.
+pub(super) async fn tell_each<'a>(
+    groups: &'a BTreeMap<GroupId, MappedGroup>,
+    call: impl Fn(&'a MappedGroup) -> TypedFuture<'a, (), KvError>,
+) -> Result<(), String> {
+    let results = join_all(Vec::from_iter(groups.values().map(call))).await;
+    let failed = groups.keys().zip(results).filter(|(_, result)| result.is_err());
+    let silent = Vec::from_iter(failed.map(|(id, _)| format!("group {id}")));
+    if silent.is_empty() { Ok(()) } else { Err(format!("no answer from {}", silent.join(", "))) }
+}
 
 /// One link for each list of addresses.
 pub(super) struct GroupLinks {

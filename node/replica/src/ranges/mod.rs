@@ -22,8 +22,10 @@ mod moved_parts;
 mod mover;
 mod planner;
 mod provisioner;
+mod quota_exchange;
 mod receiver;
 mod record;
+mod records;
 mod responder;
 mod secret_source;
 mod space;
@@ -31,7 +33,6 @@ mod state;
 mod status;
 mod survey;
 mod uploads;
-mod users;
 mod watch;
 mod weights;
 mod wire;
@@ -43,19 +44,20 @@ use kv_api::admin::Problem;
 use kv_api::ranges::{MovePhase, SpanSet, StoreStatus};
 use kv_lsm::Ownership;
 
-pub(crate) use self::buckets::{BucketSharing, StoredBuckets};
+pub(crate) use self::buckets::{GroupBuckets, StoredBuckets};
 use self::coordinator::Coordinator;
 use self::directory::GroupDirectory;
 use self::fence::GroupFence;
 pub(crate) use self::gate::{RangeGate, WriteScope};
 use self::group::OwnGroup;
-pub(crate) use self::group::put;
 pub(crate) use self::keep_rules::engine_mode;
 use self::links::GroupLinks;
 use self::mover::RangeMover;
 pub use self::provisioner::Provisioner;
+use self::quota_exchange::QuotaExchange;
 use self::receiver::RangeReceiver;
-use self::responder::{GroupResponder, OwnSettings};
+use self::records::RecordSharing;
+use self::responder::{GroupResponder, OwnSettings, RecordOwners};
 pub use self::secret_source::{SecretEpoch, SecretSource};
 use self::space::GroupSpace;
 pub(crate) use self::state::{GroupState, PastState, kept_span};
@@ -72,7 +74,7 @@ pub struct Ranges {
     gate: Arc<RangeGate>,
     mover: Arc<RangeMover>,
     surveyor: Arc<Surveyor>,
-    buckets: Arc<BucketSharing>,
+    owners: RecordOwners,
     coordinator: Coordinator,
     watch: Arc<StoreWatch>,
     directory: GroupDirectory,
@@ -99,13 +101,18 @@ impl Ranges {
         let mover = Arc::new(RangeMover::new(group.clone(), links.clone(), gate.clone(), surveyor.clone()));
         let directory = GroupDirectory::new(group.clone(), links.clone());
         let fence = GroupFence::new(group.clone(), links.clone());
-        let buckets = Arc::new(BucketSharing::new(group.clone(), links.clone()));
+        let buckets = Arc::new(GroupBuckets::new(group.clone(), links.clone()));
+        let owners = RecordOwners {
+            records: Arc::new(RecordSharing::new(group.clone(), links.clone(), buckets.clone())),
+            buckets,
+            quotas: Arc::new(QuotaExchange::new(group.clone(), links.clone())),
+        };
         let provisioner = Provisioner::new(group.clone(), links.clone());
         let secret_source = SecretSource::new(group.clone(), links.clone());
         let coordinator = Coordinator::new(
             group.clone(),
             links,
-            buckets.clone(),
+            owners.records.clone(),
             terms.clone(),
             rules.tokens,
             watch.clone(),
@@ -115,7 +122,7 @@ impl Ranges {
             mover.clone(),
             RangeReceiver::new(group, space),
             surveyor.clone(),
-            buckets.clone(),
+            owners.clone(),
             provisioner.clone(),
             OwnSettings { terms, rules },
         );
@@ -123,7 +130,7 @@ impl Ranges {
             gate,
             mover,
             surveyor,
-            buckets,
+            owners,
             coordinator,
             watch,
             directory,
@@ -138,8 +145,16 @@ impl Ranges {
         &self.gate
     }
 
-    pub(crate) fn buckets(&self) -> &BucketSharing {
-        &self.buckets
+    pub(crate) fn records(&self) -> &RecordSharing {
+        &self.owners.records
+    }
+
+    pub(crate) fn buckets(&self) -> &GroupBuckets {
+        &self.owners.buckets
+    }
+
+    pub(crate) fn quotas(&self) -> &QuotaExchange {
+        &self.owners.quotas
     }
 
     pub(crate) fn coordinator(&self) -> &Coordinator {
@@ -192,7 +207,7 @@ impl Ranges {
             Box::pin(self.directory.run()),
             Box::pin(self.mover.run()),
             Box::pin(self.surveyor.run()),
-            Box::pin(self.buckets.run()),
+            Box::pin(self.owners.quotas.run()),
             Box::pin(self.coordinator.run())
         );
     }

@@ -23,7 +23,7 @@ use super::record::{GroupRecord, MoveStep, MoveTicket, RangeRelease, in_another_
 use super::state::GroupState;
 use super::status::report_of;
 use super::survey::Surveyor;
-use super::wire::ReportDetail;
+use super::wire::{RecordCopy, ReportDetail};
 
 const LOG: &str = "kvnode::ranges::mover";
 
@@ -299,13 +299,9 @@ impl RangeMover {
             return Ok(());
         }
         let store = map.store;
-        let buckets = &self.group.read(StoredBuckets::read).await?.shared();
+        let copy = &RecordCopy::Buckets(self.group.read(StoredBuckets::read).await?.shared());
         self.links
-            .call(
-                group_in(map, ticket.planned.target)?,
-                CALL_TIME,
-                group_call!(share_buckets(store, buckets)),
-            )
+            .call(group_in(map, ticket.planned.target)?, CALL_TIME, group_call!(share_records(store, copy)))
             .await
     }
 

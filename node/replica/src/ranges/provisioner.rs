@@ -10,15 +10,17 @@ use kv_api::KvError;
 use kv_api::buckets::is_bucket_name;
 use kv_api::buckets::prefix_of;
 use kv_api::ranges::{FIRST_GROUP, GroupId, KeySpan};
+use kv_api::system_keys::RecordKind;
 use kv_api::users::{SecretKey, Token};
 use kv_lsm::{Store, WriteOutcome};
 use kv_vlog::{Expect, Op};
 
 use super::buckets::StoredBuckets;
 use super::commands::require;
-use super::group::{OwnGroup, again, put};
+use super::group::{OwnGroup, again};
 use super::links::{CALL_TIME, GroupLinks, group_call};
-use crate::users::{AccessKey, Provision, ProvisionPlan, StoredUsers, key_of, set_anonymous};
+use crate::catalog::{RecordChange, put};
+use crate::users::{AccessKey, Provision, ProvisionPlan, StoredUsers, set_anonymous};
 
 const LOG: &str = "kvnode::ranges::provisioner";
 
@@ -87,16 +89,13 @@ impl Provisioner {
             let owner = state.as_ref().map_or(FIRST_GROUP, |state| state.owner_of(&prefix_of(bucket)));
             self.create_bucket_in(owner, bucket).await?;
         }
-        let unchanged = plan.records.keys().map(|name| Op::Check {
-            key: key_of(name),
-            expect: users.revision(name).map_or(Expect::Absent, Expect::Seq),
-        });
-        let changes = plan.records.iter().map(|(name, value)| match value {
-            Some(value) => put(key_of(name), value.clone()),
-            None => Op::Delete { key: key_of(name) },
-        });
-        let ops = unchanged.chain(changes).chain(plan.closes.then(|| set_anonymous(None))).collect();
-        self.write(ops).await?;
+        let mut change = RecordChange::of(&RecordKind::USERS);
+        for (name, value) in &plan.records {
+            change.require(name, users.revision(name));
+            change.set(name, value.clone());
+        }
+        change.include(plan.closes.then(|| set_anonymous(None)));
+        change.commit(self.group.raft()).await?;
         log_changes(group, node, &users, &plan);
         Ok(plan.conflict)
     }
@@ -145,10 +144,6 @@ impl Provisioner {
             vec![Op::Check { key: marker.clone(), expect: Expect::Absent }, put(marker, Bytes::new())];
         let seconds = u32::try_from(self.group.store().unix_ms() / 1000).ok();
         ops.extend(seconds.map(|seconds| Op::WriteTime { seconds }));
-        self.write(ops).await
-    }
-
-    async fn write(&self, ops: Vec<Op>) -> Result<(), KvError> {
         match self.group.write(ops).await?.outcome() {
             WriteOutcome::Done { .. } => Ok(()),
             _ => Err(again()),

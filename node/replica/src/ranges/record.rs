@@ -32,8 +32,8 @@ pub(super) struct GroupRecord {
     pub handovers: RangeHandovers,
     /// New revisions are above this one.
     pub revision_floor: Revision,
-    /// Revision of the first group as of which this one has the users.
-    pub users_at: Revision,
+    /// Revision of the first group as of which this one has the users, and the other plain records.
+    pub records_at: Revision,
     pub last_abort: Option<String>,
     /// Aborted moves whose targets have not confirmed that yet: at most one for each group.
     pub uncancelled: Vec<MoveTicket>,

@@ -163,7 +163,7 @@ fn record_keeps_its_stored_bytes() {
         map: StoreMap { store: 10, settings, claims: [(1, claim)].into() },
         last_move: 13,
         revision_floor: 19,
-        users_at: 20,
+        records_at: 20,
         last_abort: Some("why".into()),
         uncancelled: vec![ticket.clone()],
         ..GroupRecord::default()

@@ -14,19 +14,21 @@ use kv_lsm::{LogTime, ScanRange, Store};
 use kv_vlog::{Op, RangeCheck};
 use tarpc::context::Context;
 
-use super::buckets::{BucketSharing, StoredBuckets};
+use super::buckets::{GroupBuckets, StoredBuckets};
 use super::commands::{check_bounds, check_empty, require};
 use super::emptied;
 use super::group::{OwnGroup, no_ranges};
 use super::mover::RangeMover;
 use super::provisioner::Provisioner;
+use super::quota_exchange::QuotaExchange;
 use super::receiver::RangeReceiver;
 use super::record::{GroupRecord, MoveTicket, RangeRelease, Reception};
+use super::records::RecordSharing;
 use super::state::GroupState;
 use super::survey::Surveyor;
 use super::wire::{
-    BucketBytes, BucketReport, ClusterDescription, DirectoryEntry, GroupPeer, GroupReport, GroupTerms,
-    MovedVersion, ReportDetail, SharedBuckets, SharedUsers,
+    BucketBytes, ClusterDescription, DirectoryEntry, GroupPeer, GroupReport, GroupTerms, MovedVersion,
+    RecordCopy, RecordSet, ReportDetail,
 };
 use crate::users::{AccessRules, Provision, StoredUsers};
 
@@ -37,6 +39,14 @@ pub(super) struct OwnSettings {
     pub rules: AccessRules,
 }
 
+/// The parts that own the system records of this group.
+#[derive(Clone)]
+pub(super) struct RecordOwners {
+    pub records: Arc<RecordSharing>,
+    pub buckets: Arc<GroupBuckets>,
+    pub quotas: Arc<QuotaExchange>,
+}
+
 /// Implementation of [`GroupPeer`].
 #[derive(Clone)]
 pub(crate) struct GroupResponder {
@@ -44,7 +54,7 @@ pub(crate) struct GroupResponder {
     mover: Arc<RangeMover>,
     receiver: RangeReceiver,
     surveyor: Arc<Surveyor>,
-    buckets: Arc<BucketSharing>,
+    owners: RecordOwners,
     provisioner: Provisioner,
     settings: OwnSettings,
 }
@@ -55,11 +65,11 @@ impl GroupResponder {
         mover: Arc<RangeMover>,
         receiver: RangeReceiver,
         surveyor: Arc<Surveyor>,
-        buckets: Arc<BucketSharing>,
+        owners: RecordOwners,
         provisioner: Provisioner,
         settings: OwnSettings,
     ) -> Self {
-        Self { group, mover, receiver, surveyor, buckets, provisioner, settings }
+        Self { group, mover, receiver, surveyor, owners, provisioner, settings }
     }
 }
 
@@ -118,9 +128,8 @@ impl GroupPeer for GroupResponder {
     async fn survey(self, _: Context, known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError> {
         let state = self.group.newest().await?.ok_or_else(no_ranges)?;
         let GroupRecord { map, claim, .. } = state.record();
-        let users_hash = SharedUsers::of(&self.group).await?.hash();
         Ok(GroupReport {
-            users_hash,
+            record_hashes: self.owners.records.hashes().await?,
             place: self.group.place(),
             terms: self.settings.terms.clone(),
             cluster_version: self.group.raft().cluster_version().current().await?,
@@ -154,16 +163,13 @@ impl GroupPeer for GroupResponder {
         Ok(DirectoryEntry { keys, page })
     }
 
-    async fn share(self, _: Context, map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError> {
-        let state = self.group.leading().await?;
-        let (mut record, mut ops) = (state.record().clone(), Vec::new());
-        require!(record.map.store == map.store && record.group != FIRST_GROUP, "this is another group");
-        record.map.merge(&map);
-        if let Some(users) = users.filter(|users| users.revision > record.users_at) {
-            record.users_at = users.revision;
-            ops = users.replacing(&SharedUsers::of(&self.group).await?);
-        }
-        if record == *state.record() { Ok(()) } else { self.group.replace(Some(&state), &record, ops).await }
+    async fn share(self, _: Context, map: StoreMap) -> Result<(), KvError> {
+        let merge = |record: &mut GroupRecord, _: &GroupState| {
+            require!(record.map.store == map.store && record.group != FIRST_GROUP, "this is another group");
+            record.map.merge(&map);
+            Ok(())
+        };
+        self.group.update(merge).await.map(drop)
     }
 
     async fn reset(
@@ -231,13 +237,8 @@ impl GroupPeer for GroupResponder {
         self.receiver.cancel(&ticket).await
     }
 
-    async fn users(self, _: Context) -> Result<SharedUsers, KvError> {
-        let revision = self.group.leading().await?.record().users_at;
-        Ok(SharedUsers { revision, ..SharedUsers::of(&self.group).await? })
-    }
-
     async fn empty_parts(self, _: Context, span: KeySpan) -> Result<SpanSet, KvError> {
-        self.buckets.empty_parts(span).await
+        self.owners.buckets.empty_parts(span).await
     }
 
     async fn provision(
@@ -259,16 +260,16 @@ impl GroupPeer for GroupResponder {
         Ok(self.settings.rules.secrets.to_hand_over().filter(|secret| secret.admin_token().hash() != known))
     }
 
-    async fn share_buckets(self, _: Context, store: u64, buckets: SharedBuckets) -> Result<(), KvError> {
-        self.buckets.accept(store, buckets).await
+    async fn share_records(self, _: Context, store: u64, copy: RecordCopy) -> Result<(), KvError> {
+        self.owners.records.accept(store, copy).await
     }
 
-    async fn buckets(self, _: Context) -> Result<SharedBuckets, KvError> {
-        self.buckets.copy().await
+    async fn records(self, _: Context, set: RecordSet) -> Result<RecordCopy, KvError> {
+        self.owners.records.copy(set).await
     }
 
-    async fn report_buckets(self, _: Context, others: BucketBytes) -> Result<BucketReport, KvError> {
-        self.buckets.report(others).await
+    async fn exchange_bucket_bytes(self, _: Context, others: BucketBytes) -> Result<BucketBytes, KvError> {
+        self.owners.quotas.exchange(others).await
     }
 
     async fn newer_map(self, _: Context, version: u64) -> Result<Option<StoreMap>, KvError> {

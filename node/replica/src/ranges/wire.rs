@@ -28,8 +28,8 @@ pub(crate) trait GroupPeer {
     async fn describe() -> Result<ClusterDescription, KvError>;
     /// Makes an empty cluster a group of this store. Returns its place.
     async fn enroll(group: GroupId, map: StoreMap) -> Result<MappedGroup, KvError>;
-    /// Tells the map, and perhaps the users.
-    async fn share(map: StoreMap, users: Option<SharedUsers>) -> Result<(), KvError>;
+    /// Tells the map.
+    async fn share(map: StoreMap) -> Result<(), KvError>;
     /// Gives the group its claim in this map, and marks the keys `lost`. Fails if the group has changed its part in moves since
     /// it has reported `before`.
     async fn reset(
@@ -60,14 +60,12 @@ pub(crate) trait GroupPeer {
     async fn cancel(ticket: MoveTicket) -> Result<(), KvError>;
     /// Returns the map if its settings are newer than this version. Any node answers.
     async fn newer_map(version: u64) -> Result<Option<StoreMap>, KvError>;
-    /// Returns the users as the first group has last told them.
-    async fn users() -> Result<SharedUsers, KvError>;
-    /// Tells the settings of all buckets.
-    async fn share_buckets(store: u64, buckets: SharedBuckets) -> Result<(), KvError>;
-    /// Returns these settings as the first group has last told them.
-    async fn buckets() -> Result<SharedBuckets, KvError>;
-    /// Tells how many bytes the other groups have in the buckets with a quota.
-    async fn report_buckets(others: BucketBytes) -> Result<BucketReport, KvError>;
+    /// Tells system records of the first group, also to a group that is not attached yet.
+    async fn share_records(store: u64, copy: RecordCopy) -> Result<(), KvError>;
+    /// Returns these records as the first group has last told them.
+    async fn records(set: RecordSet) -> Result<RecordCopy, KvError>;
+    /// Tells how many bytes the other groups have in the buckets with a quota. Returns those of this group.
+    async fn exchange_bucket_bytes(others: BucketBytes) -> Result<BucketBytes, KvError>;
     /// Returns the state of the group.
     async fn survey(known: MapStamp, detail: ReportDetail) -> Result<GroupReport, KvError>;
     /// Returns a lower bound for the bytes that the group has in this interval, cold ones included.
@@ -139,7 +137,8 @@ pub(crate) struct GroupReport {
     pub stamp: MapStamp,
     /// Its map, if that has anything new for the caller.
     pub map: Option<StoreMap>,
-    pub users_hash: u64,
+    /// Hash of its copy of each set.
+    pub record_hashes: Vec<(RecordSet, u64)>,
     /// True if live bytes and slices are too old for a move.
     pub has_old_count: bool,
     /// The keys that can move, in ascending order.
@@ -174,11 +173,27 @@ pub(crate) struct KeySlice {
     pub write_share: u64,
 }
 
-/// Keys and values of all users, as of a revision of the first group.
+/// System records that all groups have, and that are copied together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RecordSet {
+    /// The users, and all other kinds but the next one. A newer copy replaces them.
+    Plain,
+    /// The settings of buckets. They have a version of their own, and commit together with the keep rules of the engine.
+    Buckets,
+}
+
+/// Contents of a [`RecordSet`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct SharedUsers {
+pub(crate) enum RecordCopy {
+    Plain(PlainRecords),
+    Buckets(SharedBuckets),
+}
+
+/// Keys and values of [`RecordSet::Plain`], as of a revision of the first group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct PlainRecords {
     pub revision: Revision,
-    pub records: Vec<(Bytes, Bytes)>,
+    pub records: BTreeMap<Bytes, Bytes>,
 }
 
 /// Values of the keys with bucket settings.
@@ -191,14 +206,6 @@ pub(crate) struct SharedBuckets {
 
 /// Bytes that count for a quota, by the name of the bucket.
 pub(crate) type BucketBytes = BTreeMap<String, u64>;
-
-/// State of the buckets in a group.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct BucketReport {
-    /// See [`SharedBuckets::head`].
-    pub head: Bytes,
-    pub bytes: BucketBytes,
-}
 
 /// Newest version of a key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

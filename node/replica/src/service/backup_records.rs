@@ -6,22 +6,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::backups::{BackupAge, BackupEvent, BackupRecord, TARGET_BYTES_MAX, TARGETS_MAX, target_id};
 use kv_api::system_keys::RecordKind;
-use kv_lsm::{Store, StoreError};
-use kv_vlog::{Entry, Op};
-use parking_lot::Mutex;
+use kv_lsm::Store;
 
 use super::call::ClientCall;
-use crate::catalog::Catalog;
+use super::records::{RecordCache, lead};
+use super::shared::Shared;
+use crate::catalog::{Catalog, RecordChange};
 use crate::metrics::Metrics;
-use crate::raft::RaftNode;
-use crate::ranges::put;
 
-const LOG: &str = "kvnode::service::backup_records";
+const KIND: &RecordKind = &RecordKind::BACKUPS;
 
 /// Maximum length of the name of a backup, in bytes.
 const NAME_BYTES_MAX: usize = 64;
@@ -31,37 +28,21 @@ type RecordsByTarget = BTreeMap<String, BackupRecord>;
 /// The records of this group. Viewers get them from memory, so that they do not wait for a disk that hangs.
 #[derive(Debug)]
 pub(super) struct BackupRecords {
-    raft: RaftNode,
     store: Arc<Store>,
-    known: Mutex<RecordsByTarget>,
-    /// [`RaftNode::system_changes`] before the last read. Locked during a read, so that no older one replaces its result.
-    read_at: Mutex<Option<u64>>,
+    known: RecordCache<RecordsByTarget>,
     /// Locked from the read of a change until its write.
     changing: tokio::sync::Mutex<()>,
 }
 
-impl BackupRecords {
-    pub(super) fn new(raft: RaftNode, store: Arc<Store>) -> Self {
-        Self {
-            raft,
-            store,
-            known: Mutex::default(),
-            read_at: Mutex::default(),
-            changing: tokio::sync::Mutex::default(),
-        }
-    }
+/// Keeps the records in memory current. Runs until aborted.
+pub(super) async fn keep_fresh(shared: Arc<Shared>) {
+    shared.overviews.backups().known.keep_fresh(&shared).await;
+}
 
-    /// Reads the records if they may have changed, or with `is_due`, which also repeats a failed read. Waits for the disk.
-    pub(super) fn refresh(&self, is_due: bool) {
-        let mut read_at = self.read_at.lock();
-        let changes = self.raft.system_changes();
-        let has_changed = read_at.replace(changes) != Some(changes);
-        if has_changed || is_due {
-            match read_records(&self.store) {
-                Ok((records, _)) => *self.known.lock() = records,
-                Err(error) => tracing::debug!(target: LOG, %error, "cannot read the records of backups"),
-            }
-        }
+impl BackupRecords {
+    pub(super) fn new(store: Arc<Store>) -> Self {
+        let known = RecordCache::new(|store| Catalog::of(store).decoded(KIND, BackupRecord::decode));
+        Self { store, known, changing: tokio::sync::Mutex::default() }
     }
 
     /// Changes the record of a target, and returns the one before. Only the leader does that.
@@ -72,31 +53,29 @@ impl BackupRecords {
         event: BackupEvent,
     ) -> Result<Option<BackupRecord>, KvError> {
         check_texts(&target, &event)?;
-        // Fails on other nodes than the leader.
-        self.raft.log_time().await?;
         let _one_at_a_time = self.changing.lock().await;
-        self.raft.read_barrier().await?;
-        let (mut records, mut deleted) = call.read_store(read_records).await?;
+        lead(call, KIND).await?;
+        let mut records = RecordsByTarget::clone(&*self.known.current(call).await?);
         let by_id = records.keys().find(|name| event == BackupEvent::Forgotten && target_id(name) == target);
         let target = by_id.cloned().unwrap_or(target);
         let before = records.remove(&target);
-        let change = match BackupRecord::after(before.clone(), event, self.now()) {
-            Some(record) => {
-                deleted.extend(displaced(&records)?.map(key_of));
-                put(key_of(&target), record.encode().into())
-            }
-            None if before.is_none() => return Ok(None),
-            None => Op::Delete { key: key_of(&target) },
-        };
-        deleted.retain(|key| key != change.key());
-        let ops = Vec::from_iter(deleted.into_iter().map(|key| Op::Delete { key }).chain([change]));
-        call.disk.admit_write(&self.store, Entry::log_bytes_of(&ops)).await?;
-        self.raft.write(ops).await?;
-        call.blocking(|shared| {
-            shared.overviews.backups().refresh(false);
-            Ok(before)
-        })
-        .await
+        let after = BackupRecord::after(before.clone(), event, self.now());
+        if before.is_none() && after.is_none() {
+            return Ok(None);
+        }
+        let mut change = RecordChange::of(KIND);
+        let inherited = call.read_store(|store| Catalog::of(store).inherited(KIND)).await?;
+        inherited.iter().filter(|name| **name != target).for_each(|name| change.delete(name));
+        if after.is_some()
+            && let Some(name) = displaced(&records)?
+        {
+            change.delete(name);
+        }
+        change.set(&target, after.map(|record| record.encode().into()));
+        change.commit(&call.raft).await?;
+        // So that this node shows the change at once. Otherwise it does within a second.
+        _ = self.known.current(call).await;
+        Ok(before)
     }
 
     /// Returns the age of each record, without the names of the targets.
@@ -126,7 +105,8 @@ impl BackupRecords {
 
     fn described(&self, shows_names: bool) -> Vec<BackupAge> {
         let now = self.now();
-        self.known.lock().iter().map(|(target, record)| record.age(target, shows_names, now)).collect()
+        let records = self.known.recent().unwrap_or_default();
+        records.iter().map(|(target, record)| record.age(target, shows_names, now)).collect()
     }
 
     /// Not log time, which may stand still on an idle node.
@@ -162,22 +142,4 @@ fn displaced(others: &RecordsByTarget) -> Result<Option<&str>, KvError> {
         ))
     })?;
     Ok(Some(oldest))
-}
-
-fn key_of(target: &str) -> Bytes {
-    RecordKind::BACKUPS.key(target)
-}
-
-/// Returns the records of this cluster, and the keys of those that it has inherited.
-fn read_records(store: &Arc<Store>) -> Result<(RecordsByTarget, Vec<Bytes>), StoreError> {
-    let mut records = RecordsByTarget::new();
-    let mut inherited = Vec::new();
-    for (target, stored) in Catalog::of(store).records(&RecordKind::BACKUPS)? {
-        if stored.is_inherited {
-            inherited.push(key_of(&target));
-        } else if let Some(record) = BackupRecord::decode(&stored.value) {
-            records.insert(target, record);
-        }
-    }
-    Ok((records, inherited))
 }

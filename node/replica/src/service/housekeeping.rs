@@ -65,9 +65,7 @@ impl Housekeeping {
                 shared.raft.set_problems("disk", shared.disk.problems(shared.raft.id()));
                 disks::report_problems(&shared);
                 release_disk_space(&shared);
-                let is_due = round.is_multiple_of(STATS_ROUNDS);
-                shared.overviews.backups().refresh(is_due);
-                if is_due {
+                if round.is_multiple_of(STATS_ROUNDS) {
                     shared.housekeeping.check_store(&shared);
                 }
             });

@@ -27,6 +27,7 @@ mod past;
 mod read_ahead;
 mod reading;
 mod reclaim;
+mod records;
 mod reports;
 mod scans;
 mod scrub;
@@ -84,6 +85,7 @@ pub fn spawn_jobs(
         spawn(shared.clone().housekeeping()),
         spawn(scrub_in_background(shared.clone(), clock, scrub_days)),
         spawn(shared.clone().wake_watchers()),
+        spawn(backup_records::keep_fresh(shared.clone())),
         spawn(uploads::maintain_uploads(shared.clone())),
         spawn_vital("the settings of buckets", on_fatal, buckets::Buckets::run(shared.clone())),
         spawn_vital("the feeds of webhooks", on_fatal, feeds::webhooks::publish(shared.clone())),

@@ -13,7 +13,7 @@ use kv_vlog::Op;
 use serde::{Deserialize, Serialize};
 
 use super::{StoredUsers, provision};
-use crate::ranges::put;
+use crate::catalog::put;
 
 /// Effect of the setting `require_tokens` on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

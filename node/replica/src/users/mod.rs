@@ -8,7 +8,6 @@ mod s3_key;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
@@ -35,7 +34,7 @@ impl StoredUsers {
 
     /// Returns records with these names and values.
     #[cfg(test)]
-    fn of(records: impl IntoIterator<Item = (String, Bytes)>) -> Self {
+    fn of(records: impl IntoIterator<Item = (String, bytes::Bytes)>) -> Self {
         let stored = |value| crate::catalog::StoredRecord::at(1, value);
         Self(records.into_iter().map(|(name, value)| (name, stored(value))).collect())
     }
@@ -60,10 +59,6 @@ impl StoredUsers {
     fn value(&self, name: &str) -> Option<&[u8]> {
         self.0.get(name).map(|stored| &*stored.value)
     }
-}
-
-pub(crate) fn key_of(name: &str) -> Bytes {
-    RecordKind::USERS.key(name)
 }
 
 pub(crate) fn too_many_users() -> KvError {

@@ -1,6 +1,7 @@
 //! Single groups are restored from old backups, or start again without their data.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
@@ -8,6 +9,7 @@ use kv_api::ranges::{GroupId, KeySpan, RangeCommand, STILL_LOST, SpanSet};
 use kv_api::versions::VersionChoice;
 use kv_client::{Batch, BrowseVersions, Cause, Error, Expect, Scan, User, UserRole, VersionCalls};
 use kv_simulator::{Backup, World, simulate};
+use kv_tests::http::HttpClient;
 use kv_tests::ranges::is_idle;
 use kv_tests::wait;
 use rand::rngs::StdRng;
@@ -191,6 +193,37 @@ fn lost_groups_never_give_a_wrong_answer() {
             model.check(&SpanSet::default()).await;
             assert_eq!(model.store.wait_until(is_idle).await.problems, []);
         }
+    });
+}
+
+/// Catches: a restored group that serves keys before it has the current users.
+#[test]
+fn restored_group_never_accepts_a_removed_token() {
+    simulate(async |world| {
+        let mut model = ModelledStore::start(&world, 2).await;
+        model.write("b/1", Some("secret".into())).await;
+        model.store.move_to(KeySpan::prefix(b"b/"), 2).await;
+        let user = User { name: "ann".into(), role: UserRole::Read, prefixes: Vec::new() };
+        let bearer = format!("Bearer {}", model.store.admin().add_user(&user).await.unwrap().reveal());
+        let read =
+            async |http: &HttpClient| http.send("GET /b/1", &[("authorization", &bearer)], "").await.status;
+        assert_eq!(read(&model.store.http(2)).await, 200);
+        model.back_up(2).await;
+        assert!(model.store.admin().remove_user("ann").await.unwrap());
+        model.lose(2, true).await;
+        let http = model.store.http(2);
+        // A request takes longer than a step of the command, so many of them begin one after the other.
+        let reader = async |number: u64| {
+            tokio::time::sleep(Duration::from_millis(number)).await;
+            loop {
+                match read(&http).await {
+                    503 => {}
+                    status => return status,
+                }
+            }
+        };
+        let (_, statuses) = tokio::join!(model.attach(false), futures::future::join_all((0..20).map(reader)));
+        assert_eq!(statuses, [401; 20]);
     });
 }
 

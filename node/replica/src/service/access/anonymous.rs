@@ -8,15 +8,17 @@ use futures::future::BoxFuture;
 use kv_api::KvError;
 use kv_api::admin::Problem;
 use kv_api::cause::texts;
-use kv_api::system_keys::HOLD_KEY;
+use kv_api::system_keys::{HOLD_KEY, RecordKind};
 use kv_api::users::{Principal, StoreAccess, UserRole};
 use kv_vlog::Op;
 use tokio::time::{sleep, timeout};
 
 use super::changes::{newest_users, write_to_all_groups};
-use super::{LOOKUP_PATIENCE, current_users, is_settled};
+use super::{LOOKUP_PATIENCE, current_users};
+use crate::catalog::RecordChange;
 use crate::metrics::Metrics;
 use crate::service::call::ClientCall;
+use crate::service::records::is_settled;
 use crate::service::shared::Shared;
 use crate::users::{TokenRule, lacks_access_record, set_anonymous};
 
@@ -142,13 +144,17 @@ pub(in crate::service) async fn set_role(call: ClientCall, role: Option<UserRole
              users first",
         ));
     }
-    write_to_all_groups(&call, vec![set_anonymous(role)], "the role is set").await
+    let mut change = RecordChange::of(&RecordKind::USERS);
+    change.include([set_anonymous(role)]);
+    write_to_all_groups(&call, change, "the role is set").await
 }
 
 /// Ends the hold, in all groups.
 pub(in crate::service) async fn end_hold(call: ClientCall) -> Result<(), KvError> {
     newest_users(&call).await?;
-    write_to_all_groups(&call, vec![Op::Delete { key: HOLD_KEY.into() }], "the hold has ended").await
+    let mut change = RecordChange::of(&RecordKind::USERS);
+    change.include([Op::Delete { key: HOLD_KEY.into() }]);
+    write_to_all_groups(&call, change, "the hold has ended").await
 }
 
 pub(in crate::service) async fn is_on_hold(shared: &Arc<Shared>) -> bool {
@@ -179,7 +185,7 @@ pub fn log_access(shared: &Arc<Shared>) -> BoxFuture<'_, ()> {
 
 /// Adds the metrics, as of the users that this node has read last.
 pub(in crate::service) fn access_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
-    let access = shared.access.users.lock().as_ref().map(|users| users.access);
+    let access = shared.access.users.recent().map(|users| users.access);
     let requests = shared.access.anonymous.requests.load(Ordering::Relaxed);
     let help = "Requests of clients without a token, see docs/security.md.";
     metrics.counter("kvnode_requests_without_token_total", help, requests);

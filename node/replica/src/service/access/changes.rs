@@ -5,19 +5,17 @@ use std::sync::Arc;
 use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::limits::USERS_MAX;
-use kv_api::ranges::KeySpan;
-use kv_api::system_keys::USER_PREFIX;
+use kv_api::system_keys::RecordKind;
 use kv_api::users::record::{UserFlags, UserRecord, UserRights};
 use kv_api::users::{OwnUser, Principal, SecretKey, TokenHash, UserChange, UserRole};
-use kv_lsm::WriteOutcome;
-use kv_vlog::{Entry, Expect, Op};
 
 use super::current_users;
 use super::expiry::check_new_expiry;
-use crate::ranges::put;
+use crate::catalog::RecordChange;
 use crate::service::call::ClientCall;
+use crate::service::records::lead;
 use crate::service::shared::Shared;
-use crate::users::{StoredUsers, key_of, set_anonymous, too_many_users};
+use crate::users::{StoredUsers, set_anonymous, too_many_users};
 
 const LOG: &str = "kvnode::service::access::changes";
 
@@ -70,7 +68,7 @@ pub(in crate::service) async fn add_user(
         return Err(too_many_users());
     }
     let name = &user.name;
-    if put_record(&call, name, &record, Expect::Absent).await? {
+    if put_record(&call, name, &record, None).await? {
         return share_addition(&call).await;
     }
     repeat_addition(&call, &user, &record.token_hash()).await.unwrap_or_else(|| {
@@ -90,7 +88,7 @@ pub(super) async fn repeat_addition(
 }
 
 async fn share_addition(shared: &Arc<Shared>) -> Result<(), KvError> {
-    let Err(why) = shared.ranges.coordinator().share_users().await else { return Ok(()) };
+    let Err(why) = shared.ranges.records().share(&RecordKind::USERS).await else { return Ok(()) };
     if current_users(shared).await?.users.len() == 1 {
         return Err(KvError::unknown(format!(
             "the first user is added, but {why}: such a group may stay open until it answers again"
@@ -132,9 +130,7 @@ async fn find_record(call: &ClientCall, name: &str) -> Result<Option<(UserRecord
 
 /// Returns the users before a change. Fails on other nodes than the leader of the first group.
 pub(super) async fn newest_users(call: &ClientCall) -> Result<StoredUsers, KvError> {
-    call.raft.log_time().await?;
-    call.admit(|| vec![KeySpan::of_key(USER_PREFIX)]).await?;
-    call.raft.read_barrier().await?;
+    lead(call, &RecordKind::USERS).await?;
     call.read_store(StoredUsers::read).await
 }
 
@@ -147,10 +143,10 @@ async fn replace_record(
     part: &str,
 ) -> Result<OwnUser, KvError> {
     // Without the condition, the put could revive a user that was removed meanwhile.
-    if !put_record(call, name, record, Expect::Seq(revision)).await? {
+    if !put_record(call, name, record, Some(revision)).await? {
         return Err(KvError::Busy { retry_after_ms: 1 });
     }
-    call.ranges.coordinator().share_users().await.map_err(|why| {
+    call.ranges.records().share(&RecordKind::USERS).await.map_err(|why| {
         KvError::unknown(format!(
             "{part} is replaced, but {why}: such a group keeps the old one until it answers again"
         ))
@@ -158,15 +154,17 @@ async fn replace_record(
     Ok(OwnUser { user: record.user(name), has_secret_key: record.stored_token().is_some() })
 }
 
-/// Returns false if the condition does not hold.
+/// Returns false unless the record has this revision; `None`: unless it is new.
 async fn put_record(
     call: &ClientCall,
     name: &str,
     record: &UserRecord,
-    expect: Expect,
+    revision: Option<Revision>,
 ) -> Result<bool, KvError> {
-    let mut ops = vec![Op::Check { key: key_of(name), expect }, put(key_of(name), record.encode())];
-    ops.extend(newest_users(call).await?.is_open_without_users().then(|| set_anonymous(None)));
+    let mut change = RecordChange::of(&RecordKind::USERS);
+    change.require(name, revision);
+    change.put(name, record.encode());
+    change.include(newest_users(call).await?.is_open_without_users().then(|| set_anonymous(None)));
     // Otherwise the order of the names would decide whose rights the token has, and its removal would revoke nothing.
     let token = record.token_hash();
     if current_users(call).await?.with_token(&token).is_some_and(|owner| owner.name != name)
@@ -174,26 +172,17 @@ async fn put_record(
     {
         return Err(KvError::Invalid("another user has this token: make a new, random one".into()));
     }
-    write(call, ops).await
+    change.try_commit(&call.raft).await
 }
 
-/// Returns false if a condition does not hold.
-async fn write(call: &ClientCall, ops: Vec<Op>) -> Result<bool, KvError> {
-    // A disk that is too full for puts takes it: a stolen token must be replaced at once.
-    call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
-    let is_done = matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. });
-    if is_done {
-        call.raft.core().seal_last_entry().await;
-    }
-    Ok(is_done)
-}
-
-/// Changes keys among the users, without a condition. `done`: the change, for a message.
-pub(super) async fn write_to_all_groups(call: &ClientCall, ops: Vec<Op>, done: &str) -> Result<(), KvError> {
-    if !write(call, ops).await? {
-        return Err(KvError::Busy { retry_after_ms: 1 });
-    }
-    call.ranges.coordinator().share_users().await.map_err(|why| {
+/// Changes records among the users. `done`: the change, for a message.
+pub(super) async fn write_to_all_groups(
+    call: &ClientCall,
+    change: RecordChange,
+    done: &str,
+) -> Result<(), KvError> {
+    change.commit(&call.raft).await?;
+    call.ranges.records().share(&RecordKind::USERS).await.map_err(|why| {
         KvError::unknown(format!(
             "{done}, but {why}: such a group keeps the former rights until it answers again"
         ))
@@ -206,7 +195,8 @@ pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Res
     if !users.names().any(|known| known == name) {
         return Ok(false);
     }
-    let mut ops = vec![Op::Delete { key: key_of(name) }];
-    ops.extend(users.is_open_without_users().then(|| set_anonymous(None)));
-    write_to_all_groups(&call, ops, "the user is removed").await.map(|()| true)
+    let mut change = RecordChange::of(&RecordKind::USERS);
+    change.delete(name);
+    change.include(users.is_open_without_users().then(|| set_anonymous(None)));
+    write_to_all_groups(&call, change, "the user is removed").await.map(|()| true)
 }

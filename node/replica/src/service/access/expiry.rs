@@ -59,7 +59,7 @@ pub(in crate::service) async fn expiry_notices(call: &ClientCall) -> Vec<Problem
 
 /// Counts the users that this node has read last.
 pub(in crate::service) fn expiry_metrics(shared: &Shared, metrics: &mut Metrics<'_>) {
-    let users = shared.access.users.lock().clone();
+    let users = shared.access.users.recent();
     let count = users.map_or(0, |users| expiring(shared, &users).count() as u64);
     metrics.gauge("kvnode_users_expiring", "Users that expire within 7 days.", count);
 }

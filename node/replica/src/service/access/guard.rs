@@ -21,10 +21,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::expiry::has_expired;
 use super::rights::{Method, check};
-use super::{NODE_ADMIN, Users, anonymous, changes, current_users, is_public, is_settled, public, stopping};
+use super::{NODE_ADMIN, Users, anonymous, changes, current_users, is_public, public, stopping};
 use crate::metrics::requests::Reply as _;
 use crate::service::call::ClientCall;
 use crate::service::downloads::DownloadName;
+use crate::service::records::is_settled;
 use crate::service::shared::Shared;
 
 /// Requests that copy a backup. Each backup needs many of them, and its `Admin.begin_backup` is logged.

@@ -22,7 +22,6 @@ use kv_api::host::S3User;
 use kv_api::users::record::{UserFlags, UserRecord};
 use kv_api::users::{ListedUser, Principal, StoreAccess, Token, TokenHash, UserRole};
 use kv_lsm::{Store, StoreError};
-use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use anonymous::AnonymousCallers;
@@ -41,6 +40,7 @@ pub(super) use history::{
 pub(super) use public::{find_for_public, is_public};
 
 use super::call::ClientCall;
+use super::records::RecordCache;
 use super::shared::Shared;
 use crate::users::{AccessRules, StoredUsers, TokenRule};
 
@@ -73,15 +73,13 @@ struct Users {
     with_secret: BTreeMap<String, Arc<S3User>>,
     /// Flags of each user, by name.
     flags: BTreeMap<String, UserFlags>,
-    /// [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before the users were read.
-    changes: u64,
 }
 
 impl Users {
-    fn read(store: &Arc<Store>, rule: TokenRule, changes: u64) -> Result<Self, StoreError> {
+    fn read(store: &Arc<Store>, rule: TokenRule) -> Result<Self, StoreError> {
         let stored = StoredUsers::read(store)?;
         let (users, with_secret, flags) = Default::default();
-        let mut known = Self { access: stored.access(rule), users, with_secret, flags, changes };
+        let mut known = Self { access: stored.access(rule), users, with_secret, flags };
         for name in stored.names() {
             let Some(record) = stored.record(name) else {
                 tracing::warn!(
@@ -117,17 +115,15 @@ impl Users {
 pub(super) struct Access {
     rules: AccessRules,
     anonymous: AnonymousCallers,
-    /// `None` before the first read.
-    users: Mutex<Option<Arc<Users>>>,
-    /// Held while the users are read.
-    reading: tokio::sync::Mutex<()>,
+    users: RecordCache<Users>,
     audit_log: Arc<AuditLog>,
 }
 
 impl Access {
     pub(super) fn new(rules: AccessRules) -> Self {
-        let (anonymous, users, reading, audit_log) = Default::default();
-        Self { rules, anonymous, users, reading, audit_log }
+        let rule = rules.tokens;
+        let users = RecordCache::new(move |store| Users::read(store, rule));
+        Self { rules, anonymous: AnonymousCallers::default(), users, audit_log: Arc::default() }
     }
 
     pub(super) fn rules(&self) -> &AccessRules {
@@ -144,31 +140,9 @@ impl Access {
     }
 }
 
-/// Returns false for a count of system changes that was read during one. The store may then show newer users than any
-/// that were read before.
-pub(super) fn is_settled(changes: u64) -> bool {
-    changes.is_multiple_of(2)
-}
-
-/// Returns the users that this node knows. Reads them again only after a change.
+/// Returns the users that this node has applied.
 async fn current_users(shared: &Arc<Shared>) -> Result<Arc<Users>, KvError> {
-    let access = &shared.access;
-    let changes = shared.raft.system_changes();
-    let cached =
-        || access.users.lock().clone().filter(|users| users.changes >= changes && is_settled(changes));
-    if let Some(users) = cached() {
-        return Ok(users);
-    }
-    // One request reads the users, and all others wait for it.
-    let _reading = access.reading.lock().await;
-    if let Some(users) = cached() {
-        return Ok(users);
-    }
-    let call = ClientCall::without_request(shared.clone());
-    let rule = access.rules.tokens;
-    let users = Arc::new(Box::pin(call.read_store(move |store| Users::read(store, rule, changes))).await?);
-    *access.users.lock() = Some(users.clone());
-    Ok(users)
+    shared.access.users.current(shared).await
 }
 
 /// Returns the user with this access key of S3.
@@ -275,7 +249,6 @@ mod tests {
             flags: BTreeMap::new(),
             with_secret: Default::default(),
             users: vec![(token(1), ann.clone()), (token(2), ben.clone())],
-            changes: 0,
         };
         assert_eq!([1, 2, 3].map(|number| users.with_token(&token(number))), [Some(ann), Some(ben), None]);
     }

@@ -13,14 +13,14 @@ use kv_api::cause::texts;
 use kv_api::host::BucketLookup as _;
 use kv_api::limits::FRAME_BYTES_EXTRA;
 use kv_api::names::shell_word;
-use kv_api::ranges::KeySpan;
-use kv_api::system_keys::BUCKET_PREFIX;
+use kv_api::system_keys::RecordKind;
 use kv_api::transport::run_to_end;
 
 use super::table::PUBLIC_IS_OFF;
 use super::{BucketTable, closing};
 use crate::service::access::{check_retention_settings, refuse_objects_only};
 use crate::service::call::ClientCall;
+use crate::service::records::lead;
 
 /// Maximum number of buckets with settings, and maximum length of all settings. One message has them all.
 const BUCKETS_MAX: usize = 1_000;
@@ -28,9 +28,7 @@ const ALL_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the newest settings, if this node leads the first group.
 async fn leading(call: &ClientCall) -> Result<Arc<BucketTable>, KvError> {
-    call.raft.log_time().await?;
-    call.raft.read_barrier().await?;
-    call.admit(|| vec![KeySpan::of_key(BUCKET_PREFIX)]).await?;
+    lead(call, &RecordKind::BUCKETS).await?;
     call.buckets.current(call).await
 }
 
@@ -62,11 +60,11 @@ pub(in crate::service) async fn list(
 }
 
 pub(in crate::service) async fn prepare(call: &ClientCall) -> Result<(), KvError> {
-    let _turn = call.buckets.changing.lock().await;
+    let _changing = call.buckets.changing.lock().await;
     prepared(call, leading(call).await?).await.map(drop)
 }
 
-/// The caller has the turn to change settings.
+/// The caller holds `Buckets::changing`.
 async fn prepared(call: &ClientCall, table: Arc<BucketTable>) -> Result<Arc<BucketTable>, KvError> {
     if table.is_prepared() {
         return Ok(table);
@@ -96,7 +94,7 @@ pub(in crate::service) async fn change(
             line.cancel();
         }
         stored?;
-        call.ranges.buckets().share().await.map_err(|why| {
+        call.ranges.records().share(&RecordKind::BUCKETS).await.map_err(|why| {
             KvError::unknown(format!(
                 "the setting is stored, but {why}: such a group keeps the old one until it answers again"
             ))
@@ -106,7 +104,7 @@ pub(in crate::service) async fn change(
 }
 
 async fn store(call: &ClientCall, name: &str, edit: BucketEdit) -> Result<(), KvError> {
-    let _turn = call.buckets.changing.lock().await;
+    let _changing = call.buckets.changing.lock().await;
     let table = leading(call).await?;
     refuse_objects_only(call, "change the settings of a bucket").await?;
     let before = table.get(name).cloned().unwrap_or_default();
@@ -201,9 +199,9 @@ fn check_total(table: &BucketTable, name: &str, settings: &BucketSettings) -> Re
 }
 
 /// Completes the settings after a repair, and opens the buckets whose deletion was cut, for example by a crash. Does nothing
-/// while a change has the turn.
+/// during a change.
 pub(super) async fn mend(call: &ClientCall) -> Result<(), KvError> {
-    let Ok(_turn) = call.buckets.changing.try_lock() else { return Ok(()) };
+    let Ok(_changing) = call.buckets.changing.try_lock() else { return Ok(()) };
     Box::pin(call.ranges.buckets().mend(call.buckets.recent().stored())).await?;
     if call.raft.is_leader() && closing::first_closed(&call.buckets.recent()).is_some() {
         leading(call).await?;

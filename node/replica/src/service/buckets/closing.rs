@@ -11,16 +11,17 @@ use kv_api::KvError;
 use kv_api::buckets::{BucketSettings, Versioning, prefix_of};
 use kv_api::host::BucketLookup as _;
 use kv_api::ranges::KeySpan;
+use kv_api::system_keys::RecordKind;
 
 use super::BucketTable;
 use crate::service::call::ClientCall;
 
 pub(super) async fn delete(call: &ClientCall, table: &BucketTable, name: &str) -> Result<(), KvError> {
-    let sharing = call.ranges.buckets();
+    let buckets = call.ranges.buckets();
     let marker = prefix_of(name);
     let objects =
         KeySpan { from: KeySpan::of_key(&marker).to.unwrap_or_default(), ..KeySpan::prefix(&marker) };
-    sharing.check_is_empty(&objects).await?;
+    buckets.check_is_empty(&objects).await?;
     set_closed(call, table, name, true).await?;
     let deleting = async {
         let closed = call.buckets.current(call).await?;
@@ -28,14 +29,14 @@ pub(super) async fn delete(call: &ClientCall, table: &BucketTable, name: &str) -
         if closed.stored().version() != table.stored().version() + 1 {
             return Err(KvError::Unavailable("the settings have changed; it is safe to retry".into()));
         }
-        sharing.share().await.map_err(KvError::unavailable)?;
-        sharing.check_is_empty(&objects).await?;
-        sharing.change(closed.stored(), name, &BucketSettings::default()).await
+        call.ranges.records().share(&RecordKind::BUCKETS).await.map_err(KvError::unavailable)?;
+        buckets.check_is_empty(&objects).await?;
+        buckets.change(closed.stored(), name, &BucketSettings::default()).await
     };
     let deleted = deleting.await;
     // If this fails, a job opens the bucket, and a round tells the other groups.
     if open_all(call).await.is_ok() && deleted.is_err() {
-        _ = sharing.share().await;
+        _ = call.ranges.records().share(&RecordKind::BUCKETS).await;
     }
     deleted
 }

@@ -33,7 +33,6 @@ use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning, prefix_of};
 use kv_api::host::BucketLookup as _;
 use kv_api::names::{name_id, shell_word};
 use kv_lsm::keeping::KeepRules;
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::lifecycle::Lifecycle;
@@ -41,8 +40,8 @@ use self::quota::Quotas;
 pub(crate) use self::table::BucketTable;
 pub(super) use self::usage::AdmittedBytes;
 use self::usage::BucketUses;
-use super::access::is_settled;
 use super::call::ClientCall;
+use super::records::RecordCache;
 use super::shared::Shared;
 use crate::metrics::Metrics;
 use crate::ranges::StoredBuckets;
@@ -70,13 +69,10 @@ impl Default for BucketOptions {
 }
 
 /// The settings of all buckets, and the jobs that enforce them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Buckets {
     options: BucketOptions,
-    /// The last table that was read, and [`RaftNode::system_changes`](crate::raft::RaftNode::system_changes) before that.
-    last: Mutex<(Arc<BucketTable>, Option<u64>)>,
-    /// Held while the table is read.
-    reading: tokio::sync::Mutex<()>,
+    table: RecordCache<BucketTable>,
     /// Held during a change, so that the changes of this node do not refuse each other.
     changing: tokio::sync::Mutex<()>,
     /// Held while a long value is in memory to get other tags.
@@ -95,12 +91,22 @@ pub(super) fn has_keep_rules(shared: &Shared) -> bool {
 
 impl Buckets {
     pub(super) fn new(options: BucketOptions) -> Self {
-        Self { options, ..Self::default() }
+        let read = move |store: &_| Ok(BucketTable::new(StoredBuckets::read(store)?, options.allows_public));
+        Self {
+            options,
+            table: RecordCache::new(read),
+            changing: tokio::sync::Mutex::default(),
+            retagging: tokio::sync::Mutex::default(),
+            relabeling: Arc::default(),
+            uses: BucketUses::default(),
+            quotas: Quotas::default(),
+            lifecycle: Lifecycle::default(),
+        }
     }
 
     /// Returns settings that may be a second old. Never waits, so they must decide no right.
     pub(crate) fn recent(&self) -> Arc<BucketTable> {
-        self.last.lock().0.clone()
+        self.table.recent().unwrap_or_default()
     }
 
     /// Returns the settings for a write. It must see a rule that was just set, but must not fail for unreadable settings.
@@ -118,29 +124,7 @@ impl Buckets {
 
     /// Returns the settings that this node has applied.
     pub(crate) async fn current(&self, shared: &Arc<Shared>) -> Result<Arc<BucketTable>, KvError> {
-        let changes = shared.raft.system_changes();
-        let cached = || {
-            let (table, read_after) = &*self.last.lock();
-            (*read_after >= Some(changes) && is_settled(changes)).then(|| table.clone())
-        };
-        if let Some(table) = cached() {
-            return Ok(table);
-        }
-        // In a box, because it is rare, and each request would copy its state.
-        Box::pin(async {
-            // One request reads the settings, and all others wait for it.
-            let _reading = self.reading.lock().await;
-            if let Some(table) = cached() {
-                return Ok(table);
-            }
-            let call = ClientCall::without_request(shared.clone());
-            let allows_public = self.options.allows_public;
-            let read = move |store: &_| Ok(BucketTable::new(StoredBuckets::read(store)?, allows_public));
-            let table = Arc::new(call.read_store(read).await?);
-            *self.last.lock() = (table.clone(), Some(changes));
-            Ok(table)
-        })
-        .await
+        self.table.current(shared).await
     }
 
     /// Returns the settings after each change that was acknowledged before this call. Fails at once if this node is behind.
@@ -167,14 +151,7 @@ impl Buckets {
     pub(crate) async fn run(shared: Arc<Shared>) {
         let call = ClientCall::without_request(shared);
         let buckets = &call.buckets;
-        let refresh = async {
-            loop {
-                if let Err(error) = buckets.current(&call).await {
-                    tracing::debug!(target: LOG, %error, "cannot read the settings of buckets");
-                }
-                sleep(ROUND_INTERVAL).await;
-            }
-        };
+        let refresh = buckets.table.keep_fresh(&call);
         let mend = async {
             loop {
                 sleep(ROUND_INTERVAL).await;

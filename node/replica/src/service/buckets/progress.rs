@@ -4,16 +4,12 @@
 //! brings them back together with the keys that they describe, and keys that arrive behind a position wait for the next pass.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use kv_api::KvError;
 use kv_api::system_keys::RecordKind;
-use kv_lsm::{Store, StoreError};
-use kv_vlog::{Entry, Op};
 
 use super::schedule::{PassRecord, PassSchedule};
-use crate::catalog::Catalog;
-use crate::ranges::put;
+use crate::catalog::{Catalog, RecordChange};
 use crate::service::call::ClientCall;
 
 const LOG: &str = "kvnode::service::buckets::lifecycle";
@@ -32,7 +28,9 @@ pub(super) struct StoredProgress {
 impl StoredProgress {
     /// Without readable records, each pass begins at its first key.
     pub(super) async fn read(call: &ClientCall) -> Self {
-        let records = call.read_store(read_records).await;
+        let decode = |bytes: &[u8]| postcard::from_bytes(bytes).ok();
+        let records =
+            call.read_store(move |store| Catalog::of(store).decoded(&RecordKind::LIFECYCLE, decode)).await;
         let records = records.inspect_err(
             |error| tracing::debug!(target: LOG, %error, "cannot read the progress of the lifecycle"),
         );
@@ -78,30 +76,16 @@ impl StoredProgress {
         new: &BTreeMap<String, PassRecord>,
     ) -> Result<(), KvError> {
         let removed = self.records.keys().filter(|bucket| !new.contains_key(*bucket));
-        let mut ops =
-            Vec::from_iter(removed.map(|bucket| Op::Delete { key: RecordKind::LIFECYCLE.key(bucket) }));
-        for (bucket, record) in
-            new.iter().filter(|(bucket, record)| self.records.get(*bucket) != Some(record))
-        {
-            // Bytes and numbers can always be serialised.
-            ops.push(put(
-                RecordKind::LIFECYCLE.key(bucket),
-                postcard::to_vec(record).unwrap_or_default().into(),
-            ));
-        }
-        for ops in ops.chunks(ENTRY_RECORDS_MAX) {
-            call.disk.admit_write(&call.store, Entry::log_bytes_of(ops)).await?;
-            call.raft.write(ops.to_vec()).await?;
+        let changed = new.keys().filter(|bucket| self.records.get(*bucket) != new.get(*bucket));
+        // Bytes and numbers can always be serialised.
+        let encode = |record: &PassRecord| postcard::to_vec(record).unwrap_or_default().into();
+        for buckets in Vec::from_iter(removed.chain(changed)).chunks(ENTRY_RECORDS_MAX) {
+            let mut change = RecordChange::of(&RecordKind::LIFECYCLE);
+            buckets.iter().for_each(|bucket| change.set(bucket, new.get(*bucket).map(encode)));
+            change.commit(&call.raft).await?;
         }
         Ok(())
     }
-}
-
-fn read_records(store: &Arc<Store>) -> Result<BTreeMap<String, PassRecord>, StoreError> {
-    let stored = Catalog::of(store).records(&RecordKind::LIFECYCLE)?.into_iter();
-    Ok(stored
-        .filter_map(|(bucket, record)| Some((bucket, postcard::from_bytes(&record.value).ok()?)))
-        .collect())
 }
 
 #[cfg(test)]

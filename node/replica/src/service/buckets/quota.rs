@@ -46,7 +46,7 @@ fn name_of_keys(bucket: &str) -> String {
 
 /// Returns the bytes that a bucket has in the other groups; `None` until those with a share of it have reported.
 fn other_bytes(shared: &Shared, name: &str) -> Option<QuotaBytes> {
-    let sharing = shared.ranges.buckets();
+    let sharing = shared.ranges.quotas();
     let reported = sharing.other_bytes(name).zip(sharing.other_bytes(&name_of_keys(name)));
     reported.map(|(values, keys)| QuotaBytes { values, keys }).or_else(|| {
         let all = KeySpan::prefix(&prefix_of(name));
@@ -195,7 +195,7 @@ impl Quotas {
         let mut used: BTreeMap<String, QuotaBytes> = own.collect();
         let figures =
             used.iter().flat_map(|(name, own)| [(name.clone(), own.values), (name_of_keys(name), own.keys)]);
-        shared.ranges.buckets().publish_bytes(BucketBytes::from_iter(figures));
+        shared.ranges.quotas().publish_bytes(BucketBytes::from_iter(figures));
         for (name, bytes) in &mut used {
             *bytes += other_bytes(shared, name).unwrap_or_default();
         }

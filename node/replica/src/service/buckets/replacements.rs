@@ -12,7 +12,7 @@ use kv_lsm::Store;
 use kv_vlog::{Entry, LogTime};
 
 use super::has_keep_rules;
-use crate::ranges::put;
+use crate::catalog::put;
 use crate::service::call::ClientCall;
 use crate::service::versions;
 

@@ -79,7 +79,7 @@ pub(in crate::service) async fn add(
         ));
     }
     run_to_end(async move {
-        let _turn = call.feeds.lead_alone(&call).await?;
+        let _locked = call.feeds.lead_alone(&call).await?;
         if let Some(name) = &user
             && !list_users(&call)
                 .await?
@@ -112,7 +112,7 @@ pub(in crate::service) async fn add(
 
 pub(in crate::service) async fn remove(call: ClientCall, name: String) -> Result<bool, KvError> {
     run_to_end(async move {
-        let _turn = call.feeds.lead_alone(&call).await?;
+        let _locked = call.feeds.lead_alone(&call).await?;
         let before = call.feeds.get(&name).filter(|feed| call.covers(&feed.record.prefix));
         if before.is_none() {
             return Ok(false);
@@ -132,7 +132,7 @@ pub(in crate::service) async fn advance(
     check_position(&progress.position)?;
     run_to_end(async move {
         call.feeds.lead(&call).await?;
-        let _turn = call.feeds.turn.read().await;
+        let _locked = call.feeds.write_lock.read().await;
         let Some(feed) = call.feeds.get(&name).filter(|feed| call.covers(&feed.record.prefix)) else {
             return Ok(AdvanceReply::Refused(None));
         };

@@ -18,18 +18,16 @@ use std::sync::Arc;
 
 use kv_api::KvError;
 use kv_api::feeds::{ALL_BYTES_MAX, FEEDS_MAX, FeedRecord, POSITION_BYTES_MAX, SHORT_POSITION_BYTES_MAX};
-use kv_api::ranges::KeySpan;
-use kv_api::system_keys::FEED_PREFIX;
-use kv_lsm::WriteOutcome;
-use kv_vlog::{Entry, Expect, Op};
+use kv_api::system_keys::RecordKind;
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockWriteGuard};
 
 pub(super) use self::reports::{metrics, notices};
-use self::table::{FeedTable, StoredFeed, key_of};
+use self::table::{FeedTable, StoredFeed};
 use self::webhooks::ServedWebhooks;
 use super::call::ClientCall;
-use crate::ranges::put;
+use super::records::lead;
+use crate::catalog::RecordChange;
 
 /// The feeds as this node knows them while it leads.
 #[derive(Debug, Default)]
@@ -37,7 +35,7 @@ pub(super) struct Feeds {
     /// The records, and the term for which they are current; `None`: they must be read again.
     known: Mutex<(FeedTable, Option<u64>)>,
     /// Reports of consumers share this lock. All other changes, and the read of all records, have it alone.
-    turn: RwLock<()>,
+    write_lock: RwLock<()>,
     /// Time until which each new position of an idle consumer is written.
     renewal_end: Mutex<Option<tokio::time::Instant>>,
     pub(super) webhooks: ServedWebhooks,
@@ -62,13 +60,11 @@ impl FeedWrite {
 impl Feeds {
     /// Returns once the records in memory have each acknowledged change. Fails unless this node leads the first group.
     async fn lead(&self, call: &ClientCall) -> Result<(), KvError> {
-        call.raft.log_time().await?;
-        call.raft.read_barrier().await?;
-        call.admit(|| vec![KeySpan::of_key(FEED_PREFIX)]).await?;
+        lead(call, &RecordKind::FEEDS).await?;
         if self.is_current(call) {
             return Ok(());
         }
-        let _turn = self.turn.write().await;
+        let _alone = self.write_lock.write().await;
         if !self.is_current(call) {
             let term = call.raft.core().leading_term();
             // A write with an unknown outcome may still be in the log.
@@ -82,8 +78,8 @@ impl Feeds {
     /// [`Feeds::lead`] for a change of the set of feeds, or of their rules.
     async fn lead_alone(&self, call: &ClientCall) -> Result<RwLockWriteGuard<'_, ()>, KvError> {
         self.lead(call).await?;
-        let turn = self.turn.write().await;
-        if self.is_current(call) { Ok(turn) } else { Err(again()) }
+        let alone = self.write_lock.write().await;
+        if self.is_current(call) { Ok(alone) } else { Err(again()) }
     }
 
     fn is_current(&self, shared: &super::Shared) -> bool {
@@ -101,23 +97,26 @@ impl Feeds {
 
     /// Writes one entry, on condition that its records are unchanged. `is_senders`: it is a report of this node's gateway.
     ///
-    /// The caller has a turn, and runs to its end: otherwise the records in memory could miss the entry.
+    /// Requires `write_lock`. Not cancel-safe: dropping this future after the commit leaves the records in memory stale.
     async fn write(
         &self,
         call: &ClientCall,
         writes: Vec<FeedWrite>,
         is_senders: bool,
     ) -> Result<(), KvError> {
-        let ops = self.admit(call, &writes).await?;
+        let change = self.check(&writes)?;
         let names = Vec::from_iter(writes.into_iter().map(|write| write.name));
         let writing = async {
-            if !matches!(call.raft.write(ops).await?.outcome(), WriteOutcome::Done { .. }) {
-                return Err(again());
-            }
+            change.commit(&call.raft).await?;
             let reading = call.read_store(move |store| table::read_written(store, &names));
             reading.await.map_err(|error| KvError::unknown(format!("cannot read the changed feed: {error}")))
         };
-        let written = writing.await.inspect_err(|_| self.known.lock().1 = None)?;
+        let written = writing.await.inspect_err(|error| {
+            // A full disk refuses the entry before it is in the log.
+            if !matches!(error, KvError::Failed(_)) {
+                self.known.lock().1 = None;
+            }
+        })?;
         let (table, _) = &mut *self.known.lock();
         for (name, mut feed) in written {
             let before = table.get(&name);
@@ -142,26 +141,21 @@ impl Feeds {
         Ok(())
     }
 
-    /// Checks the limits, and returns the operations of the entry.
-    async fn admit(&self, call: &ClientCall, writes: &[FeedWrite]) -> Result<Vec<Op>, KvError> {
-        let mut ops = Vec::from_iter(writes.iter().map(|FeedWrite { name, before, .. }| Op::Check {
-            key: key_of(name),
-            expect: before.as_ref().map_or(Expect::Absent, |before| Expect::Seq(before.revision)),
-        }));
+    /// Checks the limits, and returns the change of the records.
+    fn check(&self, writes: &[FeedWrite]) -> Result<RecordChange, KvError> {
+        let mut change = RecordChange::of(&RecordKind::FEEDS);
         let mut added = Vec::new();
-        for FeedWrite { name, after, .. } in writes {
+        for FeedWrite { name, before, after } in writes {
             let value = after.as_ref().map(FeedRecord::encode);
             added.extend(value.as_ref().map(|value| value.len()));
-            ops.push(
-                value.map_or_else(|| Op::Delete { key: key_of(name) }, |value| put(key_of(name), value)),
-            );
+            change.require(name, before.as_ref().map(|before| before.revision));
+            change.set(name, value);
         }
         let removed = Vec::from_iter(writes.iter().filter_map(|write| Some(write.before.as_ref()?.bytes)));
         if !writes.iter().all(FeedWrite::is_short_report) {
             self.check_totals(&added, &removed)?;
         }
-        call.disk.admit_write(&call.store, Entry::log_bytes_of(&ops)).await?;
-        Ok(ops)
+        Ok(change)
     }
 
     /// Checks a change that adds and removes records of these lengths. One that frees space always passes.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use bytes::Bytes;
 use kv_api::feeds::{FeedRecord, FeedState};
 use kv_api::kv::Revision;
 use kv_api::system_keys::RecordKind;
@@ -59,10 +58,6 @@ impl StoredFeed {
     pub(super) fn behind(&self, now: u64) -> Duration {
         Duration::from_secs(now.saturating_sub(self.complete_at()))
     }
-}
-
-pub(super) fn key_of(name: &str) -> Bytes {
-    RecordKind::FEEDS.key(name)
 }
 
 pub(super) fn has_records(store: &Arc<Store>) -> Result<bool, StoreError> {

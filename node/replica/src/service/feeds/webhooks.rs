@@ -130,7 +130,7 @@ pub(in crate::service) async fn set(
     let prefix = prefix_of(&bucket);
     let names = Vec::from_iter(webhooks.iter().map(|rules| rules.webhook.as_str())).join(", ");
     run_to_end(async move {
-        let _turn = call.feeds.lead_alone(&call).await?;
+        let _locked = call.feeds.lead_alone(&call).await?;
         let user = call.named_user().map(|user| user.name.clone());
         if !webhooks.is_empty() {
             check_position(&position)?;

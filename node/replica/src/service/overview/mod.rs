@@ -85,7 +85,7 @@ impl Overviews {
         let (samples, census, disk, document) = Default::default();
         let (counting, mapping, next_map) = Default::default();
         Arc::new(Self {
-            backups: BackupRecords::new(raft.clone(), store.clone()),
+            backups: BackupRecords::new(store.clone()),
             raft,
             store,
             ranges,

@@ -1,4 +1,4 @@
-//! Reads the system records of a store. Each [`RecordKind`] says how its records behave, and its owner decodes them.
+//! Reads system records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,6 +57,26 @@ impl<'a> Catalog<'a> {
             }
         }
         Ok(records)
+    }
+
+    /// Returns the records of a kind that describe this store, and whose format `decode` knows.
+    pub(crate) fn decoded<R>(
+        &self,
+        kind: &RecordKind,
+        decode: fn(&[u8]) -> Option<R>,
+    ) -> Result<BTreeMap<String, R>, StoreError> {
+        let own = self.records(kind)?.into_iter().filter(|(_, record)| !record.is_inherited);
+        Ok(own.filter_map(|(name, record)| Some((name, decode(&record.value)?))).collect())
+    }
+
+    /// Returns the names of the records that describe the store from before a restore or a repair.
+    pub(crate) fn inherited(&self, kind: &RecordKind) -> Result<Vec<String>, StoreError> {
+        Ok(self
+            .records(kind)?
+            .into_iter()
+            .filter(|(_, record)| record.is_inherited)
+            .map(|(name, _)| name)
+            .collect())
     }
 
     /// Returns one record.
