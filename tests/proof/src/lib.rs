@@ -23,6 +23,7 @@ pub mod embedded;
 pub mod errors;
 pub mod full;
 pub mod healing;
+pub mod key_model;
 pub mod leader;
 mod lying_disk;
 pub mod manifest_history;

@@ -21,6 +21,7 @@ use kv_vlog::{Expiry, Op, OpValue, Payload, Position};
 use super::disks::{add_unused_disks, set_of};
 use super::script::ColdStep;
 use crate::crash::Known;
+use crate::key_model::{Contents, KeyModel};
 use crate::node::{contents, entry, stored};
 use crate::values::key;
 use crate::world::{TestProcess, dir};
@@ -39,16 +40,11 @@ const REFILL_REQUEST_BYTES: u64 = 30_000;
 /// Number of steps after which a refill counts as endless.
 const REFILL_STEPS_MAX: usize = 10_000;
 
-/// Values by key.
-pub type Values = BTreeMap<Bytes, Bytes>;
-
 /// Model of a store with cold files.
 #[derive(Clone, Debug, Default)]
 pub struct ColdModel {
-    /// Acknowledged values.
-    pub values: Values,
-    /// Values if the running write takes effect.
-    pending: Option<Values>,
+    /// Keys and their values.
+    pub keys: KeyModel,
     /// Home of the directory.
     pub home: u64,
     /// Complete checkpoints, and the number of all that were begun.
@@ -65,7 +61,7 @@ pub struct ColdModel {
 #[derive(Clone, Debug)]
 struct ColdCheckpoint {
     path: PathBuf,
-    values: Values,
+    values: Contents,
     objects: Vec<u128>,
 }
 
@@ -79,7 +75,7 @@ impl ColdModel {
 
 impl Known for ColdModel {
     fn under_way(&self, note: &mut dyn FnMut(&str)) {
-        self.pending.iter().for_each(|_| note("a write"));
+        self.keys.under_way(note);
     }
 }
 
@@ -194,24 +190,16 @@ impl ColdNode {
     /// # Errors
     /// Those of the store.
     pub fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<(), StoreError> {
-        let mut after = self.process.known().values.clone();
+        self.process.known().keys.begin(&[(key.clone(), value.clone())]);
         let ops = match value {
             Some(value) => {
-                after.insert(key.clone(), value.clone());
                 let attributes = Op::Attributes { op: 0, attributes: attributes_of(&value) };
                 vec![Op::Put { value: OpValue::Full(stored(&key, value, Expiry::NEVER)), key }, attributes]
             }
-            None => {
-                after.remove(&key);
-                vec![Op::Delete { key }]
-            }
+            None => vec![Op::Delete { key }],
         };
-        self.process.known().pending = Some(after.clone());
         self.append(Payload::Ops(ops))?;
-        {
-            let mut known = self.process.known();
-            (known.values, known.pending) = (after, None);
-        }
+        self.process.known().keys.acknowledge();
         apply_all(&self.store)
     }
 
@@ -244,13 +232,8 @@ impl ColdNode {
     /// If the values are wrong.
     pub fn compare(&self) -> Result<(), StoreError> {
         let found = values(&self.store)?;
-        let mut known = self.process.known();
-        assert!(
-            found == known.values || Some(&found) == known.pending.as_ref(),
-            "wrong values: {:?}",
-            found.keys()
-        );
-        (known.values, known.pending) = (found, None);
+        let keys = &mut self.process.known().keys;
+        assert!(keys.accept(&found), "{}", keys.explain(&found));
         Ok(())
     }
 
@@ -270,7 +253,7 @@ impl ColdNode {
 
     fn toggle_reader(&mut self) -> Result<(), StoreError> {
         if self.reader.is_empty() {
-            let values = self.process.known().values.clone();
+            let values = self.process.known().keys.last().clone();
             let with_value = |item: ScanItem| (item.clone(), values[&item.key].clone());
             self.reader = self
                 .store
@@ -299,7 +282,7 @@ impl ColdNode {
         let known = &mut *self.process.known();
         // The store may not have noticed a loss yet.
         if !objects.iter().any(|object| known.destroyed_objects.contains(object)) {
-            known.checkpoints.push(ColdCheckpoint { path, values: known.values.clone(), objects });
+            known.checkpoints.push(ColdCheckpoint { path, values: known.keys.last().clone(), objects });
         }
         Ok(())
     }
@@ -338,7 +321,7 @@ impl ColdNode {
         self.process.set_stage("cold");
         let at = Position { term: 1, index: next_index(&self.store) + 2 };
         let mut import = self.store.begin_import()?;
-        let values = self.process.known().values.clone();
+        let values = self.process.known().keys.last().clone();
         for (key, value) in values {
             import.add(Self::snapshot_record(key, at.index << 16, value))?;
         }
@@ -372,7 +355,7 @@ impl ColdNode {
     fn copy_of(&self, lost: &DamagedValue) -> Result<Option<ExportRecord>, StoreError> {
         let is_newest = self.store.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision);
         Ok(is_newest.then(|| {
-            let value = stored(&lost.key, self.process.known().values[&lost.key].clone(), Expiry::NEVER);
+            let value = stored(&lost.key, self.process.known().keys.last()[&lost.key].clone(), Expiry::NEVER);
             ExportRecord { key: lost.key.clone(), seq: lost.revision, value: ExportValue::Stored(value) }
         }))
     }
@@ -517,7 +500,7 @@ fn attributes_of(value: &Bytes) -> Bytes {
 }
 
 /// Returns all values, and checks their attributes.
-fn values(store: &Store) -> Result<Values, StoreError> {
+fn values(store: &Store) -> Result<Contents, StoreError> {
     let found = waiting(Patience::Client, || contents(store))?;
     for (key, (_, value, _, metadata)) in &found {
         assert_eq!(metadata.attributes()[..], attributes_of(value), "attributes of {key:?}");

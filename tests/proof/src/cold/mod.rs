@@ -17,7 +17,7 @@ use crate::coverage::Coverage;
 use crate::crash::Subject;
 use crate::world::{ColdTarget, TestProcess};
 pub use disks::{DiskEvent, set_of};
-pub use driver::{ColdModel, ColdNode, Values};
+pub use driver::{ColdModel, ColdNode};
 pub use script::ColdStep;
 
 /// Store with cold files, as a program under test.

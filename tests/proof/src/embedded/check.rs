@@ -2,8 +2,8 @@
 
 use kv_lsm::{Bytes, Db, ScanRange, StoreError};
 
-use super::history::Contents;
 use super::script::{KEY_SPACE, KEYS};
+use crate::key_model::Contents;
 use crate::values::key;
 
 /// Returns the name that a key of the key space has in the [`Contents`].

@@ -1,10 +1,9 @@
 //! The embedded database: batches, conditions, transactions, key spaces, writes without a sync.
 //!
-//! A [`history::History`] records the writes and acknowledgements. A crash must leave one of the states that
+//! A [`KeyModel`] records the writes and acknowledgements. A crash must leave one of the states that
 //! it allows.
 
 mod check;
-mod history;
 mod run;
 mod script;
 
@@ -14,23 +13,15 @@ use kv_lsm::{Db, StoreError};
 use kv_vfs::{MemVfs, Vfs};
 
 use crate::coverage::Coverage;
-use crate::crash::{Known, Subject};
+use crate::crash::Subject;
+use crate::key_model::KeyModel;
 use crate::manifest_history::check_history;
 use crate::world::{TestProcess, dir, shared};
 pub use check::contents;
-pub use history::{Contents, History};
 
 /// Embedded database, as a program under test.
 #[derive(Clone, Copy, Debug)]
 pub struct Embedded;
-
-impl Known for History {
-    fn under_way(&self, note: &mut dyn FnMut(&str)) {
-        if self.states() > 1 {
-            note("a write");
-        }
-    }
-}
 
 impl Subject for Embedded {
     const NAME: &'static str = "embedded";
@@ -60,10 +51,10 @@ impl Subject for Embedded {
         "Remove table while recovering",
         "Remove segment while recovering",
     ];
-    type Known = History;
+    type Known = KeyModel;
     type Opened = Db;
 
-    fn examine(self, disk: &MemVfs, _: &TestProcess<History>) {
+    fn examine(self, disk: &MemVfs, _: &TestProcess<KeyModel>) {
         assert!(check_history(disk), "the history of the manifest has a gap");
     }
 
@@ -71,16 +62,16 @@ impl Subject for Embedded {
         self,
         seed: u64,
         vfs: &Arc<dyn Vfs>,
-        process: &Arc<TestProcess<History>>,
+        process: &Arc<TestProcess<KeyModel>>,
     ) -> Result<(), StoreError> {
         run::run(script::script(seed), vfs, process)
     }
 
-    fn open(self, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>) -> Result<Db, StoreError> {
+    fn open(self, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<KeyModel>>) -> Result<Db, StoreError> {
         Db::open_in(&process.environment(vfs), dir(), process.options())
     }
 
-    fn compare(self, opened: &Db, process: &Arc<TestProcess<History>>, coverage: &Coverage) {
+    fn compare(self, opened: &Db, process: &Arc<TestProcess<KeyModel>>, coverage: &Coverage) {
         let found = contents(opened).unwrap();
         let mut history = process.known();
         assert!(history.accept(&found), "{}", history.explain(&found));
@@ -89,7 +80,13 @@ impl Subject for Embedded {
         }
     }
 
-    fn continue_after_crash(self, opened: Db, disk: &MemVfs, process: &Arc<TestProcess<History>>, seed: u64) {
+    fn continue_after_crash(
+        self,
+        opened: Db,
+        disk: &MemVfs,
+        process: &Arc<TestProcess<KeyModel>>,
+        seed: u64,
+    ) {
         run::continue_after_crash(opened, &shared(disk), process, seed);
     }
 
@@ -111,27 +108,33 @@ impl Subject for LongestBatch {
         "Sync table by flusher",
         "torn tail",
     ];
-    type Known = History;
+    type Known = KeyModel;
     type Opened = Db;
 
     fn run(
         self,
         seed: u64,
         vfs: &Arc<dyn Vfs>,
-        process: &Arc<TestProcess<History>>,
+        process: &Arc<TestProcess<KeyModel>>,
     ) -> Result<(), StoreError> {
         run::run(script::longest_batch(seed), vfs, process)
     }
 
-    fn open(self, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>) -> Result<Db, StoreError> {
+    fn open(self, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<KeyModel>>) -> Result<Db, StoreError> {
         Embedded.open(vfs, process)
     }
 
-    fn compare(self, opened: &Db, process: &Arc<TestProcess<History>>, coverage: &Coverage) {
+    fn compare(self, opened: &Db, process: &Arc<TestProcess<KeyModel>>, coverage: &Coverage) {
         Embedded.compare(opened, process, coverage);
     }
 
-    fn continue_after_crash(self, opened: Db, disk: &MemVfs, process: &Arc<TestProcess<History>>, seed: u64) {
+    fn continue_after_crash(
+        self,
+        opened: Db,
+        disk: &MemVfs,
+        process: &Arc<TestProcess<KeyModel>>,
+        seed: u64,
+    ) {
         Embedded.continue_after_crash(opened, disk, process, seed);
     }
 

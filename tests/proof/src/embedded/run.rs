@@ -13,9 +13,9 @@ use kv_vlog::Expect;
 
 use super::Embedded;
 use super::check::{contents, in_key_space};
-use super::history::History;
 use super::script::{Change, KEY_SPACE, Step};
 use crate::crash::Subject;
+use crate::key_model::KeyModel;
 use crate::values::{key, random_value};
 use crate::world::{TestProcess, dir};
 
@@ -23,7 +23,7 @@ use crate::world::{TestProcess, dir};
 pub fn run(
     steps: Vec<Step>,
     vfs: &Arc<dyn Vfs>,
-    process: &Arc<TestProcess<History>>,
+    process: &Arc<TestProcess<KeyModel>>,
 ) -> Result<(), StoreError> {
     let mut db = Embedded.open(vfs, process)?;
     for step in steps {
@@ -47,7 +47,7 @@ pub fn run(
     close(db, process)
 }
 
-fn close(db: Db, process: &TestProcess<History>) -> Result<(), StoreError> {
+fn close(db: Db, process: &TestProcess<KeyModel>) -> Result<(), StoreError> {
     process.set_stage("close");
     db.close()?;
     process.known().acknowledge();
@@ -55,7 +55,7 @@ fn close(db: Db, process: &TestProcess<History>) -> Result<(), StoreError> {
 }
 
 /// Opens the database again without a power loss. All writes must be there, acknowledged or not.
-fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>) -> Result<Db, StoreError> {
+fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<KeyModel>>) -> Result<Db, StoreError> {
     process.set_stage("open");
     let read_only = contents(&Db::open_read_only_in(&process.environment(vfs), dir(), process.options())?)?;
     let db = Embedded.open(vfs, process)?;
@@ -68,7 +68,7 @@ fn reopen(vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>) -> Result<Db,
 }
 
 /// Continues after a crash: writes, closes the database and opens it again.
-pub fn continue_after_crash(db: Db, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<History>>, seed: u64) {
+pub fn continue_after_crash(db: Db, vfs: &Arc<dyn Vfs>, process: &Arc<TestProcess<KeyModel>>, seed: u64) {
     let value = random_value(&mut TestRng(seed));
     let write = Step::Write(vec![(Bytes::from("after"), Some(value))], Durability::Sync);
     Driver { db: &db, process }.step(&write).unwrap();
@@ -79,7 +79,7 @@ pub fn continue_after_crash(db: Db, vfs: &Arc<dyn Vfs>, process: &Arc<TestProces
 
 struct Driver<'a> {
     db: &'a Db,
-    process: &'a Arc<TestProcess<History>>,
+    process: &'a Arc<TestProcess<KeyModel>>,
 }
 
 impl Driver<'_> {

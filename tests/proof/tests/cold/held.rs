@@ -13,7 +13,7 @@ use super::{FILL, empty_node};
 fn held_values_outlast_moves_recalls_and_the_deletion_delay() {
     let (_, mut node) = empty_node(|options| options.value_cache_bytes = 0);
     node.run(&[FILL]);
-    let values = node.process.known().values.clone();
+    let values = node.process.known().keys.last().clone();
     let hold = |key| HeldValue::new(&node.store, node.store.find(key).unwrap().unwrap());
     let held: Vec<_> = values.keys().map(hold).collect();
     for step in [Settle, Recall, Wait, Thin(0..12), Settle, Put { keys: 0..12, seed: 2 }, Settle, Wait, Wait]

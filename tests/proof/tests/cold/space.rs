@@ -115,7 +115,9 @@ fn receive_large_snapshot(target: ColdTarget) {
     let receive = || {
         let mut import = node.store.begin_import().unwrap();
         for key in (1000..1200).map(key) {
-            node.process.known().values.insert(key.clone(), value.clone());
+            let keys = &mut node.process.known().keys;
+            keys.begin(&[(key.clone(), Some(value.clone()))]);
+            keys.acknowledge();
             import.add(ColdNode::snapshot_record(key, 1, value.clone())).unwrap();
         }
         import

@@ -1,37 +1,41 @@
-//! States that a crash may leave.
+//! Model of keys and values: the states that a crash may leave.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+
+use crate::crash::Known;
 
 /// All keys with their values.
 pub type Contents = BTreeMap<Bytes, Bytes>;
 
 /// States that a crash may leave, according to the writes so far.
 #[derive(Clone, Debug)]
-pub struct History {
+pub struct KeyModel {
     /// Contents after each write, in the order of the log. Begins with the oldest state that a crash may
     /// leave. The last write may have failed. Never empty.
     states: Vec<Contents>,
 }
 
-impl Default for History {
+impl Default for KeyModel {
     fn default() -> Self {
         Self { states: vec![Contents::new()] }
     }
 }
 
-impl History {
+impl Known for KeyModel {
+    fn under_way(&self, note: &mut dyn FnMut(&str)) {
+        if self.states.len() > 1 {
+            note("a write");
+        }
+    }
+}
+
+impl KeyModel {
     /// Returns the state after all writes.
     #[must_use]
     pub fn last(&self) -> &Contents {
         &self.states[self.states.len() - 1]
-    }
-
-    /// Number of states that a crash may leave.
-    #[must_use]
-    pub fn states(&self) -> usize {
-        self.states.len()
     }
 
     /// Records the start of a write. From then on, a crash may leave the whole write or nothing of it.
