@@ -10,11 +10,15 @@ pub mod repair;
 
 #[cfg(test)]
 mod tests {
-    use kv_api::system_keys::{BUCKET_PREFIX, FEED_PREFIX, USER_PREFIX};
+    use kv_api::system_keys::{BUCKET_PREFIX, FEED_PREFIX, RecordKind, RecordScope, USER_PREFIX};
 
     /// Catches: a system record whose value may move to object storage, where a node might not reach it.
     #[test]
     fn system_records_stay_in_tables() {
         assert_eq!(kv_vlog::INLINE_PREFIXES, [USER_PREFIX, BUCKET_PREFIX, FEED_PREFIX]);
+        for kind in RecordKind::ALL.iter().filter(|kind| kind.scope() == RecordScope::AllGroups) {
+            let is_inline = kv_vlog::INLINE_PREFIXES.contains(&kind.prefix());
+            assert!(is_inline, "an outage of object storage would stop the copying of users: {kind:?}");
+        }
     }
 }

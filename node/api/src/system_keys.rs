@@ -40,6 +40,7 @@ pub enum RecordScope {
     /// Only the first group has them.
     FirstGroup,
     /// They change in the first group, which copies them to all others. A restored first group takes them back from these.
+    /// Their prefix must be among `kv_vlog::INLINE_PREFIXES`.
     AllGroups,
 }
 

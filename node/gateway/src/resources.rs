@@ -7,7 +7,7 @@ use kv_api::transport::ByteBudget;
 use kv_client::PieceMemory;
 
 use crate::GatewayOptions;
-use crate::body::BodyMemory;
+use crate::body::BodyResources;
 use crate::body::group_check::GroupCheck;
 use crate::body::upload::BodyWriter;
 use crate::clients::Clients;
@@ -19,7 +19,7 @@ pub(crate) struct GatewayResources {
     pub clients: Clients,
     pub rules: BrowserRules,
     /// Memory for the bodies of requests. With the budget of other clients, a request could wait for its own memory.
-    pub bodies: BodyMemory,
+    pub bodies: BodyResources,
     pub groups: GroupCheck,
     /// Memory for long answers. Handlers reach it through an `AnswerMemory`.
     pub replies: ByteBudget,
@@ -38,7 +38,7 @@ impl GatewayResources {
             host,
             clients,
             rules: BrowserRules::new(options),
-            bodies: BodyMemory::new(bodies),
+            bodies: BodyResources::new(bodies),
             replies: ByteBudget::new(bytes),
             downloads: download_memory(bytes / 2),
         }

@@ -152,6 +152,7 @@ pub const BUGS: &[(&str, &[Finder])] = &[
 
     // Access.
     ("a repair sets no hold", &[Lsm("repair::hold::repair_keeps_all_rights_or_puts_the_store_on_hold")]),
+    ("users shared only after the attach", &[Simulated("ranges::recovery::restored_group_never_accepts_a_removed_token")]),
     ("an anonymous write passes an unapplied closing",
         &[Simulated("access::no_write_without_a_token_follows_the_closing_in_the_log")]),
 

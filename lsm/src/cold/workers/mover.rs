@@ -20,7 +20,7 @@ use crate::error::StoreError;
 use crate::store::StoreInner;
 use crate::store::progress::WorkProgress;
 
-/// Rate at which one mover measures files that then stay, in bytes per millisecond. No upload limits these reads.
+/// Rate at which one mover measures files that then stay, in bytes per millisecond, if moves have no rate limit.
 const MEASURED_BYTES_PER_MS: u64 = 16 << 10;
 /// Longest pause after a whole file was uploaded in vain.
 const WASTED_DELAY_MAX: Duration = Duration::from_secs(256);
@@ -32,7 +32,7 @@ pub(super) struct Mover {
     /// A move whose object could not be read back. It continues before any other one. Meanwhile, its file is not
     /// reserved, so that GC and healing do not wait for the tier.
     unverified: Option<FileUpload>,
-    /// Monotonic time before which it takes no file while the data directory has space.
+    /// Monotonic time before which it measures no further file.
     measure_at: Duration,
     /// Length of the pause after the last wasted upload; zero after a success.
     wasted_delay: Duration,
@@ -89,7 +89,7 @@ impl Mover {
         now: Duration,
     ) -> Result<Step, StoreError> {
         let space = DataSpace::of(store)?;
-        if now < self.measure_at && !space.is_nearly_full() {
+        if now < self.measure_at && !space.moves_short_values() {
             return Ok(Step::After(self.measure_at - now));
         }
         let counted = store.cold.workers.moves.enter();
@@ -150,7 +150,12 @@ impl Mover {
                 has_long_values(&file.usage, Some(short_bytes), &store.tree.options.cold) == Some(true);
             cold.workers.was_last_measured_long.store(is_long, Ordering::Release);
             if !is_long {
-                self.measure_at = now + Duration::from_millis(file.usage.file_bytes / MEASURED_BYTES_PER_MS);
+                let bytes = file.usage.file_bytes;
+                let pause = match store.tree.options.cold.bytes_per_second_max {
+                    0 => Duration::from_millis(bytes / MEASURED_BYTES_PER_MS),
+                    _ => space.upload_time(bytes),
+                };
+                self.measure_at = now + pause;
                 return Ok(None);
             }
         }

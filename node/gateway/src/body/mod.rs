@@ -81,16 +81,16 @@ pub(crate) enum BodyError {
     Coding(#[from] CodingError),
 }
 
-/// Memory for the bodies of all requests. Clones share it.
+/// Memory and hashing threads for the bodies of all requests. Clones share them.
 #[derive(Clone)]
-pub(crate) struct BodyMemory {
+pub(crate) struct BodyResources {
     budget: ByteBudget,
     bytes: u64,
     hashing_threads: Arc<Semaphore>,
     md5_lanes: Arc<Md5Lanes>,
 }
 
-impl BodyMemory {
+impl BodyResources {
     pub(crate) fn new(budget: ByteBudget) -> Self {
         let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         let hashing_threads = Arc::new(Semaphore::new(HASHING_THREADS_PER_WORKER * workers));
@@ -116,7 +116,7 @@ pub(crate) struct RequestBody {
     /// Content that was received, and not returned yet.
     rest: Bytes,
     returned_bytes: u64,
-    memory: BodyMemory,
+    memory: BodyResources,
     /// Exists from the first read on. Most requests have no body.
     receiver: Option<BodyReceiver>,
     /// Exists for S3 requests.
@@ -151,7 +151,7 @@ impl RequestBody {
     pub(crate) fn new(
         headers: &HeaderMap,
         body: impl HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
-        memory: BodyMemory,
+        memory: BodyResources,
     ) -> Self {
         let (unsent_bytes, decoder) = (body.size_hint().exact(), BodyDecoder::new(headers));
         Self {
@@ -485,7 +485,7 @@ async fn next_frame(body: &mut Body) -> Result<Option<Frame<Bytes>>, axum::Error
 
 impl ContentHashing {
     /// Passes the content to all hashers. Each takes long content on its own thread, so SHA-256 does not wait for MD5.
-    fn begin(&mut self, content: &Bytes, reservation: Arc<dyn Send + Sync>, memory: &BodyMemory) {
+    fn begin(&mut self, content: &Bytes, reservation: Arc<dyn Send + Sync>, memory: &BodyResources) {
         if content.len() <= HASHED_IN_PLACE_BYTES_MAX {
             return self.check.hashers.iter_mut().for_each(|hasher| hasher.update(content));
         }
@@ -493,7 +493,7 @@ impl ContentHashing {
         let jobs = self.check.hashers.drain(..).map(|mut hasher| {
             let content = content.clone();
             let reservation = reservation.clone();
-            let BodyMemory { hashing_threads, md5_lanes, .. } = memory.clone();
+            let BodyResources { hashing_threads, md5_lanes, .. } = memory.clone();
             async move {
                 let failed = || BodyError::Broken("it was not hashed".into());
                 if let Some(stream) = hasher.as_md5() {
@@ -528,7 +528,7 @@ impl ContentHashing {
 }
 
 impl BodyReceiver {
-    fn get_or_begin<'a>(receiver: &'a mut Option<Self>, memory: &BodyMemory) -> &'a mut Self {
+    fn get_or_begin<'a>(receiver: &'a mut Option<Self>, memory: &BodyResources) -> &'a mut Self {
         receiver.get_or_insert_with(|| {
             let account = memory.budget.account();
             let pace = Pace::patient(account.clone());
@@ -549,7 +549,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     /// Returns a body that sends this many bytes, and then stalls.
-    fn stalling(bytes: usize, memory: &BodyMemory) -> RequestBody {
+    fn stalling(bytes: usize, memory: &BodyResources) -> RequestBody {
         let frames = stream::iter([Ok::<_, io::Error>(vec![7; bytes])]).chain(stream::pending());
         RequestBody::new(&HeaderMap::new(), Body::from_stream(frames), memory.clone())
     }
@@ -557,7 +557,7 @@ mod tests {
     /// Catches: a batch that waits for memory without a limit, and runs long after its client has left.
     #[tokio::test(start_paused = true)]
     async fn whole_body_waits_ten_seconds_for_memory() {
-        let (memory, begun) = (BodyMemory::new(ByteBudget::new(MIB as u32)), Instant::now());
+        let (memory, begun) = (BodyResources::new(ByteBudget::new(MIB as u32)), Instant::now());
         let _both_shares = (memory.budget.take(1 << 20).await, memory.budget.take(1 << 20).await);
         // One body at a time may exceed the budget.
         let mut holder = stalling(4 * MIB, &memory);
@@ -574,7 +574,7 @@ mod tests {
     /// scarce memory.
     #[tokio::test(start_paused = true)]
     async fn fast_body_gets_one_whole_part_of_scarce_memory() {
-        let memory = BodyMemory::new(ByteBudget::new(32 << 20));
+        let memory = BodyResources::new(ByteBudget::new(32 << 20));
         let _of_others = memory.budget.take(17 << 20).await;
         let mut body = stalling(9 * MIB, &memory);
         let first = body.read_part(CHUNK_BYTES..=4 * MIB).await.unwrap();
@@ -588,7 +588,7 @@ mod tests {
     /// Catches: memory that is reserved before its bytes arrive, or that a stalled body keeps while it is scarce.
     #[tokio::test(start_paused = true)]
     async fn stalled_body_gives_scarce_memory_back() {
-        let memory = BodyMemory::new(ByteBudget::new(16 << 20));
+        let memory = BodyResources::new(ByteBudget::new(16 << 20));
         let of_others = memory.budget.take(5 << 20).await;
         let mut body = stalling(MIB + CHUNK_BYTES + 5, &memory);
         let part = body.read_part(CHUNK_BYTES..=4 * MIB).await.unwrap();

@@ -91,7 +91,7 @@ impl Form {
         Self { headers: head(&text).unwrap().headers, signed: Some(text), role: BodyRole::Object }
     }
 
-    fn open(&self, body: Body, memory: BodyMemory) -> Result<RequestBody, &'static str> {
+    fn open(&self, body: Body, memory: BodyResources) -> Result<RequestBody, &'static str> {
         let signer = self.signed.as_deref().and_then(head).and_then(|head| {
             Signature::parse(&head)
                 .unwrap()
@@ -115,8 +115,8 @@ impl Form {
     }
 }
 
-fn memory() -> BodyMemory {
-    BodyMemory::new(ByteBudget::new(64 << 20))
+fn memory() -> BodyResources {
+    BodyResources::new(ByteBudget::new(64 << 20))
 }
 
 fn streamed(frames: &[&[u8]]) -> Body {

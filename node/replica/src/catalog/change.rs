@@ -27,6 +27,10 @@ impl RecordChange {
         Self { kind, conditions: Vec::new(), writes: Vec::new() }
     }
 
+    pub(crate) fn kind(&self) -> &'static RecordKind {
+        self.kind
+    }
+
     /// Adds the condition that a record still has this revision; `None`: that it does not exist.
     pub(crate) fn require(&mut self, name: &str, revision: Option<Revision>) {
         let expect = revision.map_or(Expect::Absent, Expect::Seq);
@@ -54,7 +58,7 @@ impl RecordChange {
         self.writes.extend(ops);
     }
 
-    /// Writes one entry. A disk that is too full for puts takes it: a stolen token must be replaced at once, and a rule of
+    /// Writes one entry in this group. A disk that is too full for puts takes it: a stolen token must be replaced at once, and a rule of
     /// expiry may be what makes space.
     ///
     /// # Errors

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! read              `Catalog`
-//! write             `RecordChange`, after `service::records::lead`
+//! write             `service::records::lead`, then `service::records::commit` of a `RecordChange`
 //! keep in memory    `service::records::RecordCache`
-//! copy to groups    `ranges::RecordSharing`
+//! copy to groups    `ranges::records`, which `commit` calls
 //! ```
 
 mod change;

@@ -34,7 +34,7 @@ use super::health::{round_trip_ms_max, send_heartbeats};
 use super::log_holds::LogHolds;
 use super::membership;
 use super::peer::server::Responder;
-use super::peer::{Contacts, Deferral, MemberAddresses, Peers, StatusReport, Withholding};
+use super::peer::{Contacts, Deferral, MemberAddresses, PausedMember, Peers, StatusReport};
 use super::retention::{LeaderFirstEntry, LogLimit, PurgeFloor, Retention};
 use super::start::{NodeConfig, adopt, check_can_apply, raft_config, wait_for_recovery, watch_raft};
 use super::storage::{LogStore, StateMachine};
@@ -122,7 +122,7 @@ impl RaftNode {
             control: Arc::default(),
             deferral: Deferral::default(),
             log_holds: LogHolds::default(),
-            withholding: Withholding::default(),
+            withholding: PausedMember::default(),
             snapshot_bytes_per_second_max: config.snapshot_bytes_per_second_max,
             round_limits: config.limits.round,
         };

@@ -14,6 +14,7 @@ use kv_api::KvError;
 use kv_api::kv::Revision;
 use kv_api::ranges::{FIRST_GROUP, GroupId, MappedGroup, StoreMap};
 use kv_api::system_keys::{RecordKind, RecordScope};
+use kv_vfs::planted_bug;
 use kv_vlog::Op;
 
 use super::buckets::GroupBuckets;
@@ -89,6 +90,9 @@ impl RecordSharing {
     /// Tells a new or restored group all sets. Otherwise it would accept removed tokens, or delete by its old rules.
     pub(super) async fn share_before_attach(&self, store: u64, group: &MappedGroup) -> Result<(), KvError> {
         for set in RecordSet::ALL {
+            if set == RecordSet::Plain && planted_bug::is("users shared only after the attach") {
+                continue;
+            }
             let copy = &self.read(set).await?;
             self.links.call(group, CALL_TIME, group_call!(share_records(store, copy))).await?;
         }

@@ -13,7 +13,7 @@ use kv_api::system_keys::RecordKind;
 use kv_lsm::Store;
 
 use super::call::ClientCall;
-use super::records::{RecordCache, lead};
+use super::records::{RecordCache, commit, lead};
 use super::shared::Shared;
 use crate::catalog::{Catalog, RecordChange};
 use crate::metrics::Metrics;
@@ -41,7 +41,7 @@ pub(super) async fn keep_fresh(shared: Arc<Shared>) {
 
 impl BackupRecords {
     pub(super) fn new(store: Arc<Store>) -> Self {
-        let known = RecordCache::new(|store| Catalog::of(store).decoded(KIND, BackupRecord::decode));
+        let known = RecordCache::new(KIND, |store| Catalog::of(store).decoded(KIND, BackupRecord::decode));
         Self { store, known, changing: tokio::sync::Mutex::default() }
     }
 
@@ -72,7 +72,7 @@ impl BackupRecords {
             change.delete(name);
         }
         change.set(&target, after.map(|record| record.encode().into()));
-        change.commit(&call.raft).await?;
+        commit(call, change, "the record is changed").await?;
         // So that this node shows the change at once. Otherwise it does within a second.
         _ = self.known.current(call).await;
         Ok(before)

@@ -1,4 +1,4 @@
-//! System records for the handlers of requests: the check before a change, and records in memory.
+//! System records for the handlers of requests: their changes, and records in memory.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::call::ClientCall;
 use super::shared::Shared;
+use crate::catalog::RecordChange;
 
 const LOG: &str = "kvnode::service::records";
 
@@ -29,6 +30,18 @@ pub(super) async fn lead(call: &ClientCall, kind: &RecordKind) -> Result<(), KvE
             call.admit(|| vec![KeySpan::of_key(kind.prefix())]).await
         }
     }
+}
+
+/// Writes a change after [`lead`], and tells the other groups if they have these records. `done`: the change, for the error
+/// that names the groups that have not confirmed it.
+pub(super) async fn commit(call: &ClientCall, change: RecordChange, done: &str) -> Result<(), KvError> {
+    let kind = change.kind();
+    change.commit(&call.raft).await?;
+    call.ranges.records().share(kind).await.map_err(|why| {
+        KvError::unknown(format!(
+            "{done}, but {why}: such a group keeps the former state until it answers again"
+        ))
+    })
 }
 
 /// Returns false for a count of system changes that was read during one. The store may then show newer records than any
@@ -49,11 +62,16 @@ pub(super) struct RecordCache<T> {
 }
 
 impl<T: Send + Sync + 'static> RecordCache<T> {
-    pub(super) fn new(read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static) -> Self {
+    pub(super) fn new(
+        kind: &RecordKind,
+        read: impl Fn(&Arc<Store>) -> Result<T, StoreError> + Send + Sync + 'static,
+    ) -> Self {
+        assert!(kind.invalidates_caches(), "no cache learns of the changes of such records");
         Self { read: Arc::new(read), last: Mutex::default(), reading: tokio::sync::Mutex::default() }
     }
 
-    /// Returns the result of the last read; `None` before the first one. Never waits, so it must decide no right.
+    /// Returns the result of the last read; `None` before the first one. Never waits, so it must decide no right. Its
+    /// owner runs [`Self::keep_fresh`] as a job, unless requests call [`Self::current`] often enough.
     pub(super) fn recent(&self) -> Option<Arc<T>> {
         self.last.lock().as_ref().map(|(records, _)| records.clone())
     }

@@ -1,7 +1,6 @@
 //! Single groups are restored from old backups, or start again without their data.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
@@ -212,9 +211,7 @@ fn restored_group_never_accepts_a_removed_token() {
         assert!(model.store.admin().remove_user("ann").await.unwrap());
         model.lose(2, true).await;
         let http = model.store.http(2);
-        // A request takes longer than a step of the command, so many of them begin one after the other.
-        let reader = async |number: u64| {
-            tokio::time::sleep(Duration::from_millis(number)).await;
+        let first_answer = async {
             loop {
                 match read(&http).await {
                     503 => {}
@@ -222,8 +219,8 @@ fn restored_group_never_accepts_a_removed_token() {
                 }
             }
         };
-        let (_, statuses) = tokio::join!(model.attach(false), futures::future::join_all((0..20).map(reader)));
-        assert_eq!(statuses, [401; 20]);
+        let (_, status) = tokio::join!(model.attach(false), first_answer);
+        assert_eq!(status, 401);
     });
 }
 

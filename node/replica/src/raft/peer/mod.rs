@@ -23,7 +23,7 @@ pub(crate) use network::Peers;
 pub use wire::{
     Peer, PeerRequest, PeerResponse, SentValue, SentValues, StatusReport, TransferStep, WireVote,
 };
-pub(crate) use withholding::Withholding;
+pub(crate) use withholding::PausedMember;
 
 use super::admission::Admission;
 

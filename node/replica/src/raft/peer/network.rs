@@ -32,7 +32,7 @@ use super::wire::{
     AppendEntries, AppendEntriesReply, RequestVote, SnapshotBegun, SnapshotHead, TransferLeadership,
     WireEntry, WirePosition, WireVote, from_wire_vote, to_wire_vote,
 };
-use super::{CONTROL, ENTRIES, MemberAddresses, SNAPSHOTS, Withholding};
+use super::{CONTROL, ENTRIES, MemberAddresses, PausedMember, SNAPSHOTS};
 use crate::disk::DiskGuard;
 use crate::healing::requests::Healer;
 use crate::identity::RaftMember;
@@ -40,7 +40,7 @@ use crate::raft::admission::Admission;
 use crate::raft::log_holds::{LogHold, LogHolds};
 use crate::raft::retention::PurgeFloor;
 use crate::raft::storage::SnapshotData;
-use crate::raft::transfer::progress::ProgressReport;
+use crate::raft::transfer::progress::ProgressReporter;
 use crate::raft::transfer::sender::RoundSender;
 use crate::raft::transfer::target::{RESUME_MAX, TransferTarget};
 use crate::raft::types::{RaftLogId, RaftVote, TypeConfig, encode_stored_membership, log_id, position};
@@ -70,7 +70,7 @@ pub(crate) struct Peers {
     pub control: Arc<Mutex<BTreeMap<u64, PeerConnection>>>,
     pub deferral: Deferral,
     pub log_holds: LogHolds,
-    pub withholding: Withholding,
+    pub withholding: PausedMember,
     /// Maximum rate at which a transfer is sent, in bytes per second; 0: unlimited.
     pub snapshot_bytes_per_second_max: u64,
     pub round_limits: RoundLimits,
@@ -107,7 +107,7 @@ pub(crate) struct PeerNetwork {
     entries: PeerConnection,
     snapshots: TransferTarget,
     /// Progress of a transfer between two of its rounds.
-    unfinished: Option<ProgressReport>,
+    unfinished: Option<ProgressReporter>,
     leader: Arc<Leader>,
     /// True if openraft uses this for heartbeats.
     sends_heartbeats: bool,
@@ -267,7 +267,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             membership: (membership_at.map(WirePosition::from), blob),
         };
         let Leader { member, contact, .. } = &*self.leader;
-        let mut report = self.unfinished.take().unwrap_or_else(|| ProgressReport::begin(contact.clone()));
+        let mut report = self.unfinished.take().unwrap_or_else(|| ProgressReporter::begin(contact.clone()));
         let began = report.elapsed();
         let mut cancel = std::pin::pin!(cancel);
         let sent = tokio::select! {
@@ -325,7 +325,7 @@ async fn send_round(
     head: SnapshotHead,
     export: StateExport,
     log_hold: &LogHold,
-    report: &mut ProgressReport,
+    report: &mut ProgressReporter,
 ) -> Result<Option<WireVote>, CallError> {
     match target.connection.call(ENTRIES_DEADLINE, peer_call!(begin_transfer(head))).await? {
         SnapshotBegun::Round(round) => RoundSender::new(target, round, report).run(export, log_hold).await,

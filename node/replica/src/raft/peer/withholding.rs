@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 
 /// The member that gets no entries from this leader, if any. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Withholding(Arc<Mutex<Option<u64>>>);
+pub(crate) struct PausedMember(Arc<Mutex<Option<u64>>>);
 
-impl Withholding {
+impl PausedMember {
     /// Sends no entries to this member until the returned guard is dropped. For one member at a time.
     pub(crate) fn begin(&self, member: u64) -> WithheldEntries {
         *self.0.lock() = Some(member);
@@ -20,8 +20,8 @@ impl Withholding {
     }
 }
 
-/// Guard of [`Withholding::begin`].
-pub(crate) struct WithheldEntries(Withholding);
+/// Guard of [`PausedMember::begin`].
+pub(crate) struct WithheldEntries(PausedMember);
 
 impl Drop for WithheldEntries {
     fn drop(&mut self) {

@@ -65,13 +65,13 @@ fn rounded(seconds: u64) -> String {
 
 /// Shows the progress in the contact with the member, until it is dropped. It lasts through all rounds.
 #[derive(Debug)]
-pub(crate) struct ProgressReport {
+pub(crate) struct ProgressReporter {
     contact: Contact,
     began: Instant,
     figures: TransferFigures,
 }
 
-impl ProgressReport {
+impl ProgressReporter {
     pub(crate) fn begin(contact: Contact) -> Self {
         let figures = TransferFigures { is_comparing: true, ..TransferFigures::default() };
         let began = Instant::now();
@@ -106,7 +106,7 @@ impl ProgressReport {
     }
 }
 
-impl Drop for ProgressReport {
+impl Drop for ProgressReporter {
     fn drop(&mut self) {
         self.contact.set_transfer(None);
     }
@@ -122,7 +122,7 @@ mod tests {
     async fn progress_continues_through_the_rounds() {
         const MIB: u64 = 1 << 20;
         let contact = Contact::default();
-        let mut report = ProgressReport::begin(contact.clone());
+        let mut report = ProgressReporter::begin(contact.clone());
         let totals = |reused, lacking| RoundTotals {
             reused_bytes: reused * MIB,
             lacking_bytes: lacking * MIB,

@@ -10,7 +10,7 @@ use kv_lsm::{ListedVersion, StateExport, StoreError, VersionList};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::progress::ProgressReport;
+use super::progress::ProgressReporter;
 use super::target::{RESUME_MAX, SendingPace, TransferTarget};
 use crate::raft::log_holds::LogHold;
 use crate::raft::peer::wire::{StepAnswer, TransferEnd, TransferStep, WireVote};
@@ -33,11 +33,11 @@ pub(crate) struct RoundSender<'a> {
     /// Number of the steps that the member has done.
     steps: u64,
     pace: SendingPace<'a>,
-    report: &'a mut ProgressReport,
+    report: &'a mut ProgressReporter,
 }
 
 impl<'a> RoundSender<'a> {
-    pub(crate) fn new(target: &'a TransferTarget, round: u64, report: &'a mut ProgressReport) -> Self {
+    pub(crate) fn new(target: &'a TransferTarget, round: u64, report: &'a mut ProgressReporter) -> Self {
         Self { target, round, steps: 0, pace: SendingPace::new(target), report }
     }
 

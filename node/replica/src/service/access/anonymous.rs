@@ -13,12 +13,12 @@ use kv_api::users::{Principal, StoreAccess, UserRole};
 use kv_vlog::Op;
 use tokio::time::{sleep, timeout};
 
-use super::changes::{newest_users, write_to_all_groups};
+use super::changes::newest_users;
 use super::{LOOKUP_PATIENCE, current_users};
 use crate::catalog::RecordChange;
 use crate::metrics::Metrics;
 use crate::service::call::ClientCall;
-use crate::service::records::is_settled;
+use crate::service::records::{commit, is_settled};
 use crate::service::shared::Shared;
 use crate::users::{TokenRule, lacks_access_record, set_anonymous};
 
@@ -146,7 +146,7 @@ pub(in crate::service) async fn set_role(call: ClientCall, role: Option<UserRole
     }
     let mut change = RecordChange::of(&RecordKind::USERS);
     change.include([set_anonymous(role)]);
-    write_to_all_groups(&call, change, "the role is set").await
+    commit(&call, change, "the role is set").await
 }
 
 /// Ends the hold, in all groups.
@@ -154,7 +154,7 @@ pub(in crate::service) async fn end_hold(call: ClientCall) -> Result<(), KvError
     newest_users(&call).await?;
     let mut change = RecordChange::of(&RecordKind::USERS);
     change.include([Op::Delete { key: HOLD_KEY.into() }]);
-    write_to_all_groups(&call, change, "the hold has ended").await
+    commit(&call, change, "the hold has ended").await
 }
 
 pub(in crate::service) async fn is_on_hold(shared: &Arc<Shared>) -> bool {

@@ -13,7 +13,7 @@ use super::current_users;
 use super::expiry::check_new_expiry;
 use crate::catalog::RecordChange;
 use crate::service::call::ClientCall;
-use crate::service::records::lead;
+use crate::service::records::{commit, lead};
 use crate::service::shared::Shared;
 use crate::users::{StoredUsers, set_anonymous, too_many_users};
 
@@ -175,20 +175,6 @@ async fn put_record(
     change.try_commit(&call.raft).await
 }
 
-/// Changes records among the users. `done`: the change, for a message.
-pub(super) async fn write_to_all_groups(
-    call: &ClientCall,
-    change: RecordChange,
-    done: &str,
-) -> Result<(), KvError> {
-    change.commit(&call.raft).await?;
-    call.ranges.records().share(&RecordKind::USERS).await.map_err(|why| {
-        KvError::unknown(format!(
-            "{done}, but {why}: such a group keeps the former rights until it answers again"
-        ))
-    })
-}
-
 /// Removes a user. Returns false if there is none with this name.
 pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Result<bool, KvError> {
     let users = newest_users(&call).await?;
@@ -198,5 +184,5 @@ pub(in crate::service) async fn remove_user(call: ClientCall, name: &str) -> Res
     let mut change = RecordChange::of(&RecordKind::USERS);
     change.delete(name);
     change.include(users.is_open_without_users().then(|| set_anonymous(None)));
-    write_to_all_groups(&call, change, "the user is removed").await.map(|()| true)
+    commit(&call, change, "the user is removed").await.map(|()| true)
 }

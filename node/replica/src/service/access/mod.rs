@@ -19,6 +19,7 @@ use kv_api::KvError;
 use kv_api::audit::{AuditLog, Auditor};
 use kv_api::cause::texts;
 use kv_api::host::S3User;
+use kv_api::system_keys::RecordKind;
 use kv_api::users::record::{UserFlags, UserRecord};
 use kv_api::users::{ListedUser, Principal, StoreAccess, Token, TokenHash, UserRole};
 use kv_lsm::{Store, StoreError};
@@ -122,7 +123,7 @@ pub(super) struct Access {
 impl Access {
     pub(super) fn new(rules: AccessRules) -> Self {
         let rule = rules.tokens;
-        let users = RecordCache::new(move |store| Users::read(store, rule));
+        let users = RecordCache::new(&RecordKind::USERS, move |store| Users::read(store, rule));
         Self { rules, anonymous: AnonymousCallers::default(), users, audit_log: Arc::default() }
     }
 

@@ -32,6 +32,7 @@ use kv_api::admin::Problem;
 use kv_api::buckets::{DAY_SECONDS, LifecycleRule, Versioning, prefix_of};
 use kv_api::host::BucketLookup as _;
 use kv_api::names::{name_id, shell_word};
+use kv_api::system_keys::RecordKind;
 use kv_lsm::keeping::KeepRules;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -94,7 +95,7 @@ impl Buckets {
         let read = move |store: &_| Ok(BucketTable::new(StoredBuckets::read(store)?, options.allows_public));
         Self {
             options,
-            table: RecordCache::new(read),
+            table: RecordCache::new(&RecordKind::BUCKETS, read),
             changing: tokio::sync::Mutex::default(),
             retagging: tokio::sync::Mutex::default(),
             relabeling: Arc::default(),
