@@ -174,11 +174,10 @@ impl ValueFetcher {
         })
     }
 
-    /// Returns true if no member has this value, which a fetch has left lacking.
-    pub(super) fn is_lost(&self, fetched: &FetchedValues, value: &DamagedValue) -> bool {
+    /// Returns true if no member has this value, which a fetch has left lacking. `since`: the start of its first fetch.
+    pub(super) fn is_lost(&self, fetched: &FetchedValues, value: &DamagedValue, since: Instant) -> bool {
         // A new member gives no answer for it, and cannot catch up until the value is mended.
-        let has_never_had_it =
-            |id: &u64| self.members.durable_next(*id).is_some_and(|next| next <= index_of(value.revision));
+        let has_never_had_it = |id: &u64| self.members.lacked_entry(*id, index_of(value.revision), since);
         fetched.refusal.is_none() && fetched.doubted.iter().all(has_never_had_it)
     }
 

@@ -22,6 +22,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The last fetch of a value that has no copy.
 #[derive(Clone, Copy)]
 struct FailedFetch {
+    /// Start of the first fetch that has failed.
+    since: Instant,
     at: Instant,
     /// True if no member has the value.
     is_lost: bool,
@@ -108,13 +110,16 @@ impl<'a> ValueRounds<'a> {
         let mut arrived = BTreeSet::from_iter(batch.iter().map(DamagedValue::serial));
         let store = self.store.clone();
         let sink: ValueSink = Arc::new(move |value, copy| store.add_copy(value, copy));
+        let began = Instant::now();
         let fetched = self.fetcher.fetch(batch, Some(NEXT_MEMBER_AFTER), &sink).await;
         let values = count - fetched.lacking.len();
         self.fetched.fetch_add(values as u64, Relaxed);
         let is_settled = values > 0 || !fetched.is_unsure;
         let mut new_failures = 0;
         for value in &fetched.lacking {
-            let failed = FailedFetch { at: Instant::now(), is_lost: self.fetcher.is_lost(&fetched, value) };
+            let since = self.failed.get(&value.serial()).map_or(began, |failed| failed.since);
+            let is_lost = self.fetcher.is_lost(&fetched, value, since);
+            let failed = FailedFetch { since, at: Instant::now(), is_lost };
             new_failures += usize::from(self.failed.insert(value.serial(), failed).is_none());
             arrived.remove(&value.serial());
         }

@@ -340,6 +340,13 @@ impl Members {
         (!matches!(member.state, State::Unknown | State::Unreachable(_))).then_some(member.durable_next)
     }
 
+    /// Returns true if a member has answered after `since`, and then lacked this entry. An older answer proves nothing: the
+    /// member may have caught up.
+    pub(crate) fn lacked_entry(&self, id: u64, index: u64, since: Instant) -> bool {
+        let is_recent = self.seen.lock().get(&id).is_some_and(|member| member.answered > since);
+        is_recent && self.durable_next(id).is_some_and(|next| next <= index)
+    }
+
     /// Returns the last known state of all members except `own`.
     pub(crate) fn others(&self, own: u64) -> Vec<MemberMetrics> {
         let seen = self.seen.lock();
