@@ -38,6 +38,11 @@ impl KeyModel {
         &self.states[self.states.len() - 1]
     }
 
+    /// Returns the values that a crash may leave in a key.
+    pub fn values_of(&self, key: &Bytes) -> impl Iterator<Item = &Bytes> {
+        self.states.iter().filter_map(|state| state.get(key))
+    }
+
     /// Records the start of a write. From then on, a crash may leave the whole write or nothing of it.
     pub fn begin(&mut self, changes: &[(Bytes, Option<Bytes>)]) {
         let mut next = self.last().clone();

@@ -353,10 +353,18 @@ impl ColdNode {
 
     /// Returns the record that a replica without past revisions would send.
     fn copy_of(&self, lost: &DamagedValue) -> Result<Option<ExportRecord>, StoreError> {
-        let is_newest = self.store.find(&lost.key)?.is_some_and(|newest| newest.revision == lost.revision);
-        Ok(is_newest.then(|| {
-            let value = stored(&lost.key, self.process.known().keys.last()[&lost.key].clone(), Expiry::NEVER);
-            ExportRecord { key: lost.key.clone(), seq: lost.revision, value: ExportValue::Stored(value) }
+        let Some(newest) = self.store.find(&lost.key)?.filter(|newest| newest.revision == lost.revision)
+        else {
+            return Ok(None);
+        };
+        // After a crash, the attributes tell whether the interrupted write has taken effect.
+        let keys = &self.process.known().keys;
+        let value = keys.values_of(&lost.key).find(|value| attributes_of(value) == newest.attributes());
+        let value = stored(&lost.key, value.expect("a value of the model").clone(), Expiry::NEVER);
+        Ok(Some(ExportRecord {
+            key: lost.key.clone(),
+            seq: lost.revision,
+            value: ExportValue::Stored(value),
         }))
     }
 
