@@ -494,6 +494,25 @@ mod tests {
         assert!(problems(&members, &round(21, 20)).is_empty(), "it lacks no committed entry");
     }
 
+    /// Catches: a value that counts as lost because of a poll from before the member caught up.
+    #[tokio::test(start_paused = true)]
+    async fn only_a_later_answer_shows_that_a_member_lacks_an_entry() {
+        let members = Members::new(ELECTION_TIMEOUT_MAX, ROUND_TRIP_MAX);
+        let poll = |answer| members.update(&[answer], &Contacts::default());
+        poll(answer(2, 5, 9));
+        advance(INTERVAL / 2).await;
+        let fetch_began = Instant::now();
+        assert!(!members.lacked_entry(2, 7, fetch_began), "the answer is older than the fetch");
+
+        advance(INTERVAL / 2).await;
+        poll(refused(2));
+        assert!(!members.lacked_entry(2, 7, fetch_began), "a failed poll is no answer");
+
+        poll(answer(2, 7, 9));
+        assert!(members.lacked_entry(2, 7, fetch_began));
+        assert!(!members.lacked_entry(2, 6, fetch_began), "it has this entry");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn member_that_receives_a_snapshot_is_not_stuck() {
         let mut member = ObservedMember::new();

@@ -357,9 +357,12 @@ impl ColdNode {
         else {
             return Ok(None);
         };
-        // After a crash, the attributes tell whether the interrupted write has taken effect.
+        // After a crash, the length and the attributes tell whether the interrupted write has taken effect.
+        let is_stored = |value: &&Bytes| {
+            value.len() as u64 == newest.slot.value_bytes() && attributes_of(value) == newest.attributes()
+        };
         let keys = &self.process.known().keys;
-        let value = keys.values_of(&lost.key).find(|value| attributes_of(value) == newest.attributes());
+        let value = keys.values_of(&lost.key).find(is_stored);
         let value = stored(&lost.key, value.expect("a value of the model").clone(), Expiry::NEVER);
         Ok(Some(ExportRecord {
             key: lost.key.clone(),
