@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs three real nodes under a steady load over S3, with faults. Checks their answers, health and memory.
 
-Needs 6 GiB in TMPDIR. Exits with 0 if there was no fault. docs/dev/testing.md describes the run.
+Needs 6 GiB in TMPDIR. Exits with 0 if there was no fault. README.md describes the run.
 """
 
 import argparse
