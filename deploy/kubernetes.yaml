@@ -15,7 +15,7 @@
 #         kubectl delete pod kvnode-$n
 #     done
 #
-# To add a value disk, see "Kubernetes without Helm" in docs/install.md.
+# To add a value disk, see "Without Helm" in docs/helm.md.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# A bucket of a web site on kvnode, for Terraform or OpenTofu. See docs/terraform.md.
+# A bucket of a web site on kvnode, for Terraform or OpenTofu. See README.md.
 # The provider takes the access key from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 
 terraform {

@@ -66,10 +66,10 @@ def shell(commands: str) -> str:
     return run("bash", "-ec", commands.replace(".default.svc", f".{NAMESPACE}.svc"))
 
 
-def block(part: str, text: str = MANUAL) -> str:
+def block(part: str) -> str:
     """Returns the only block of code, or else the code in a sentence, that has this part."""
-    blocks = [textwrap.dedent(code) for code in re.findall(r"```\w+\n(.*?)```", text, re.DOTALL) if part in code]
-    (found,) = blocks or {code for code in re.findall(r"`([^`\n]+)`", text) if part in code}
+    blocks = [textwrap.dedent(code) for code in re.findall(r"```\w+\n(.*?)```", MANUAL, re.DOTALL) if part in code]
+    (found,) = blocks or {code for code in re.findall(r"`([^`\n]+)`", MANUAL) if part in code}
     return found
 
 
@@ -279,7 +279,7 @@ def check_listening(address: str) -> None:
 def first_steps_and_upgrades_keep_the_majority() -> None:
     """Catches: an upgrade that stops a second pod; an override that stays on; [::] on a kernel that may lack IPv6."""
     kubectl("delete secret kvnode-s3")
-    first_steps = block("helm install", (DEPLOY.parent / "docs/install.md").read_text())
+    first_steps = block("helm install")
     shell(first_steps.replace("REGISTRY", "registry.example"))
     put()
     check_listening("0.0.0.0:7400")
@@ -569,13 +569,13 @@ def manifests_in_ipv6_keep_the_majority_and_get_a_value_disk() -> None:
         follow(RESTART)
     check()
 
-    # The steps of docs/install.md.
+    # The steps under "Without Helm".
     mount = {"name": "values-d1", "mountPath": "/mnt/kvnode/d1"}
     spec["volumeClaimTemplates"].append(spec["volumeClaimTemplates"][0] | {"metadata": {"name": mount["name"]}})
     container["volumeMounts"].append(mount)
     container["env"].append({"name": "KVNODE_VALUE_DIRS", "value": "/mnt/kvnode/d1/values"})
     first = spec["template"]["spec"]["initContainers"]
-    command = block("mkdir -p", (DEPLOY.parent / "docs/install.md").read_text()).split()
+    command = block("mkdir -p").split()
     first.append(first[0] | {"name": "value-dirs", "command": command, "volumeMounts": [mount]})
     with replacing(1, 2, 3):
         follow(ORPHAN)
@@ -607,7 +607,7 @@ def manifests_name_what_is_missing_and_restore_a_backup() -> None:
     check_listening("0.0.0.0:7400")
     set_up_backups()
 
-    # The steps of docs/backup.md.
+    # The steps under "Without Helm".
     restore()
     join = "--join=kvnode-1.kvnode:7400,kvnode-2.kvnode:7400,kvnode-3.kvnode:7400"
     for replicas, flags in (1, []), (3, [join]):

@@ -13,14 +13,38 @@ use super::versions::{age, default_retention, keep_versions, retention_limit};
 #[derive(Debug, Subcommand)]
 pub enum Bucket {
     /// Create a bucket. An existing one keeps its objects and settings, and is no error.
+    ///
+    /// It writes the empty key BUCKET/. Exit 2 for a new name that S3 does not allow, and 5 if the user may not read
+    /// the whole bucket. In JSON, created is false if the bucket existed.
     Create(NamedBucket),
     /// List the buckets that have settings, and what is public in each.
+    ///
+    /// The column SIZE includes old versions. A bucket without a quota is counted when its size is first asked for, and
+    /// followed until a week after the last request. In JSON, size is null during a count, and in the output of
+    /// commands that change a bucket.
     List,
     /// Show all settings of a bucket.
     Show(NamedBucket),
     /// Keep versions, make a prefix public, allow a web site, expire a prefix, or set a quota. Other settings stay as they are.
+    ///
+    /// A prefix lies within the bucket: logs/, not shop/logs/. A time of more than a day is rounded up to whole days. A
+    /// quota without a unit is in bytes. The rule of --allow-origin allows all methods and headers. --public and
+    /// --allow-acls are refused if the block of public access would defeat them.
+    ///
+    /// The command makes all its changes or none, and fails if someone else has changed the bucket meanwhile. For ACLs,
+    /// the block of public access and --retention-max, the later change wins instead.
+    ///
+    /// In a sharded store, a change needs group 1. If another group does not answer, the outcome is unknown, and that
+    /// group gets the change when it returns.
     Set(SetBucket),
     /// Remove old versions now and permanently. Current values and locked versions stay. Shows how much, and asks.
+    ///
+    /// Without --older-than, it removes all old versions that have no lock, and then the delete markers that hide
+    /// nothing. It works while the disk or the quota refuses puts, and while clients write. It goes on past a key that
+    /// fails, and then exits with an error.
+    ///
+    /// An age counts from the write, delete or restore that has replaced the version, or from the restore that has
+    /// inserted it. Time by which log time has fallen behind the clock does not count.
     Prune(PruneBucket),
     /// Stop the lifecycle of a bucket, so that nothing expires. Its rules stay.
     Pause(NamedBucket),

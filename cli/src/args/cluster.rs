@@ -16,6 +16,9 @@ pub enum Cluster {
     /// Show the nodes, their roles and log positions, and all problems. Exit 3 if no majority answers.
     Status,
     /// Show the problems of the cluster, and the commands that solve them. Exit 3 if there are any.
+    ///
+    /// docs/runbook.md explains each kind of problem. Lines that begin with "note:" (notices in JSON) do not change the
+    /// exit code. Of the notes about buckets and backups, the text shows three of each kind, and counts the others.
     Health {
         /// Show problems of these kinds as notes, such as refill.
         #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
@@ -48,6 +51,9 @@ pub enum Cluster {
         change: Change,
     },
     /// Remove a node permanently. Its process ends; then you can delete its data directory.
+    ///
+    /// A majority of the voters must run, both with and without this node; one that is behind does not count. The same
+    /// holds for `demote` and `replace-node`. The removal of a running node waits for each feed that needs its changes.
     RemoveNode {
         /// Number of the node.
         id: u64,
@@ -66,8 +72,18 @@ pub enum Cluster {
         change: Change,
     },
     /// Compare all keys and values of all nodes. Exit 3 if nodes differ.
+    ///
+    /// All members must run. It reads all their data, and lists up to 100 ranges that differ. Clients continue, but
+    /// writes pause for up to 1 s every 30 s.
     Compare,
     /// Replace all data of a running node by that of the leader. The node keeps its directory and its vote.
+    ///
+    /// The node needs disk space for the old and the new data, loses its past revisions, and gets no writes until the
+    /// end. The other voters must form a majority, without one that receives a transfer, so this does not work with two
+    /// nodes. The command refuses to copy from a leader that is known to differ, or to have lost a value.
+    ///
+    /// Ctrl-C does not cancel a rebuild. If the transfer keeps failing, the command prints the reason, and the leader
+    /// keeps trying. After a change of the leader, the command fails: run it again.
     RebuildNode {
         /// Number of the node.
         id: u64,
@@ -80,6 +96,8 @@ pub enum Cluster {
         yes: bool,
     },
     /// Make another node the leader.
+    ///
+    /// That node must be a voter with disk space for puts, must not be behind, and may lack at most 1,000 log entries.
     TransferLeader {
         /// Number of the node.
         id: u64,
@@ -241,6 +259,10 @@ pub enum User {
         out: Option<PathBuf>,
     },
     /// Remove a user. Open connections of the user lose their rights. Exit 4 if there is no such user.
+    ///
+    /// Afterwards, the user can write nothing, and can read nothing that is written later, on any node. A node that
+    /// lags may still serve what it had before, to stale reads and open downloads, and may accept commands that concern
+    /// only itself, such as `flush`. A group that is cut off from the others still accepts the token.
     Remove {
         /// Name of the user.
         name: String,
@@ -378,6 +400,18 @@ pub enum Backup {
     /// continues an interrupted backup. Exit 6 if the node knows of damage.
     ///
     /// In a store with several groups, waits for running moves, and copies one node of each group.
+    ///
+    /// It copies the first endpoint that answers. Nodes have different files, so the first backup of each node copies
+    /// everything. Several clusters can share a target. In a directory, other users cannot read new backups; their
+    /// group has the rights of the umask.
+    ///
+    /// If the node knows of damage, the backup is made and marked as damaged, and the keys are named. If a file cannot
+    /// be read at all (exit 6), or is missing on a value disk (exit 1), no backup is made. A node that receives a
+    /// transfer makes none either. In these cases, name another node first in --endpoints.
+    ///
+    /// The node keeps each file until it is copied, and serves at most 16 backups at a time. It releases the files if
+    /// its disk runs low, which fails the backup, and a minute after this command is killed. A killed backup may leave
+    /// files with # in their names: delete them when no backup runs.
     Create {
         /// Where the backups are.
         #[command(flatten)]
@@ -403,15 +437,33 @@ pub enum Backup {
     /// option is set.
     ///
     /// Copies files again that have decayed in the target. If damage remains, deletes nothing, and exits with 6.
+    ///
+    /// It verifies the files that no earlier run has verified, and the next share of the backup's other files
+    /// (--reread-runs). Files that only older backups have are read by `backup verify`. If its key file lacks the key
+    /// of a backup in the target, it deletes nothing, and exits with 1. If the cluster cannot record the backup, it
+    /// warns, and verifies the whole new backup.
     Run(super::BackupJob),
     /// Remove the cluster's record of a target that was given up, and so end its alert. Deletes no backup.
+    ///
+    /// A cluster keeps 16 records; a further one replaces the oldest that has no period. A directory counts by its
+    /// absolute path, so use different paths on different machines. No credentials are recorded, and only
+    /// administrators of all keys see the name of a target. Each group has its own records: a backup of the store
+    /// renews all, and one with --group only that group's.
     Forget {
         /// The directory or URL, or the id that `cluster health` and the alert show.
         target: String,
     },
     /// List all backups. Exit 6 if a catalogue is damaged.
+    ///
+    /// JSON has the key_id of each backup. A catalogue of a newer format is no damage: `list` and `verify` go on past
+    /// it, `prune` deletes nothing, and all exit with 1 until you upgrade this program.
     List(Target),
     /// Read all backups, or one of them, and compare all checksums. Exit 6 on damage.
+    ///
+    /// A target has the copied data in files/, and the catalogue of each backup, which lists its files, in backups/.
+    /// Delete damaged objects in files/: the next backup copies them again if the node still has them. If a catalogue
+    /// is damaged, its backup is lost: create a new backup, then delete that catalogue. If the damage is "copied from
+    /// the node", run `scrub run`, and create a new backup.
     Verify {
         /// Where the backups are.
         #[command(flatten)]
@@ -422,7 +474,22 @@ pub enum Backup {
     },
     /// Delete old backups, and the files that no other backup needs.
     ///
-    /// Keeps a backup if all newer ones have damage that it lacks, and reads their other files to find out. Exit 6 if it reads damage.
+    /// A backup stays if any option keeps it. The newest one always stays, and so do the files of other programs. A
+    /// backup also stays if all newer ones have damage that it lacks; the command reads their other files to find out.
+    /// Exit 6 if it reads damage.
+    ///
+    /// It spares backups that are running, or were interrupted in the last 10 minutes. New backups wait while it runs.
+    /// After a kill, those from other machines wait for up to 10 minutes, unless you run it again on the same machine;
+    /// with object storage, first wait a minute.
+    ///
+    /// The options for days, weeks and months use the dates of the backups, which come from the clock of the machine
+    /// that made them. If a newer backup has an earlier date, the command warns, and keeps backups for both dates:
+    /// delete the wrongly dated catalogues.
+    ///
+    /// The options apply to each cluster separately. The backups from before a single node got a second member, and
+    /// from before a store got its second group, count as those of another cluster. So does a backup of a single node
+    /// with fewer log entries than the previous one. Delete the catalogues of such backups when you no longer need
+    /// them.
     #[command(override_usage = "kvadmin backup prune [OPTIONS] --keep[-daily|-weekly|-monthly] <N> <URL>")]
     Prune {
         /// Where the backups are.

@@ -38,6 +38,8 @@ pub enum Cold {
     /// List the holds: each keeps the objects of a checkpoint from being deleted.
     Holds(ColdLocation),
     /// Remove a hold after you have deleted its checkpoint, or the claim of a clone that will never run again.
+    ///
+    /// A hold on value disks cannot be released while one of the disks is absent.
     Release {
         /// The hold, as `cold holds` shows it, or the claim, as `cluster health` shows it.
         hold: String,
@@ -46,6 +48,9 @@ pub enum Cold {
         cold: ColdLocation,
     },
     /// List the folders in object storage that belong to no member, or delete the named ones.
+    ///
+    /// A removed or replaced member leaves its folder behind. The folder of a stopped copy or of another cluster looks
+    /// the same, so you must name it. All members must answer. Folders with holds are kept.
     Prune {
         /// Folders to delete, as the list shows them. Name only those of former members: a stopped copy or cluster may need others.
         #[arg(value_name = "HOME")]

@@ -17,11 +17,17 @@ pub enum DiskAction {
         nodes: Nodes,
     },
     /// Use a new disk in place of a lost one, or use a failed or retired disk again. Mount it first.
+    ///
+    /// It refuses a path whose mount point has lost its disk, and says what to do if you mean it. Name exactly one node
+    /// in --endpoints.
     Add {
         /// Directory on the node, as in its setting `value_dirs`.
         path: String,
     },
     /// Move the files of a disk to the other disks. Give up an absent disk, and fetch its values from other nodes.
+    ///
+    /// It refuses if the other disks lack space. Keep the disk mounted until `disk list` shows it as retired. Name
+    /// exactly one node in --endpoints.
     Retire {
         /// Directory on the node, as `disk list` shows it.
         path: String,

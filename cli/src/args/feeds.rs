@@ -28,6 +28,15 @@ pub enum FeedAction {
     ///
     /// The command reads up to 1,000 changes as lines of JSON. Its exit code 0 advances the feed. After any other, it gets
     /// the first half again; a single change is repeated without end. Exit 1 after a gap, or if another consumer takes over.
+    ///
+    /// A batch is confirmed only if the command has read all of its input, or none. Otherwise it counts as failed. A
+    /// single change is repeated with pauses of 1 to 60 s. After --time-limit, SIGINT, SIGTERM or SIGHUP, the command's
+    /// process group gets SIGTERM, and SIGKILL 5 s later. While no node answers, the feed waits without end. Exit 1
+    /// also after `feed skip --all` while nothing fails.
+    ///
+    /// With --keys, the key that equals the prefix is left out. A name with a line feed, a carriage return or a zero
+    /// byte counts as a failing change, because the command would read other names. If your keys may have these, read
+    /// JSON.
     Run(RunFeed),
     /// Pass over the change that fails. The consumer never gets it.
     Skip {

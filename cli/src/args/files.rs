@@ -141,6 +141,14 @@ fn table(text: &str) -> Result<NamedFile, String> {
 #[derive(Debug, Subcommand)]
 pub enum Vlog {
     /// List the segments of a running node or of a data directory, or the one in a file.
+    ///
+    /// LIVE is all that tables point to, including past revisions, and overwritten values that no compaction has
+    /// dropped yet. `stats` counts the latter as garbage, and the last line gives their size. Until the log entries of
+    /// a file are purged, LIVE is a lower bound.
+    ///
+    /// A file that GC has written counts all that was moved into it (live_bytes and file_live_bytes in JSON), and each
+    /// moved segment shows its share in parentheses (moved_bytes). Only a running node knows the age of a file, and its
+    /// readers (PINS).
     List {
         /// Directory.
         #[command(flatten)]
@@ -238,6 +246,16 @@ pub enum Gc {
     /// Show why a segment is, or is not, eligible.
     ///
     /// Asks a node, or reads a data directory.
+    ///
+    /// For a directory, it shows what a busy node with default settings would decide if all files were old enough.
+    ///
+    /// Most reasons end without your help. An active segment waits until the log continues in the next one. Log entries
+    /// are purged once they are flushed, and all followers have them or the retained log exceeds its limit. A backup or
+    /// a transfer holds a file until it is copied. A scan keeps its snapshot for up to 60 s after its last page.
+    ///
+    /// A young file waits for engine.gc_age_ms, or less if space amplification is high or disk space is low. A file
+    /// with too little garbage waits for more; a cold one, until half of it is garbage. Without room, the disk needs
+    /// space for the new file beside the old one. A file that cannot be read waits for its repair.
     Explain {
         /// Number of the segment, as `vlog list` and `vlog gc plan` show it, or the name of its file.
         #[arg(value_parser = segment)]

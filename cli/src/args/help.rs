@@ -7,7 +7,8 @@ use crate::output::wrap;
 /// Width of all help texts.
 pub const WIDTH: usize = 80;
 
-const GROUPS: [(&str, &[&str]); 6] = [
+/// The names of all commands, by subject.
+pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Key",
         &[

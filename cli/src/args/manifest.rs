@@ -23,6 +23,14 @@ pub enum Manifest {
     /// Verify the manifest, and compare it with the files in the directory. Exit 6 on damage.
     Check(OptionalDataDir),
     /// List the change-sets, oldest first: number, time, cause, the figures of the job, and edits.
+    ///
+    /// With --sum, LOG is the bytes appended to the log; separated values count at their flush, and the rest of a
+    /// segment when it is sealed. FLUSH, COMPACTION, GC and OTHER are the bytes that these jobs wrote; OTHER has
+    /// transfers and repairs. WRITE AMP is the sum of these five columns, divided by LOG; a filter by cause, file or
+    /// key hides it.
+    ///
+    /// FREED is the bytes of the local files that became obsolete. SIZE and GARBAGE are those of all local tables and
+    /// segments at the end of the period. Overwritten values become garbage in a compaction.
     History {
         /// Directory.
         #[command(flatten)]

@@ -73,6 +73,10 @@ pub enum RangeAction {
     /// Divide all keys, or those with a prefix, into units, which may be in different groups.
     ///
     /// Batches and transactions then work only within a unit. Afterwards, versions without ranges cannot open the data.
+    ///
+    /// Rules cannot overlap. A rule can always get smaller units. For larger ones, and for a new rule with a depth
+    /// after --all, first run `range pause`, and move the keys of the rule to group 1. --all cannot be combined with a
+    /// rule that only counts, and does not cover keys that begin with a zero byte.
     Allow {
         /// Start of the keys.
         #[arg(value_parser = key(), required_unless_present = "all")]
@@ -104,6 +108,10 @@ pub enum RangeAction {
     ///
     /// Fails if the move is aborted, or after 60s (--timeout) without progress. The planner may move the keys again,
     /// unless you pin them.
+    ///
+    /// The source keeps the keys of an aborted move. If the move would leave its target less than a tenth of its space,
+    /// choose another target. If the source has a new leader, repeat the command. If even throttled clients write
+    /// faster than the range moves, raise `range limit`.
     Move(MoveKeys),
     /// Abort all moves that have not handed their keys over.
     Abort,

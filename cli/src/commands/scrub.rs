@@ -92,7 +92,7 @@ async fn scrub_node(run: bool, context: &mut Context) -> Result<Exit, Failure> {
     }
     message(
         "the damage is not repaired: no other node has sent this data, the disk is full, or a scan still reads an \
-         older state. The log of the node has the reason; see docs/runbook.md",
+         older state. The log of the node has the reason; see docs/losses.md",
     );
     let values = keys.map(|keys| keys.values).unwrap_or_default().into_iter();
     let (of_uploads, values): (Vec<_>, Vec<_>) =

@@ -403,11 +403,11 @@ fn running_store_shows_its_jobs_its_sums_and_its_picture() {
     );
 }
 
-/// Catches: a command or a figure that the runbook shows, and the program no longer prints.
+/// Catches: a command or a figure that the manual shows, and the program no longer prints.
 #[test]
-fn runbook_shows_why_the_disk_has_grown() {
+fn manual_shows_why_the_disk_has_grown() {
     let night = Night::new(true);
-    let section = include_str!("../../../docs/runbook.md").split_once("\n## The disk has grown\n").unwrap().1;
+    let section = include_str!("../../../docs/space.md").split_once("\n## The disk has grown\n").unwrap().1;
     let session = section.split_once("```console").unwrap().1.split_once("```").unwrap().0;
     let home = tempfile::tempdir().unwrap();
     let steps = Vec::from_iter(session.split("\n$ kvadmin").skip(1));

@@ -50,7 +50,7 @@ fn manifest(dir: &Path) -> ManifestDump {
     kv_manifest::dump_manifest(&RealVfs, dir).unwrap()
 }
 
-/// Computes `content_hash` from an open database, as `docs/kvadmin.md` specifies it.
+/// Computes `content_hash` from an open database, as `docs/json.md` specifies it.
 fn hash_of(db: &Db) -> String {
     let mut all = Vec::new();
     for item in db.scan(ScanRange::default()).unwrap().map(Result::unwrap) {

@@ -16,7 +16,7 @@ pub const WITHHELD: &str = "(details withheld: ask with kvadmin, as a user witho
 pub struct Problem {
     /// Number of the affected node; `None`: the whole cluster.
     pub node: Option<u64>,
-    /// Stable word for scripts, such as `no-quorum` or `down`; `docs/kvadmin.md` lists them.
+    /// Stable word for scripts, such as `no-quorum` or `down`; `docs/runbook.md` lists them.
     pub kind: String,
     /// One line: what is wrong and why.
     pub message: String,

@@ -117,6 +117,9 @@ pub enum Error {
     /// The write may or may not have happened, and may still happen. The client cannot repeat it safely: its session has
     /// expired, or a later attempt has failed. Or a call with several writes has failed after
     /// the first one. The text says which.
+    ///
+    /// A session expires if an hour passes between two attempts, or if 61,440 other sessions write meanwhile. Every six
+    /// additions to counters in a batch count as one session.
     #[error("outcome unknown: {0}")]
     Unknown(Reason),
     /// The node could not decode the request, or this client could not decode the answer. No write happened:

@@ -204,7 +204,7 @@ impl Resource {
         };
         if let Some(name) = query.0.keys().next() {
             return Err(HttpError::invalid(format!(
-                "this request has no parameter {name:?} (docs/http.md); a ? in a key is written %3F"
+                "this request has no parameter {name:?} (docs/http-reference.md); a ? in a key is written %3F"
             )));
         }
         let needs_key = match &action {

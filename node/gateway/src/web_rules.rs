@@ -1,5 +1,5 @@
 //! Rules for browsers. Any web page can send requests to 127.0.0.1, and without tokens nothing else protects the data.
-//! `docs/http.md` names the attack that each rule prevents.
+//! `docs/http-reference.md` names the attack that each rule prevents.
 
 use std::net::IpAddr;
 

@@ -28,7 +28,7 @@ pub fn is_reporting_damage() -> bool {
 
 /// Advice for a node that cannot run with its data directory.
 pub const AFTER_DAMAGE: &str = "if other nodes have the data, empty the directory and run `kvadmin cluster \
-     replace-node`; otherwise run `kvadmin repair`. docs/runbook.md has the steps";
+     replace-node`; otherwise run `kvadmin repair`. docs/losses.md has the steps";
 
 #[cfg(test)]
 mod tests {

@@ -5,6 +5,17 @@ use std::path::{Path, PathBuf};
 
 use kv_tests::files;
 
+/// The documents outside of `docs/`.
+const OTHER_DOCUMENTS: [&str; 7] = [
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "lsm/README.md",
+    "deploy/terraform/README.md",
+];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
 }
@@ -14,9 +25,7 @@ fn documents() -> BTreeMap<PathBuf, String> {
     let root = root();
     let pages = files::tree(&root.join("docs")).into_keys().map(|name| root.join("docs").join(name));
     let pages = pages.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    let others =
-        ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "lsm/README.md"]
-            .map(|name| root.join(name));
+    let others = OTHER_DOCUMENTS.map(|name| root.join(name));
     let prose = |path: PathBuf| {
         let text = String::from_utf8(files::read(&path)).unwrap();
         (path, text.split("```").step_by(2).collect())
@@ -71,6 +80,30 @@ fn source_paths_in_the_documents_exist() {
         }
     }
     assert!(paths > 100, "only {paths} paths found");
+}
+
+/// Catches: a message, a help text or a shipped file that sends users to a page that was renamed or removed.
+#[test]
+fn pages_that_the_sources_name_exist() {
+    let root = root();
+    let mut pages = 0;
+    for folder in ["cli", "deploy", "lsm", "node", "vlog"] {
+        for (file, content) in files::tree(&root.join(folder)) {
+            let text = String::from_utf8_lossy(content.as_deref().unwrap_or_default());
+            let words = text.split(|letter: char| !letter.is_alphanumeric() && !"/.-".contains(letter));
+            for page in words.map(|word| word.trim_end_matches('.')) {
+                if page.starts_with("docs/") && page.ends_with(".md") {
+                    assert!(
+                        root.join(page).canonicalize().is_ok(),
+                        "{folder}/{}: there is no {page}",
+                        file.display()
+                    );
+                    pages += 1;
+                }
+            }
+        }
+    }
+    assert!(pages > 100, "only {pages} pages found");
 }
 
 /// Catches: a new page that a reader cannot find.

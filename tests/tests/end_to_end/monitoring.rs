@@ -11,8 +11,6 @@ use kv_tests::{Launch, Node, metric, wait};
 pub(crate) const RULES: &str = include_str!("../../../deploy/prometheus/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboard.json");
 const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
-/// Contains a table with the kinds of problems.
-const KVADMIN_PAGE: &str = include_str!("../../../docs/kvadmin.md");
 
 /// Returns all names of metrics in a text.
 pub(crate) fn metrics(text: &str) -> BTreeSet<String> {
@@ -92,9 +90,6 @@ async fn rules_and_dashboard_use_only_metrics_that_a_node_has() {
 #[test]
 fn each_kind_of_problem_has_its_metric_alert_and_entry_in_the_runbook() {
     let in_metrics = BTreeSet::from_iter(kv_replica::metrics::PROBLEM_KINDS.iter().copied());
-    let (_, table) = KVADMIN_PAGE.split_once("| kind | meaning |\n|---|---|\n").unwrap();
-    let in_manual = table.lines().map_while(|row| row.strip_prefix("| `")?.split('`').next());
-    assert_eq!(BTreeSet::from_iter(in_manual), in_metrics);
     let mut in_rules = BTreeSet::new();
     for alert in RULES.split("- alert: ").skip(1) {
         let name = alert.lines().next().unwrap();

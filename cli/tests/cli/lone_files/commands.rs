@@ -325,7 +325,7 @@ fn the_runbook_shows_how_a_damaged_file_is_read() {
     let table = fs::read(&files_in(dir.path(), "sst")[0]).unwrap();
     fs::write(mail.path().join("sent.sst"), flipped(&table, position_of(&table, &value_of(19)))).unwrap();
 
-    let page = include_str!("../../../../docs/runbook.md");
+    let page = include_str!("../../../../docs/repair.md");
     let section = page.split("\n## ").find(|section| section.starts_with("Read a damaged file")).unwrap();
     let session = section.split("```").nth(1).unwrap();
     let programs = Path::new(env!("CARGO_BIN_EXE_kvadmin")).parent().unwrap();

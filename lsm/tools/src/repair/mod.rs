@@ -20,7 +20,7 @@
 //!    records, or the empty one before the first entry. A table may be lost if the log has all of its versions.
 //! 2. The log ends where the last readable segment ends (`log_end.rs`).
 //!
-//! `kvadmin check` names the losses with the same steps (`preview.rs`). `docs/runbook.md` describes the result for each kind of damage.
+//! `kvadmin check` names the losses with the same steps (`preview.rs`). `docs/repair.md` describes the result for each kind of damage.
 
 mod base;
 mod buckets;

@@ -136,7 +136,11 @@ impl Client {
     /// new value is stored. It is a value like any other; read a long one with [`get_stream`](Client::get_stream).
     ///
     /// After an interruption, call this again with the content from its start. It waits until the interrupted upload
-    /// has been idle for 10 s, and then sends only the parts that are missing or different.
+    /// has been idle for 10 s, and then sends only the parts that are missing or different. If the earlier call is still
+    /// running, that call then fails.
+    ///
+    /// It starts a new upload instead if it cannot look up the old one within 3 s, or if the old one keeps receiving parts: more
+    /// than three during the first 10 s of the wait, or any after that. [`PutOptions::discard_on_error`] always starts a new one.
     ///
     /// ```no_run
     /// # use futures::stream;

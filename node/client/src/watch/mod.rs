@@ -50,6 +50,10 @@ impl Client {
     /// The stream ends with [`Error::Compacted`] if no node has the next changes any more. If no node answers within the
     /// deadline, it ends with an error, too; [`resume`](Client::resume) then continues at its [position](Watch::position).
     ///
+    /// A node serves 16,384 waiting watchers. With [`stale`](Client::stale), they spread over all nodes, and see changes up to one
+    /// heartbeat later. A node that hangs delays its watchers by up to 12 s. A node lacks the changes from before its last
+    /// transfer, so the client also asks the others.
+    ///
     /// Over several [units](crate#ranges), the order holds within each range, and `after` must be `None`.
     /// [`resume_at`](Client::resume_at) continues such a watch.
     pub fn watch(&self, range: Scan, after: Option<Revision>) -> Watch {

@@ -89,6 +89,8 @@ impl Client {
     /// Adds to a counter, and returns its new value. The value of the key is a decimal number of 64 bits with a sign. A
     /// missing key counts as 0. The time to live of the key stays.
     ///
+    /// The text of a counter has less than 32 bytes; white space around it is ignored.
+    ///
     /// ```no_run
     /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
     /// let visits = client.add("visits", 1).await?;
@@ -105,6 +107,8 @@ impl Client {
 
     /// Writes a batch: all operations or none. Returns the revision of the first one. A batch of conditions alone writes
     /// nothing, and returns the revision of the state in which they hold. An empty batch returns 0.
+    ///
+    /// A batch of exactly 65,535 operations is not retried, and cannot add to a counter, check a scan or keep a time to live.
     ///
     /// # Errors
     /// [`Error::Refused`] if a condition does not hold. Otherwise see [`Client::put`] and [`Client::add`].

@@ -99,7 +99,12 @@ impl<'a> Conflicts<'a> {
 
 impl Client {
     /// Runs `body`, and then makes its writes, all or none, if nothing that it has read has changed. Otherwise runs it
-    /// again. Transactions that conflict take turns.
+    /// again.
+    ///
+    /// After two conflicts, transactions take turns on the key, for up to 100 ms each. Plain writes and read-only transactions
+    /// do not take turns, so frequent puts can starve a slow transaction. Unlike this call, [`update`](Client::update),
+    /// [`touch`](Client::touch) and [`compare_value_and_set`](Client::compare_value_and_set) retry conflicts beyond the default
+    /// deadline, unless you have set your own.
     ///
     /// ```no_run
     /// # async fn example(client: kv_client::Client) -> Result<(), kv_client::Error> {
@@ -181,6 +186,9 @@ impl Transaction {
 
     /// Reads up to 1,000 keys in order. The transaction runs again if a key in the part that was read is added, changed
     /// or deleted.
+    ///
+    /// Keys that the transaction has deleted count towards the 1,000, and the bounds may have 64 KiB together. Each node scans
+    /// the part again before it applies the write.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), if it is of a past

@@ -14,7 +14,7 @@ use crate::reply::shortened;
 
 const FOR_RIGHTS: &str =
     "`kvadmin user add` gives rights to users, and `kvadmin bucket set --public` to everyone";
-const FOR_KEEPING: &str = "docs/s3.md lists the requests that take versions and locks";
+const FOR_KEEPING: &str = "docs/s3-reference.md lists the requests that take versions and locks";
 pub(super) const FOR_ENCRYPTION: &str =
     "encrypt the disks, and set s3.disks_are_encrypted; or encrypt in the client";
 const FOR_CONDITIONS: &str = "use If-Match or If-None-Match on a put, a copy or a completion";

@@ -1,7 +1,7 @@
 //! Interfaces of scripts and dashboards: commands, flags, environment variables, settings, defaults, JSON fields,
 //! metrics, HTTP and S3 answers. Additions are allowed; removals and renamings fail.
 //!
-//! The text files of this directory list what commit 77e30fb1 has, except for the changes in `docs/upgrade.md`.
+//! The text files of this directory list what commit 77e30fb1 has, except for the changes in `CHANGELOG.md`.
 //! `KV_BLESS=1` adds what is new, and removes nothing. Take out the added lines that depend on timing, such as
 //! the parts of the disk that are in use.
 

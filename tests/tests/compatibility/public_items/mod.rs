@@ -4,7 +4,7 @@
 //! traits. `cargo semver-checks` compares neither types nor the items that these crates export from others. A type that
 //! neither crate exports is written as `_`. The modules `uses_*` are written as programs are.
 //!
-//! If a line no longer compiles, programs of users break, too. Change it only together with a step in `docs/upgrade.md`.
+//! If a line no longer compiles, programs of users break, too. Change it only together with a step in `CHANGELOG.md`.
 #![expect(dead_code, reason = "the functions only have to compile")]
 #![allow(
     clippy::type_complexity,

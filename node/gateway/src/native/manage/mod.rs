@@ -142,7 +142,9 @@ impl Manager<'_> {
     async fn read<T: DeserializeOwned>(&self, body: &mut RequestBody) -> Result<T, HttpError> {
         let text = self.read_text(body).await?;
         let parsed = serde_json::from_slice(&text).map(|Nested(parsed)| parsed);
-        parsed.map_err(|error| HttpError::invalid(format!("the body is not valid (docs/http.md): {error}")))
+        parsed.map_err(|error| {
+            HttpError::invalid(format!("the body is not valid (docs/http-reference.md): {error}"))
+        })
     }
 
     async fn read_text(&self, body: &mut RequestBody) -> Result<bytes::Bytes, HttpError> {

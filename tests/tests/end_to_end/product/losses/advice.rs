@@ -1,5 +1,6 @@
 //! Commands and settings in the text of a message, or of the manual.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use kv_tests::{ProcessResult, files};
@@ -25,8 +26,17 @@ impl Advice {
         Self(section.unwrap().to_owned())
     }
 
-    pub fn in_runbook(heading: &str) -> Self {
-        Self::in_manual("runbook.md", heading)
+    /// Returns the table of losses in the manual: for each loss, the advice for a single node, and that for a cluster.
+    pub fn for_losses() -> BTreeMap<String, [Self; 2]> {
+        let section = Self::in_manual("losses.md", "A disk, a machine or a file");
+        let rows = section.0.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")).skip(1);
+        let parse = |row: &str| {
+            let cells = Vec::from_iter(row.split(" | "));
+            let [loss, in_cluster, alone] = cells[..] else { panic!("this row needs three cells: {row}") };
+            let alone = if alone == "The same" { in_cluster } else { alone };
+            (loss.to_owned(), [alone, in_cluster].map(|cell| Self(cell.to_owned())))
+        };
+        rows.map(parse).collect()
     }
 
     /// Returns the first line with this text, such as a row of a table.

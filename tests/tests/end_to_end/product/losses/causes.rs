@@ -66,6 +66,13 @@ pub fn cold_object(scene: &mut Scene) {
     delete_objects(scene, 0);
 }
 
+/// Empties the data directory, as a new disk does. The value disks stay.
+pub fn data_disk(scene: &mut Scene) {
+    let node = &mut scene.members_mut()[0];
+    node.kill();
+    empty(&node.dir);
+}
+
 /// Deletes the data directory and the value disks.
 pub fn node(scene: &mut Scene) {
     let node = &mut scene.members_mut()[0];

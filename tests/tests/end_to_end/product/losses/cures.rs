@@ -9,7 +9,7 @@ use kv_tests::{ProcessResult, files, wait};
 use super::advice::Advice;
 use super::causes::{CHECKPOINT, LAST_KEY, LOST_KEY};
 use super::scene::{DAMAGE, OPEN_BUCKETS, Scene, Tier, empty};
-use crate::product::machines::{Machine, addresses, value_dir_options};
+use crate::product::machines::{Machine, addresses};
 use crate::product::rules::{Rule, ensure, ensure_success};
 use crate::product::state::{Version, Versioning};
 
@@ -20,11 +20,12 @@ pub fn scrub(scene: &mut Scene) {
     // A scrub skips cold files.
     scene.run(&scene.on(0, "verify --cold"));
     let node = [("HOST:PORT", scene.members()[0].address.as_str())];
-    scene.must(&Advice::in_runbook("KvnodeRepaired").command("scrub run", &node));
+    scene.must(&scene.advice.command("scrub run", &node));
 }
 
 /// Restores each value that no node can read. Gives up those that the backup lacks.
 pub fn mend_values(scene: &mut Scene) {
+    scene.advice.requires("(#values-that-no-node-can-read)");
     start(scene);
     let read = scene.run(&format!("get {LOST_KEY}"));
     ensure!(Rule::Agreement, !read.is_success() && read.stdout.is_empty(), "a lost value was read: {read:?}");
@@ -42,7 +43,8 @@ pub fn mend_values(scene: &mut Scene) {
     for key in saved {
         let placeholders = [("URL", &*scene.backups), ("KEY", key)];
         let line = scrubbed.command("restore", &placeholders);
-        assert_eq!(line, Advice::in_runbook("Damaged data").command("restore", &placeholders));
+        let steps = Advice::in_manual("losses.md", "Values that no node can read");
+        assert_eq!(line, steps.command("restore", &placeholders));
         ensure_success(&scene.follow(&line, &["--overwrite"]));
         scene.expect_rewrite(key);
         scene.world.site.check_prediction();
@@ -73,12 +75,14 @@ pub fn mend_everywhere(scene: &mut Scene) {
 }
 
 pub fn give_up_disk(scene: &mut Scene) {
+    scene.advice.requires("disk retire PATH --lose-data");
     start(scene);
     cure_absent_disks(scene, 0, "disk retire");
     mend_values(scene);
 }
 
 pub fn replace_disk(scene: &mut Scene) {
+    scene.advice.requires("disk add PATH");
     start(scene);
     scene.world.site.check_versions("");
     cure_absent_disks(scene, 0, "disk add");
@@ -105,13 +109,14 @@ pub fn repair_directory(scene: &mut Scene) {
 
 /// Repairs a single node that has lost only users and settings of buckets.
 pub fn repair_rights(scene: &mut Scene) {
+    scene.advice.requires("access confirm");
     Advice::of(&repair_first_member(scene)).requires("on hold");
     assert!(scene.revoked.repeated >= 2, "the older table must bring back rights");
 }
 
 /// Repairs a single node, and restores the keys of its lost table blocks.
 pub fn repair_and_restore_keys(scene: &mut Scene) {
-    Advice::in_runbook("Damaged data").line("lost a table block").requires("(#repair)");
+    scene.advice.requires("(backup.md#restore-some-keys)");
     let repaired = repair_first_member(scene);
     ensure!(Rule::ExitCode, repaired.code == Some(DAMAGE), "a repair has hidden its losses: {repaired:?}");
     let report = Advice::of(&repaired);
@@ -157,7 +162,7 @@ pub fn repair_and_restore_keys(scene: &mut Scene) {
 /// Starts a single node whose last write is damaged. Only that write may be lost, and not in silence.
 pub fn give_up_last_write(scene: &mut Scene) {
     let dir = scene.members()[0].dir.display().to_string();
-    let line = Advice::in_runbook("Damaged data").command("check", &[("DIR", &dir)]);
+    let line = scene.advice.command("check", &[("DIR", &dir)]);
     let checked = Advice::of(&scene.run(&format!("{line} {}", cold_option(scene))));
     if let Err(ended) = scene.members_mut()[0].start() {
         ensure!(Rule::ExitCode, ended.code == Some(DAMAGE), "the node has failed: {ended:?}");
@@ -193,12 +198,17 @@ pub fn start_or_replace_directory(scene: &mut Scene) {
 /// Empties the directories of a member that does not start, and lets it join again.
 pub fn replace_directory(scene: &mut Scene) {
     refused_start(scene);
-    Advice::in_runbook("Damaged data").line("| the node exits").requires("#replace-a-data-directory");
+    replace_lost_directory(scene);
+}
+
+/// Empties the directories of a stopped member, and lets it join again.
+pub fn replace_lost_directory(scene: &mut Scene) {
+    scene.advice.requires("(#replace-a-data-directory)");
     let node = &scene.members()[0];
     node.disks.iter().chain([&node.dir]).for_each(|dir| empty(dir));
     let id = node.id.to_string();
     let example = [("2", &*id), ("10.0.0.2:7400", &node.address)];
-    let line = Advice::in_manual("cluster.md", "Replace a data directory").command("replace-node", &example);
+    let line = Advice::in_manual("losses.md", "Replace a data directory").command("replace-node", &example);
     let others = addresses(&scene.members()[1..]).join(",");
     ensure_success(&scene.follow(&format!("{line} --endpoints {others}"), &["--yes"]));
     start(scene);
@@ -209,8 +219,7 @@ pub fn replace_machine(scene: &mut Scene) {
     let lost = scene.members_mut().remove(0);
     scene.world.site.start_machines();
     scene.world.site.check_versions("");
-    let line =
-        Advice::in_runbook("KvnodeUnreachable").command("remove-node", &[("ID", &lost.id.to_string())]);
+    let line = scene.advice.command("remove-node", &[("ID", &lost.id.to_string())]);
     ensure_success(&scene.follow(&line, &["--yes"]));
     let machines = &mut scene.world.site.machines;
     let (dir, disks) = (machines.new_path("node"), machines.new_disks());
@@ -221,6 +230,11 @@ pub fn replace_machine(scene: &mut Scene) {
 
 /// Replaces the store by its newest backup, in the same tier.
 pub fn restore_store(scene: &mut Scene) {
+    scene.advice.requires("(backup.md#restore)");
+    restore_newest_backup(scene);
+}
+
+fn restore_newest_backup(scene: &mut Scene) {
     let steps = Advice::in_manual("backup.md", "Restore");
     let dir = scene.new_path("restored");
     let mut line = steps.command("restore URL", &[("URL", &scene.backups), ("DIR", &dir)]);
@@ -241,6 +255,7 @@ pub fn renew_backup(scene: &mut Scene) {
     let refused = scene.expect(DAMAGE, &format!("restore {target} --data-dir {dir}"));
     ensure!(Rule::ExitCode, !Path::new(&dir).exists(), "a failed restore has left its directory");
     let verify = refused.command("backup verify", &[("URL", &target)]);
+    assert_eq!(verify, scene.advice.command("backup verify", &[("URL", &target)]));
     let verified = scene.expect(DAMAGE, &verify);
     verified.requires("delete the listed objects");
     let objects = verified.0.split(['(', ')']).filter(|text| text.starts_with("files/"));
@@ -248,19 +263,18 @@ pub fn renew_backup(scene: &mut Scene) {
     scene.must(&verified.command("backup create", &[("URL", &target)]));
     scene.must(&verify);
     scene.saved = scene.world.site.model.clone();
-    restore_store(scene);
+    restore_newest_backup(scene);
 }
 
 /// Repairs a checkpoint whose values have moved to another disk: while the retired disks are mounted, and after their removal.
 pub fn repair_checkpoint(scene: &mut Scene) {
     let checkpoint = scene.world.site.machines.dir().join(CHECKPOINT).display().to_string();
     let mut retired = scene.members()[0].disks.clone();
-    let present = value_dir_options(&[retired.pop().unwrap()]);
+    let present = retired.pop().unwrap().display().to_string();
     let repair = |scene: &mut Scene| {
         let dir = scene.new_path("repaired");
-        let placeholders = [("CHECKPOINT", &*checkpoint), ("NEW", &dir)];
-        let line = Advice::in_manual("backup.md", "Checkpoint").command("repair", &placeholders);
-        let repaired = scene.follow(&line, &[&present]);
+        let placeholders = [("CHECKPOINT", &*checkpoint), ("NEW", &dir), ("PATH", &present)];
+        let repaired = scene.follow(&scene.advice.command("repair", &placeholders), &[]);
         ensure_success(&repaired);
         (dir, Advice::of(&repaired))
     };
@@ -270,9 +284,10 @@ pub fn repair_checkpoint(scene: &mut Scene) {
     scene.start_alone(&dir, &printed, None);
 }
 
-/// Follows the section "Repair" of the runbook. Returns the result of `repair`.
+/// Follows the manual of repairs. Returns the result of `repair`.
 fn repair_first_member(scene: &mut Scene) -> ProcessResult {
-    let steps = Advice::in_runbook("Repair");
+    scene.advice.requires("(repair.md)");
+    let steps = Advice::in_manual("repair.md", "Run the repair");
     let (old, new) = (scene.members()[0].dir.display().to_string(), scene.new_path("repaired"));
     let placeholders = [("DIR", &*old), ("NEWDIR", &new)];
     let cold = cold_option(scene);

@@ -4,7 +4,7 @@
 //! `Scene::build` -> a function of `causes` -> a function of `cures`, with commands from `advice` -> `Scene::check_end`
 //! ```
 //!
-//! A new kind of file gets a row, and a new tier gets two columns.
+//! The rows are those of `docs/losses.md`. A new kind of file gets a row in both, and a new tier gets two columns.
 
 mod advice;
 mod causes;
@@ -12,9 +12,11 @@ mod cures;
 mod rights;
 mod scene;
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use self::Schedule::{Always, Impossible, Long};
+use self::advice::Advice;
 use self::scene::{Scene, Tier};
 use super::machines::Shape;
 use super::{failure_of, in_parallel};
@@ -46,80 +48,108 @@ const ONE_NODE: Schedule = Impossible("with one node, this is the row `value`");
 
 struct Row {
     name: &'static str,
+    /// The first cell of this row in the manual.
+    loss: &'static str,
     cause: fn(&mut Scene),
     /// The cure for one node, and that for three.
     cures: [fn(&mut Scene); 2],
     cells: [Schedule; COLUMNS.len()],
 }
 
-static TABLE: [Row; 11] = [
+static TABLE: [Row; 12] = [
     Row {
         name: "value",
+        loss: "Values in a damaged file",
         cause: causes::values,
         cures: [cures::mend_values, cures::scrub],
         cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "table-block",
+        loss: "Keys in a damaged table",
         cause: causes::table_blocks,
         cures: [cures::repair_and_restore_keys, cures::scrub],
         cells: [Long, Long, Long, Long, Long, Long],
     },
     Row {
         name: "rights",
+        loss: "Users or bucket settings in a damaged table",
         cause: causes::revocations,
         cures: [cures::repair_rights, cures::scrub],
         cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "manifest",
+        loss: "The manifest or another file, so that the node exits with 6",
         cause: causes::manifest,
         cures: [cures::repair_directory, cures::replace_directory],
         cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "last-write",
+        loss: "The last write before a crash",
         cause: causes::last_write,
         cures: [cures::give_up_last_write, cures::start_or_replace_directory],
         cells: [Long, Long, Long, Long, Long, Long],
     },
     Row {
         name: "value-disk",
+        loss: "A value disk",
         cause: causes::value_disk,
         cures: [cures::give_up_disk, cures::replace_disk],
         cells: [NO_DISKS, Long, NO_DISKS, NO_DISKS, Long, NO_DISKS],
     },
     Row {
         name: "cold-object",
+        loss: "A cold file",
         cause: causes::cold_object,
         cures: [cures::mend_values, cures::scrub],
         cells: [NO_OBJECTS, Long, Always, NO_OBJECTS, Long, Long],
     },
     Row {
+        name: "data-disk",
+        loss: "The disk with the data directory",
+        cause: causes::data_disk,
+        cures: [cures::restore_store, cures::replace_lost_directory],
+        cells: [Long, Long, Long, Long, Long, Long],
+    },
+    Row {
         name: "node",
+        loss: "A machine",
         cause: causes::node,
         cures: [cures::restore_store, cures::replace_machine],
         cells: [Long, Long, Long, Long, Long, Long],
     },
     Row {
         name: "value-everywhere",
+        loss: "The same values on all nodes",
         cause: causes::values_everywhere,
         cures: [cures::mend_everywhere; 2],
         cells: [ONE_NODE, ONE_NODE, ONE_NODE, Long, Always, Long],
     },
     Row {
         name: "backup-file",
+        loss: "A file of a backup",
         cause: causes::backup_file,
         cures: [cures::renew_backup; 2],
         cells: [Always, Long, Long, Long, Long, Long],
     },
     Row {
         name: "checkpoint-disk",
+        loss: "A retired value disk that a checkpoint has used",
         cause: causes::checkpoint_disks,
         cures: [cures::repair_checkpoint; 2],
         cells: [NO_DISKS, Always, NO_DISKS, NO_DISKS, Long, NO_DISKS],
     },
 ];
+
+/// Catches: a loss whose advice no test follows, or that the manual lacks.
+#[test]
+fn the_manual_has_the_same_losses() {
+    let in_manual = Advice::for_losses();
+    let in_manual = BTreeSet::from_iter(in_manual.keys().map(String::as_str));
+    assert_eq!(in_manual, TABLE.iter().map(|row| row.loss).collect());
+}
 
 /// Catches: advice that fails, or that loses or publishes more than the loss has; exit code 0 while something is still lost.
 #[test]
@@ -160,15 +190,21 @@ fn run_cells(schedules: &[Schedule]) {
 /// Prints the result of a cell. Returns a summary if it has failed.
 fn run_cell(name: &str, row: &Row, shape: Shape, tier: Tier) -> Option<String> {
     let begun = Instant::now();
+    let [advice_alone, advice_in_cluster] = Advice::for_losses().remove(row.loss).unwrap();
+    let [cure_alone, cure_in_cluster] = row.cures;
+    let (advice, cure) = match shape {
+        Shape::Replicated => (advice_in_cluster, cure_in_cluster),
+        _ => (advice_alone, cure_alone),
+    };
     // The scene outlives a panic. Otherwise each node would print its whole log.
-    let mut scene = Scene::new(tier);
+    let mut scene = Scene::new(tier, advice);
     let journal = scene.world.journal.clone();
     let failure = failure_of(|| {
         scene.build(shape);
         journal.begin_step("loss");
         (row.cause)(&mut scene);
         journal.begin_step("cure");
-        row.cures[usize::from(shape == Shape::Replicated)](&mut scene);
+        cure(&mut scene);
         journal.begin_step("end");
         scene.check_end();
     });

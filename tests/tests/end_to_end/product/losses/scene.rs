@@ -33,6 +33,8 @@ pub enum Tier {
 pub struct Scene {
     pub world: World,
     pub tier: Tier,
+    /// The cell for this loss and this kind of store in the table of the manual.
+    pub advice: Advice,
     /// The target of the backup.
     pub backups: String,
     /// The contents of the backup.
@@ -44,7 +46,7 @@ pub struct Scene {
 
 impl Scene {
     /// Starts no node.
-    pub fn new(tier: Tier) -> Self {
+    pub fn new(tier: Tier, advice: Advice) -> Self {
         let mut world = World::new(Journal::default());
         let machines = &mut world.site.machines;
         machines.have_disks = tier == Tier::Disks;
@@ -53,6 +55,7 @@ impl Scene {
         Self {
             world,
             tier,
+            advice,
             backups,
             saved: Model::default(),
             revoked: RevokedTokens::default(),
