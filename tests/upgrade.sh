@@ -8,7 +8,7 @@
 # Clients write plain keys, long values and versions of two objects, add to a counter, and consume a feed. Each trial has
 # a cluster of its own:
 #
-# - `stop_all` follows docs/upgrade.md. All nodes stop under these writes, the leader by SIGKILL, and start with the new
+# - `stop_all` follows CHANGELOG.md. All nodes stop under these writes, the leader by SIGKILL, and start with the new
 #   programs. The old `kvadmin` is then refused. A node loses its disk, and gets a transfer.
 # - `mix` replaces one node at a time, as an operator may do by mistake. The side with the majority goes on writing.
 #

@@ -19,6 +19,9 @@ pub enum Cluster {
     ///
     /// docs/runbook.md explains each kind of problem. Lines that begin with "note:" (notices in JSON) do not change the
     /// exit code. Of the notes about buckets and backups, the text shows three of each kind, and counts the others.
+    ///
+    /// The kinds of notes are backup, backup-late, disk-retiring, group-small, learner-behind, cluster-version,
+    /// settings-lost, user-expires, quota-uncounted, feed-behind, feed-gap, public-bucket and gc-paused.
     Health {
         /// Show problems of these kinds as notes, such as refill.
         #[arg(long, value_name = "KIND,...", value_delimiter = ',')]

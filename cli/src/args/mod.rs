@@ -299,7 +299,7 @@ pub enum Command {
     Export(Export),
     /// Measure the performance of the cluster, with keys under `bench/`.
     ///
-    /// It verifies each value that it reads. Its keys stay unless you add --clean; a second run then overwrites the
+    /// It verifies each value that it reads. --clean deletes its keys. Without it, a second run overwrites the
     /// inserts of the first. After Ctrl-C, it prints the results so far, and exits with 130; if the cluster stops
     /// answering, with 7.
     ///
@@ -385,10 +385,12 @@ pub enum Command {
     Backup(Backup),
     /// Create a data directory for a new cluster from a backup, or write some of its keys to the running cluster.
     ///
-    /// With --data-dir: the directory must not be a symbolic link. If root runs the command, the files get the owner of
-    /// the directory or of its parent. Past revisions are not restored, and times to live keep running from the backup
-    /// on. After a killed restore, delete DIR.tmp or DIR/restore.tmp, and empty each --value-dir. With --cold, the disk
-    /// must hold the tables, the end of the log, and one more segment file.
+    /// With --data-dir: the directory must not be a symbolic link, and only its owner can read it afterwards. If root
+    /// runs the command, the files get the owner of the directory or of its parent.
+    ///
+    /// Past revisions are not restored, and times to live keep running from the backup on. After a killed restore,
+    /// delete DIR.tmp or DIR/restore.tmp, and empty each --value-dir. With --cold, the disk must hold the tables, the
+    /// end of the log, and one more segment file.
     ///
     /// A damaged object or catalogue fails the restore (exit 6). Damage that was copied from the node is restored, too,
     /// and `repair` removes it; the exit code is 6 if the backup is marked as damaged. If the damage is in the newest

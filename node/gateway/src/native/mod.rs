@@ -1,4 +1,4 @@
-//! The native HTTP API, as `docs/http.md` describes it, and the data browser, which uses it.
+//! The native HTTP API, as `docs/http-reference.md` describes it, and the data browser, which uses it.
 
 mod batches;
 mod data_browser;

@@ -1,4 +1,4 @@
-//! The S3 API, as `docs/s3.md` and `docs/buckets.md` describe it.
+//! The S3 API, as `docs/s3.md` and `docs/s3-reference.md` describe it.
 //!
 //! ```text
 //! foreign        refuses a request for another API of MinIO, such as that of `mc admin`

@@ -17,9 +17,11 @@ use crate::product::state::{Version, Versioning};
 pub fn scrub(scene: &mut Scene) {
     start(scene);
     scene.world.site.check_versions("");
-    // A scrub skips cold files.
-    scene.run(&scene.on(0, "verify --cold"));
-    let node = [("HOST:PORT", scene.members()[0].address.as_str())];
+    let address = scene.members()[0].address.clone();
+    let node = [("HOST:PORT", address.as_str())];
+    if scene.advice.0.contains("verify --cold") {
+        scene.run(&scene.advice.command("verify --cold", &node));
+    }
     scene.must(&scene.advice.command("scrub run", &node));
 }
 
@@ -29,8 +31,11 @@ pub fn mend_values(scene: &mut Scene) {
     start(scene);
     let read = scene.run(&format!("get {LOST_KEY}"));
     ensure!(Rule::Agreement, !read.is_success() && read.stdout.is_empty(), "a lost value was read: {read:?}");
-    scene.expect(DAMAGE, &scene.on(0, "verify --cold"));
-    let scrubbed = scene.expect(DAMAGE, &scene.on(0, "scrub run"));
+    let steps = Advice::in_manual("losses.md", "Values that no node can read");
+    let address = scene.members()[0].address.clone();
+    let node = [("HOST:PORT", address.as_str())];
+    scene.expect(DAMAGE, &steps.command("verify --cold", &node));
+    let scrubbed = scene.expect(DAMAGE, &steps.command("scrub run", &node));
     scrubbed.requires(&format!("damaged key: {LOST_KEY}"));
 
     let named = scrubbed.0.lines().filter_map(|line| line.strip_prefix("damaged key: ")?.split(' ').next());
@@ -43,7 +48,6 @@ pub fn mend_values(scene: &mut Scene) {
     for key in saved {
         let placeholders = [("URL", &*scene.backups), ("KEY", key)];
         let line = scrubbed.command("restore", &placeholders);
-        let steps = Advice::in_manual("losses.md", "Values that no node can read");
         assert_eq!(line, steps.command("restore", &placeholders));
         ensure_success(&scene.follow(&line, &["--overwrite"]));
         scene.expect_rewrite(key);
