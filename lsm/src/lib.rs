@@ -238,7 +238,7 @@ pub type Revision = key::Seq;
 pub use bytes::Bytes;
 #[doc(inline)]
 pub use compaction::jobs::CompactionStats;
-pub use db::{Db, DbBatch as Batch, DbTransaction, Durability, KeySpace, WriteBatch};
+pub use db::{Db, DbBatch as Batch, DbTransaction, Durability, KeySpace, Upload, ValueReader, WriteBatch};
 pub use error::{StoreError, TableError};
 pub use gc::state::GcStats;
 pub use gc::worker::{GcReport, GcRun};

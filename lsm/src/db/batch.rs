@@ -1,5 +1,6 @@
 //! Batches: changes and conditions that take effect together.
 
+use std::collections::BTreeSet;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use kv_vlog::{Expect, Expiry, LogTime, Op, OpValue, StoredValue};
 
 use super::target::{KeyTarget, key_to_write};
+use super::upload::{StagedParts, Upload};
 use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
 use crate::key_space::KeyScope;
@@ -46,7 +48,7 @@ pub struct WriteBatch {
     durability: Option<Durability>,
 }
 
-// A `KeyTarget` points to its store, which has locks. A batch only compares this address, and never reads the store.
+// A `KeyTarget` and an upload point to their store, which has locks. A batch uses it only as any other handle does.
 impl UnwindSafe for WriteBatch {}
 impl RefUnwindSafe for WriteBatch {}
 
@@ -63,8 +65,23 @@ struct Change {
     /// As in a [`Condition`].
     target: Option<Arc<KeyTarget>>,
     key: Bytes,
-    /// `None` deletes the key.
-    value: Option<(Bytes, Lifetime)>,
+    effect: Effect,
+}
+
+/// Effect of a change on its key.
+#[derive(Clone, Debug)]
+pub(super) enum Effect {
+    Put(Bytes, Lifetime),
+    Join(Arc<StagedParts>, Lifetime),
+    Delete,
+}
+
+/// An upload in parts that a batch writes.
+pub(super) struct BatchJoin {
+    /// Position of its operation in the entry.
+    pub number: usize,
+    pub key: Bytes,
+    pub parts: Arc<StagedParts>,
 }
 
 /// Time for which a value exists.
@@ -124,6 +141,23 @@ impl WriteBatch {
         self.change(None, key.as_key(), Some((value.into_value(), Lifetime::For(time))))
     }
 
+    /// Sets a key to the content that [`Db::upload`](crate::Db::upload) has stored, in the key space of that handle. An upload can be
+    /// written only once. To try it again after a refused batch, keep a clone.
+    pub fn put_upload(&mut self, upload: Upload) -> &mut Self {
+        self.put_staged(upload, Lifetime::FOREVER)
+    }
+
+    /// Does the same as [`WriteBatch::put_upload`], but the key expires after `time`.
+    pub fn put_upload_with_ttl(&mut self, upload: Upload, time: Duration) -> &mut Self {
+        self.put_staged(upload, Lifetime::For(time))
+    }
+
+    pub(super) fn put_staged(&mut self, upload: Upload, lifetime: Lifetime) -> &mut Self {
+        let (target, key, effect) = upload.into_change(lifetime);
+        self.changes.push(Change { target: Some(target), key, effect });
+        self
+    }
+
     /// Deletes a key.
     pub fn delete<K>(&mut self, key: impl AsKey<K>) -> &mut Self {
         self.change(None, key.as_key(), None)
@@ -139,7 +173,8 @@ impl WriteBatch {
         if self.changes.capacity() == 0 {
             self.changes = Vec::with_capacity(1);
         }
-        self.changes.push(Change { target, key: Bytes::copy_from_slice(key), value });
+        let effect = value.map_or(Effect::Delete, |(value, lifetime)| Effect::Put(value, lifetime));
+        self.changes.push(Change { target, key: Bytes::copy_from_slice(key), effect });
         self
     }
 
@@ -180,6 +215,21 @@ impl WriteBatch {
         self.checks.iter().map(|check| check.key.clone()).collect()
     }
 
+    /// Returns the uploads in parts. Keep them until the batch is applied, because dropping one deletes its parts.
+    #[inline]
+    pub(super) fn joins(&self) -> Result<Vec<BatchJoin>, StoreError> {
+        let mut joins = Vec::new();
+        let mut uploads = BTreeSet::new();
+        for (number, Change { key, effect, .. }) in (self.checks.len()..).zip(&self.changes) {
+            let Effect::Join(parts, _) = effect else { continue };
+            if !uploads.insert(Arc::as_ptr(parts)) {
+                return Err(StoreError::Invalid("a batch has the same upload twice".into()));
+            }
+            joins.push(BatchJoin { number, key: key.clone(), parts: parts.clone() });
+        }
+        Ok(joins)
+    }
+
     /// Returns true if an operation names a key space.
     pub(super) fn has_targets(&self) -> bool {
         self.checks.iter().any(|check| check.target.is_some())
@@ -205,15 +255,18 @@ impl WriteBatch {
             let is_put = false;
             ops.push(Op::Check { key: key_to_write(scope_of(target.as_deref())?, key, is_put)?, expect });
         }
-        for Change { target, key, value } in self.changes {
-            let key = key_to_write(scope_of(target.as_deref())?, key, value.is_some())?;
-            ops.push(match value {
-                Some((value, lifetime)) => {
+        for Change { target, key, effect } in self.changes {
+            let key = key_to_write(scope_of(target.as_deref())?, key, !matches!(effect, Effect::Delete))?;
+            ops.push(match effect {
+                Effect::Put(value, lifetime) => {
                     let value =
                         StoredValue::expiring(&key, value, &options.compression, lifetime.expiry(&now));
                     Op::Put { key, value: OpValue::Full(value) }
                 }
-                None => Op::Delete { key },
+                Effect::Join(parts, lifetime) => {
+                    Op::Put { value: OpValue::Full(parts.list().to_stored(&key, lifetime.expiry(&now))), key }
+                }
+                Effect::Delete => Op::Delete { key },
             });
         }
         Ok(ops)
@@ -246,6 +299,18 @@ impl DbBatch {
         time: Duration,
     ) -> Self {
         self.0.put_with_ttl(key, value, time);
+        self
+    }
+
+    /// Sets a key to stored content: see [`WriteBatch::put_upload`].
+    pub fn put_upload(mut self, upload: Upload) -> Self {
+        self.0.put_upload(upload);
+        self
+    }
+
+    /// Sets a key to stored content that expires after `time`.
+    pub fn put_upload_with_ttl(mut self, upload: Upload, time: Duration) -> Self {
+        self.0.put_upload_with_ttl(upload, time);
         self
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kv_vlog::{Expect, Expiry, Op};
 
 use super::Db;
-use super::batch::{DbBatch, Durability, Lifetime, WriteBatch};
+use super::batch::{BatchJoin, DbBatch, Durability, Lifetime, WriteBatch};
 use super::target::{KeyTarget, foreign_handle};
 use crate::error::StoreError;
 use crate::input::{AsKey, IntoValue};
@@ -88,10 +88,43 @@ impl Db {
                 return Ok(WriteOutcome::Done { revision: self.current_revision() });
             }
             let durability = batch.requested_durability().unwrap_or(self.durability);
+            let joins = batch.joins()?;
             let _key_spaces =
                 (self.target.name.is_some() || batch.has_targets()).then(|| self.running.key_spaces.read());
-            self.writer.write(self.prepare(batch)?, durability)
+            let ops = self.prepare(batch)?;
+            if joins.is_empty() {
+                self.writer.write(ops, durability)
+            } else {
+                self.write_joins(ops, &joins, durability)
+            }
         })
+    }
+
+    /// Writes the operations of a batch that has uploads in parts.
+    fn write_joins(
+        &self,
+        ops: Vec<Op>,
+        joins: &[BatchJoin],
+        durability: Durability,
+    ) -> Result<WriteOutcome, StoreError> {
+        // As for a condition: an entry that cannot be evaluated must not get into the log.
+        joins.iter().try_for_each(|join| self.store.can_read_parts(&join.key, join.parts.list()))?;
+        let outcome = self.writer.write(ops, durability)?;
+        match outcome {
+            WriteOutcome::Refused { check, .. } => {
+                match joins.iter().find(|join| join.number == check as usize) {
+                    Some(join) => Err(StoreError::Invalid(format!(
+                        "nothing was written: the upload of \"{}\" was written before, or has expired after 7 days",
+                        join.key.escape_ascii()
+                    ))),
+                    None => Ok(outcome),
+                }
+            }
+            _ => {
+                joins.iter().for_each(|join| join.parts.note_joined());
+                Ok(outcome)
+            }
+        }
     }
 
     /// Returns the operations of a batch, when the log has space for them. If the batch has keys of a key space, the

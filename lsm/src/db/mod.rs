@@ -10,11 +10,13 @@ mod key_spaces;
 mod long_values;
 mod own_writes;
 mod put_space;
+mod reader;
 mod reads;
 mod target;
 mod transaction;
 mod turns;
 mod updates;
+mod upload;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -27,9 +29,11 @@ pub use key_spaces::KeySpace;
 use kv_manifest::names;
 use kv_vfs::{DirLock, LockError, RealVfs, SystemClock, ThreadExecutor, WorkerHandle};
 use parking_lot::RwLock;
+pub use reader::ValueReader;
 use target::KeyTarget;
 pub use transaction::DbTransaction;
 use turns::TransactionTurns;
+pub use upload::Upload;
 use write::{DbWriter, Reclaimer};
 
 use crate::error::StoreError;

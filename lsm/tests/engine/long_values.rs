@@ -1,7 +1,7 @@
 //! Values that are joined from parts.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that cannot go on has failed")]
 
-use std::io::{self, Read};
+use std::io::{self, Read, Seek as _, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use kv_fixture::heal::heal_alone;
 use kv_fixture::rng::noise;
 use kv_lsm::gc::{Eligibility, GcOptions, Priority, file_usage};
 use kv_lsm::key::InternalValue;
-use kv_lsm::{Db, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError};
+use kv_lsm::{Batch, Db, Expect, ExportRecord, Options, ScanItem, ScanRange, Store, StoreError};
 use kv_tools::offline;
 use kv_tools::repair::{RepairOptions, repair};
 use kv_vfs::{Survival, Vfs};
@@ -119,6 +119,66 @@ fn parts_live_exactly_as_long_as_their_value() {
 }
 
 /// Catches: a value that changes, or parts that stay, after a failed read; parts that stay after a crash.
+/// Catches: an upload that shows before its batch, or does not outlast a refusal or GC; parts that two versions own, or none.
+#[test]
+fn uploads_are_written_with_their_batch_and_only_once() {
+    let world = World::new();
+    let db = world.open(options());
+    let space = db.keyspace("space").unwrap();
+    let values = [0, 100, 5_000, 55_000].map(|bytes| noise(bytes as u64, bytes));
+    let uploads = values.each_ref().map(|value| space.upload(value.len().to_string(), &value[..]).unwrap());
+    let batch = uploads.iter().cloned().fold(Batch::new().put("index", "all"), Batch::put_upload);
+    let is_refused = |batch: Batch| matches!(db.commit(batch), Err(StoreError::Refused { .. }));
+    let is_invalid = |batch: Batch| matches!(db.commit(batch), Err(StoreError::Invalid(_)));
+    assert!(is_refused(batch.clone().check("index", Expect::Seq(1))));
+    assert!(is_invalid(batch.clone().put_upload(uploads[3].clone())));
+    assert_eq!((db.range(..).count(), space.range(..).count()), (0, 0));
+    collect_all(&db);
+
+    db.commit(batch.clone()).unwrap();
+    assert!(is_invalid(batch.put("index", "again")));
+    drop(uploads);
+    drop(db.upload("dropped", &values[3][..]).unwrap());
+    assert_eq!(part_keys(db.store()).len(), 0);
+    collect_all(&db);
+    assert_eq!(db.get("index").unwrap().unwrap().value, "all");
+    for value in &values {
+        assert_has(&space, &value.len().to_string(), value);
+    }
+}
+
+/// Catches: a reader that follows its key to a new value, or that is at the wrong byte after a seek.
+#[test]
+fn reader_seeks_in_the_version_that_it_has_opened() {
+    let world = World::new();
+    let db = world.open(options());
+    let value = noise(1, 700_000);
+    let revision = db.put_from("key", &value[..]).unwrap();
+    let mut reader = db.reader("key").unwrap().unwrap();
+    db.delete("key").unwrap();
+    collect_all(&db);
+    assert!(db.reader("key").unwrap().is_none());
+    assert_eq!((reader.revision(), reader.value_bytes()), (revision, 700_000));
+    let mut file = io::Cursor::new(&value[..]);
+    let seeks = [
+        SeekFrom::Current(0),
+        SeekFrom::Current(7),
+        SeekFrom::End(-9),
+        SeekFrom::Start(262_143),
+        SeekFrom::End(5),
+    ];
+    for (to, length) in seeks.into_iter().flat_map(|to| [10, 300_000].map(|length| (to, length))) {
+        assert_eq!(reader.seek(to).unwrap(), file.seek(to).unwrap());
+        let next = |source: &mut dyn Read| {
+            let mut bytes = Vec::new();
+            source.take(length).read_to_end(&mut bytes).unwrap();
+            bytes
+        };
+        assert!(next(&mut reader) == next(&mut file), "{to:?}, {length}");
+    }
+    assert_eq!(reader.seek(SeekFrom::End(-700_001)).unwrap_err().kind(), io::ErrorKind::InvalidInput);
+}
+
 #[test]
 fn unfinished_value_leaves_nothing() {
     let (world, value) = (World::new(), noise(1, 55_000));

@@ -16,7 +16,7 @@ use crate::keeping::plan::PlannedRows;
 use crate::key::{InternalValue, RESERVED_PREFIX, ReadPoint, Seq};
 use crate::range::ScanRange;
 use crate::read::scan::{ScanOrder, scan};
-use crate::store::apply::join::{JoinedParts, find_named_source, insert_parts, keys_of_parts, named_version};
+use crate::store::apply::join::{JoinedParts, NamedVersions, find_named_source, insert_parts, keys_of_parts};
 use crate::store::apply::metadata::EntryMetadata;
 use crate::store::ownership::Ownership;
 use crate::store::view::TreeView;
@@ -172,13 +172,14 @@ pub fn evaluate(
         Some((seq, _)) if ownership.is_some() => keys.client_revision(key, seq).map(Some),
         found => Ok(found.map(|(seq, _)| seq)),
     };
+    let named = NamedVersions::new(ops);
     let (mut first_change, mut has_sums) = (None, false);
     for (check, (seq, op)) in (0u32..).zip(with_seqs(index, ops)) {
         match op {
             Op::Put { key, value: OpValue::Parts { list, .. } }
-                if !has_all_parts(keys, key, list, named_version(ops, seq), time)? =>
+                if !has_all_parts(keys, key, list, named.of(seq), time)? =>
             {
-                let refused = named_version(ops, seq).map(|_| KeepRefusal::NoVersion.at(check));
+                let refused = named.of(seq).map(|_| KeepRefusal::NoVersion.at(check));
                 return Ok(refused.unwrap_or(WriteOutcome::Refused { check, current: None }).into());
             }
             Op::Put { .. } | Op::Delete { .. } | Op::Add { .. } | Op::EditVersion { .. } => {
@@ -304,7 +305,7 @@ fn version_of(op: &Op, sums: &mut std::slice::Iter<'_, Sum>) -> Result<Option<In
     Ok(Some(sum.to_value()))
 }
 
-/// Returns true if a join of `key` finds its parts at the log time `time`. `id`: see [`named_version`].
+/// Returns true if a join of `key` finds its parts at the log time `time`. `id`: see [`NamedVersions`].
 pub(in crate::store) fn has_all_parts(
     keys: &impl KeysBefore,
     key: &[u8],

@@ -1,5 +1,8 @@
 //! Joins: puts that make parts the value of a key. `lsm/src/parts.rs` explains why GC keeps the parts.
 
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kv_vfs::planted_bug;
 use kv_vlog::{Entry, Op, OpValue, PartKey, PartList, PartName, PartSource, UploadId, with_seqs};
@@ -36,12 +39,24 @@ pub(in crate::store) fn joins(entry: &Entry) -> impl Iterator<Item = (Seq, &Byte
     })
 }
 
-/// Returns the id of the version from which the join `seq` takes its parts, if an [`Op::PartsOf`] names one. The last one counts.
-pub(in crate::store) fn named_version(ops: &[Op], seq: Seq) -> Option<u64> {
-    ops.iter().rev().find_map(|op| match op {
-        Op::PartsOf { op, id } if *op == seq as u16 => Some(*id),
-        _ => None,
-    })
+/// The versions from which the joins of an entry take their parts, if an [`Op::PartsOf`] names them. An entry may have thousands of
+/// joins, so its operations are searched only once.
+pub(in crate::store) struct NamedVersions<'a> {
+    ops: &'a [Op],
+    by_join: OnceCell<BTreeMap<u16, u64>>,
+}
+
+impl<'a> NamedVersions<'a> {
+    pub(in crate::store) fn new(ops: &'a [Op]) -> Self {
+        Self { ops, by_join: OnceCell::new() }
+    }
+
+    /// Returns the id for the join `seq`. If several operations name one, the last one counts.
+    pub(in crate::store) fn of(&self, seq: Seq) -> Option<u64> {
+        let named = |op: &Op| if let Op::PartsOf { op, id } = op { Some((*op, *id)) } else { None };
+        let by_join = self.by_join.get_or_init(|| self.ops.iter().filter_map(named).collect());
+        by_join.get(&(seq as u16)).copied()
+    }
 }
 
 /// Returns the row that has the value of the put `put`, under a key that the version `id` of an object may have.
@@ -91,10 +106,8 @@ pub(in crate::store) fn insert_parts(
 
 /// Finds the parts of the joins of an entry whose conditions hold.
 pub(crate) fn find_joined(view: &TreeView, entry: &Entry) -> Result<JoinedParts, StoreError> {
-    let ops = entry.payload.ops();
-    joins(entry)
-        .map(|(seq, key, list)| Ok((seq, find_parts(view, key, list, named_version(ops, seq))?)))
-        .collect()
+    let named = NamedVersions::new(entry.payload.ops());
+    joins(entry).map(|(seq, key, list)| Ok((seq, find_parts(view, key, list, named.of(seq))?))).collect()
 }
 
 fn find_parts(

@@ -12,7 +12,7 @@ use crate::keeping::keys::RecordName;
 use crate::key::{InternalValue, Seq, pointer};
 use crate::parts::PartPointers;
 use crate::store::StoreInner;
-use crate::store::apply::join::{JoinedParts, joins, named_version};
+use crate::store::apply::join::{JoinedParts, NamedVersions, joins};
 use crate::store::lost_records::{TakenValue, find_lost_records, records_of};
 use crate::store::view::{Table, TreeView};
 
@@ -22,9 +22,10 @@ use crate::store::view::{Table, TreeView};
 /// GC keeps these parts: a damaged table keeps its references until it is repaired, and a repair flushes first.
 pub(crate) fn find_despite_damage(shared: &StoreInner, entry: &Entry) -> Result<JoinedParts, StoreError> {
     let view = shared.tree.view();
+    let named = NamedVersions::new(entry.payload.ops());
     let find = |(seq, key, list): (Seq, &Bytes, &PartList)| {
         let mut search = PartSearch { view: &view, found: BTreeMap::new(), damaged: BTreeMap::new() };
-        if let (PartSource::Version(put), Some(id)) = (list.source, named_version(entry.payload.ops(), seq)) {
+        if let (PartSource::Version(put), Some(id)) = (list.source, named.of(seq)) {
             let source = TakenValue { name: (key.clone(), put), id, list: Some(list) };
             let parts = source.find(shared, list.value_bytes(), Expiry::NEVER)?.and_then(|(_, parts)| parts);
             search.add(parts);

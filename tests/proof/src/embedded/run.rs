@@ -209,7 +209,10 @@ impl Driver<'_> {
     }
 
     fn upload(&self, key: &Bytes, value: &Bytes, meanwhile: &[Step]) -> Result<(), StoreError> {
-        let (changes, mut between) = ([(key.clone(), Some(value.clone()))], Ok(()));
+        let has_index = value.first().is_some_and(|byte| byte % 2 == 0);
+        let mut changes = vec![(key.clone(), Some(value.clone()))];
+        changes.extend(has_index.then(|| (Bytes::from("index"), Some(value.slice(..8)))));
+        let mut between = Ok(());
         let take_steps = OnRead(|| {
             between = meanwhile.iter().try_for_each(|step| self.step(step));
             between.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
@@ -220,7 +223,13 @@ impl Driver<'_> {
         });
         let (first, second) = value.split_at(value.len() / 2);
         self.process.set_stage("upload");
-        let written = self.db.put_from(key, first.chain(take_steps).chain(second));
+        let content = first.chain(take_steps).chain(second);
+        let written = if has_index {
+            let with_index = |upload| kv_lsm::Batch::new().put_upload(upload).put("index", value.slice(..8));
+            self.db.upload(key, content).and_then(|upload| self.db.commit(with_index(upload)))
+        } else {
+            self.db.put_from(key, content)
+        };
         between.and(written)?;
         self.process.known().acknowledge();
         self.process.set_stage("touch");
