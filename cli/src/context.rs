@@ -45,9 +45,6 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// [`LONG_TIMEOUT`].
 pub const SHORT_REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Maximum length of a file with a token, in bytes.
-const TOKEN_FILE_BYTES_MAX: u64 = 1024;
-
 /// Input of every command.
 pub struct Context {
     /// Options of all commands.
@@ -304,32 +301,11 @@ fn build(builder: Builder) -> Result<Client, Failure> {
 /// Reads a token. Prints a warning if other users can read the file.
 fn read_token(file: &Path) -> Result<String, String> {
     let name = file.display();
-    let cannot = |why: String| format!("cannot use the token file {name}: {why}");
-    let bytes = local::read_up_to(file, TOKEN_FILE_BYTES_MAX).map_err(|error| {
-        if has_token(&file.to_string_lossy()) {
-            return "--token-file: this is a token, not a file; store it in a file that only you can read, and \
-                    give the name of the file"
-                .to_owned();
-        }
-        cannot(error.to_string())
-    })?;
-    let text = bytes.map(|bytes| encoding_rs::UTF_8.decode(&bytes).0.into_owned());
-    if text.as_ref().is_some_and(|text| text.trim().is_empty()) {
-        return Err(cannot("the file is empty".into()));
-    }
-    let text = text.unwrap_or_default();
-    text.parse::<Token>().map_err(|error| cannot(error.to_string()))?;
+    let text = kv_client::token_in_file(file, local::open_input(Some(file)))?;
     if local::others_can_read(file) && local::can_change_mode(file) {
         message(&format!("other users can read the token in {name}: run chmod 600 {name}"));
     }
     Ok(text)
-}
-
-/// Returns true if a text contains a token, or a long part of one. Such a text must not be printed.
-fn has_token(text: &str) -> bool {
-    const DIGITS_MIN: usize = 16;
-    let digits = |rest: &str| rest.chars().take_while(char::is_ascii_hexdigit).count();
-    text.split("kvnode_").skip(1).any(|rest| digits(rest) >= DIGITS_MIN)
 }
 
 /// Sets the endpoints, the certificates and the token. A node logs each request without a token as a refusal.
@@ -394,23 +370,4 @@ async fn any_answers(global: &Global, deadline: Duration) -> bool {
 fn say_waiting(global: &Global, timeout: Duration) {
     let (endpoints, seconds) = (global.endpoints.join(", "), timeout.as_secs());
     message(&format!("no node answers at {endpoints} yet; waiting for up to {seconds} s (--timeout)"));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: a damaged token that is printed, or a file name that is taken for a token.
-    #[test]
-    fn a_token_is_told_from_the_name_of_a_file() {
-        let digits = "0a1B".repeat(16);
-        for token in
-            [format!("kvnode_{digits}"), format!("'kvnode_{digits}'"), format!("kvnode_{}…", &digits[..20])]
-        {
-            assert!(has_token(&token), "{token}");
-        }
-        for name in ["root.token", "kvnode_root.token", "/etc/kvnode_1/token", "kvnode_"] {
-            assert!(!has_token(name), "{name}");
-        }
-    }
 }

@@ -272,9 +272,10 @@ pub mod texts {
 
     /// Returns the reason of a write whose upload is no longer there.
     #[must_use]
-    pub fn upload_ended() -> Reason {
-        let text =
-            "the upload is no longer there: it has expired, or another writer has continued or ended it";
+    pub fn upload_ended(upload: impl std::fmt::Display) -> Reason {
+        let text = format!(
+            "{upload} is no longer there: it was written or discarded, has expired, or another writer has continued it"
+        );
         Reason::new(Cause::UploadEnded, text)
     }
 
@@ -365,14 +366,12 @@ pub mod texts {
         ))
     }
 
-    /// Returns the error for one multipart upload too many.
+    /// Returns the error for one upload too many, of a kind that `limits.multipart_uploads_max` limits.
     #[must_use]
-    pub fn too_many_multiparts(max: u32) -> KvError {
+    pub fn too_many_of_setting(max: u32, uploads: &str) -> KvError {
         KvError::Failed(Reason::new(
             Cause::TooManyUploads,
-            format!(
-                "a user may have {max} unfinished uploads of S3 (`limits.multipart_uploads_max`); {UPLOADS_ADVICE}"
-            ),
+            format!("a user may have {max} {uploads} (`limits.multipart_uploads_max`); {UPLOADS_ADVICE}"),
         ))
     }
 

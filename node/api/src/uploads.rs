@@ -23,7 +23,9 @@ use crate::multipart::is_multipart;
 
 /// Maximum number of parts of a value.
 pub const PARTS_MAX: u32 = 1 << 17;
-/// Maximum number of unfinished uploads of one user. Leased ones count separately, and multipart uploads have a setting.
+/// Maximum number of parts of all values that one write joins or touches. Each needs memory while the write is applied.
+pub const WRITE_PARTS_MAX: usize = 1 << 21;
+/// Maximum number of unfinished uploads of one user. Leased ones count separately. Exclusive and multipart uploads have a setting.
 pub const UPLOADS_MAX: usize = 1_000;
 /// Maximum number of items in a reply that lists uploads or parts.
 pub const LISTED_MAX: usize = 1_000;
@@ -60,11 +62,18 @@ pub fn exclusive_number(random: u64) -> u64 {
     (EXCLUSIVE_MARK << 32) | (random & u64::from(u32::MAX))
 }
 
+/// Returns true if this is the number of an exclusive upload.
+#[doc(hidden)]
+#[must_use]
+pub fn is_exclusive(number: u64) -> bool {
+    number >> 32 == EXCLUSIVE_MARK
+}
+
 /// Returns true if another writer may continue the upload with this number.
 #[doc(hidden)]
 #[must_use]
 pub fn is_resumable(number: u64) -> bool {
-    number >> 32 != EXCLUSIVE_MARK && !is_leased(number) && !is_multipart(number)
+    !is_exclusive(number) && !is_leased(number) && !is_multipart(number)
 }
 
 /// Name of an upload.

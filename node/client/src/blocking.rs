@@ -13,22 +13,24 @@
 //! ```
 
 use std::{
-    future::Future,
-    io::{self, Read},
+    future::{Future, poll_fn},
+    io::{self, Read, Seek, SeekFrom, Write},
     ops::{Deref, RangeBounds},
     pin::Pin,
     sync::Arc,
     time::Duration,
 };
 
-use bytes::{Buf as _, Bytes};
+use bytes::Buf as _;
 use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use kv_api::kv::{Expect, Item, Revision, WriteReply};
+use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
 
 use crate::{
-    Batch, Builder, CasOutcome, Change, Error, Feed, FeedChange, IntoBytes, IntoEndpoints, PutOptions, Scan,
-    Transaction, Ttl, Value, ValueStream, upload::READ_BYTES, write::transaction::Conflicts,
+    Batch, Builder, CasOutcome, Change, Conflicts, Error, Feed, FeedChange, IntoBytes, IntoEndpoints,
+    KeyInfo, PutOptions, Scan, Transaction, Ttl, Upload, UploadWriter, Value, ValueStream,
+    download::reader::ReadCursor, upload::READ_BYTES,
 };
 
 /// A client whose calls block until they are done. Cheap to clone. Panics if it is used by a thread that runs
@@ -147,7 +149,12 @@ impl Client {
     ) -> Result<Option<BlockingValue>, Error> {
         let found = self.wait(self.client.get_stream_range(key, range))?;
         let runtime = Arc::clone(&self.runtime);
-        Ok(found.map(|value| BlockingValue { value, piece: Bytes::new(), error: None, runtime }))
+        Ok(found.map(|value| BlockingValue { cursor: ReadCursor::new(&value), value, runtime }))
+    }
+
+    /// See [`Client::begin_upload`](crate::Client::begin_upload).
+    pub fn begin_upload<F>(&self, key: impl IntoBytes<F>, length: Option<u64>) -> BlockingUpload {
+        BlockingUpload { writer: self.client.begin_upload(key, length), runtime: Arc::clone(&self.runtime) }
     }
 
     /// See [`Client::delete`](crate::Client::delete).
@@ -283,6 +290,22 @@ impl BlockingTransaction<'_> {
         self.client.wait(self.run.get(key))
     }
 
+    /// See [`Transaction::info`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn info(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyInfo>, Error> {
+        self.client.wait(self.run.info(key))
+    }
+
+    /// See [`Transaction::exists`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        self.client.wait(self.run.exists(key))
+    }
+
     /// See [`Transaction::add`].
     ///
     /// # Errors
@@ -308,31 +331,55 @@ impl Deref for BlockingTransaction<'_> {
     }
 }
 
-/// Reader of a value. Its errors contain an [`Error`].
+/// Reader of a value, which can seek: see [`ValueReader`](crate::ValueReader). Its errors contain an [`Error`].
 #[derive(Debug)]
 pub struct BlockingValue {
     /// Has the revision and the length of the value.
     pub value: ValueStream,
-    /// Bytes that were received, and not read yet.
-    piece: Bytes,
-    /// Is returned again, because the end of the stream after it is not the end of the value.
-    error: Option<Error>,
+    cursor: ReadCursor,
     runtime: Arc<OwnRuntime>,
 }
 
 impl Read for BlockingValue {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() && self.error.is_none() {
-            match self.runtime.handle.block_on(self.value.next()) {
-                Some(Ok(piece)) => self.piece = piece,
-                Some(Err(error)) => self.error = Some(error),
-                None => return Ok(0),
-            }
-        }
-        match &self.error {
-            Some(error) => Err(io::Error::other(error.clone())),
-            None => (&mut self.piece).reader().read(buffer),
-        }
+        let Self { value, cursor, runtime } = self;
+        runtime.handle.block_on(poll_fn(|cx| cursor.poll_fill(value, buffer.len(), cx).map_ok(drop)))?;
+        cursor.take(buffer.len()).reader().read(buffer)
+    }
+}
+
+/// Positions count from the start of the range that was opened.
+impl Seek for BlockingValue {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.cursor.seek(&mut self.value, to)
+    }
+}
+
+/// Writer of content that is staged: see [`UploadWriter`]. Its errors contain an [`Error`].
+#[derive(Debug)]
+#[must_use = "nothing is stored until `finish` has returned"]
+pub struct BlockingUpload {
+    writer: UploadWriter,
+    runtime: Arc<OwnRuntime>,
+}
+
+impl BlockingUpload {
+    /// See [`UploadWriter::finish`].
+    ///
+    /// # Errors
+    /// The errors of the async call.
+    pub fn finish(self) -> Result<Upload, Error> {
+        self.runtime.handle.block_on(self.writer.finish())
+    }
+}
+
+impl Write for BlockingUpload {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.runtime.handle.block_on(self.writer.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -127,6 +127,7 @@ impl Client {
 
     /// Returns this client with reads of single keys that do not join objects: for an
     /// [object](crate#objects), they return the 40 bytes of its header.
+    #[doc(hidden)]
     #[must_use]
     pub fn raw(&self) -> Self {
         Self { is_raw: true, ..self.clone() }

@@ -1,5 +1,7 @@
 //! Errors of calls, and of single attempts.
 
+use std::io;
+
 use bytes::Bytes;
 use kv_api::{
     Cause, KvError, Limit, Reason, cause::texts, kv::Revision, ranges::GroupId, transport::TlsError,
@@ -138,6 +140,17 @@ impl Error {
     /// false, the write certainly has no effect.
     pub fn may_have_happened(&self) -> bool {
         matches!(self, Error::Unknown(_) | Error::Deadline { may_have_happened: true, .. })
+    }
+
+    /// Returns true if the same call is safe to repeat, and may succeed later: nothing has happened, and the cause can pass
+    /// without a change of the request. The client has already retried until its deadline, so pause first.
+    ///
+    /// A full disk is such a cause. A reached quota is not.
+    pub fn is_retryable(&self) -> bool {
+        let can_pass =
+            matches!(self, Error::Unreachable { .. } | Error::Deadline { .. } | Error::SnapshotExpired)
+                || matches!(self.cause(), Some(Cause::DiskFull | Cause::GroupDown | Cause::Replaced));
+        can_pass && !self.may_have_happened()
     }
 
     /// Returns the cause, if it is one that programs tell apart, such as a full disk. The texts of errors may change.
@@ -293,6 +306,22 @@ impl Error {
     }
 }
 
+/// The result contains the error, which `downcast` returns.
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        let kind = match (&error, error.cause()) {
+            (_, Some(Cause::DiskFull)) => io::ErrorKind::StorageFull,
+            (_, Some(Cause::QuotaReached)) => io::ErrorKind::QuotaExceeded,
+            (Error::Deadline { .. }, _) => io::ErrorKind::TimedOut,
+            (Error::Denied(_), _) => io::ErrorKind::PermissionDenied,
+            (Error::Invalid(_) | Error::TooLarge { .. }, _) => io::ErrorKind::InvalidInput,
+            (Error::Corrupt(_), _) => io::ErrorKind::InvalidData,
+            _ => io::ErrorKind::Other,
+        };
+        Self::new(kind, error)
+    }
+}
+
 /// Reason why there is no connection. No request was sent.
 #[derive(Clone, Debug)]
 pub(crate) enum ConnectFailure {
@@ -391,6 +420,25 @@ mod tests {
                     "{later}"
                 );
             }
+        }
+    }
+
+    /// Catches: advice to repeat a write that may have happened, or one that fails again until a person acts.
+    #[test]
+    fn only_a_passing_failure_without_effect_is_retryable() {
+        let failed = |cause| Error::Failed(Reason::new(cause, "why"));
+        let late = Error::Deadline { may_have_happened: false, last: "why".into() };
+        let unreachable = Error::Unreachable { endpoints: Vec::new(), last: "why".into() };
+        for error in
+            [late, unreachable, Error::SnapshotExpired, failed(Cause::DiskFull), failed(Cause::Replaced)]
+        {
+            assert!(error.is_retryable(), "{error}");
+            assert!(!error.after_unknown().is_retryable());
+        }
+        let refused = Error::Refused { key: "k".into(), current: None };
+        for error in [refused, Error::denied("why"), failed(Cause::QuotaReached), failed(Cause::UploadEnded)]
+        {
+            assert!(!error.is_retryable(), "{error}");
         }
     }
 

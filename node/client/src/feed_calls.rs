@@ -10,7 +10,7 @@ use kv_api::{
 
 use crate::{
     BucketCalls, Client, Error, Scan, StorePosition,
-    group::{call::reply_of, reply::TakeReply, retry::Repeat},
+    group::{call::reply_of, reply::TakeReply, retry::Repeat, retry::unique_bytes},
     routing::Sought,
 };
 
@@ -25,7 +25,7 @@ impl FeedCalls {
     /// Makes no call.
     #[must_use]
     pub fn new(client: &Client) -> Self {
-        Self { client: client.clone(), consumer: rand::random() }
+        Self { client: client.clone(), consumer: unique_bytes() }
     }
 
     /// Returns the feeds whose prefix the user may read, in order of their names.

@@ -30,7 +30,21 @@
 //! }
 //! ```
 //!
-//! [`recipes`] has locks, elections, queues and caches. The feature `blocking` adds a client for programs without async code.
+//! | to | use |
+//! |---|---|
+//! | read and write a value | [`get`](Client::get), [`put`](Client::put), [`delete`](Client::delete) |
+//! | write several keys atomically | [`commit`](Client::commit), or [`transaction`](Client::transaction) if the writes depend on reads |
+//! | store and read a value of any length | [`put_reader`](Client::put_reader), [`get_reader`](Client::get_reader) |
+//! | publish long values together | [`begin_upload`](Client::begin_upload), and then [`Batch::put_upload`] |
+//! | list | [`scan`](Client::scan) for values from one snapshot, [`browse`](Client::browse) for descriptions and folders |
+//! | follow changes | [`mirror`](Client::mirror), [`watch`](Client::watch), [`feed`](Client::feed) |
+//! | get an old version back | [`bucket`](Client::bucket) |
+//! | lock, elect, queue, cache | [`recipes`] |
+//!
+//! **Give the keys that you write together a common prefix,** such as `models/bert/`. If the store is ever [sharded](#ranges), a
+//! batch or a transaction must stay within one such folder.
+//!
+//! The feature `blocking` adds a client for programs without async code.
 //!
 //! # What the client does automatically
 //! - Connects when needed, and reconnects after a lost connection. Follows the leader, and tries all
@@ -57,11 +71,12 @@
 //!
 //! # Objects
 //! Some calls mention objects: the form in which earlier versions of kvnode store a long value, as a header and parts under
-//! several keys. A new cluster has none. [`Client::convert_objects`] makes them ordinary values.
+//! several keys. A new cluster has none. `kvadmin compact` makes them ordinary values.
 
 mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
+mod bucket;
 mod buckets;
 mod client;
 mod consumer;
@@ -69,6 +84,7 @@ mod details;
 mod download;
 mod error;
 mod feed_calls;
+mod feeds;
 mod group;
 #[doc(hidden)]
 pub mod manage;
@@ -78,6 +94,7 @@ mod read;
 pub mod recipes;
 mod routing;
 mod scan;
+mod settings;
 mod upload;
 mod values;
 mod versions;
@@ -85,6 +102,7 @@ mod watch;
 mod write;
 
 pub use admin::Admin;
+pub use bucket::{Bucket, BucketInfo, Version, VersionId};
 #[doc(hidden)]
 pub use buckets::{BucketCalls, BucketStatus};
 pub use bytes::Bytes;
@@ -102,9 +120,11 @@ pub use download::Download;
 pub use download::ValueStream;
 #[doc(hidden)]
 pub use download::pieces::PieceMemory;
+pub use download::reader::ValueReader;
 pub use error::Error;
 #[doc(hidden)]
 pub use feed_calls::FeedCalls;
+pub use feeds::{FeedInfo, Feeds};
 #[doc(hidden)]
 pub use group::own_node::{OwnNode, RequestHandler};
 pub use kv_api::{
@@ -123,17 +143,19 @@ pub use kv_api::{
     users::{Grant, Principal, StoreAccess, Token, User, UserRole},
     watch::{Change, ChangeKind, ChangedValue, FeedChange, WatchPosition},
 };
-#[doc(inline)]
+#[doc(hidden)]
 pub use object::Conversion;
 pub use scan::browse::{Browse, BrowseEntry};
 #[doc(hidden)]
 pub use scan::budget::{ListBudget, ListPosition};
 pub use scan::{Scan, prefix_end};
 #[doc(hidden)]
+pub use settings::{ClientSettings, token_in_file};
+#[doc(hidden)]
 pub use upload::content::{PartReader, ValuePart};
 #[doc(hidden)]
 pub use upload::multipart::{Multipart, PartAttempt};
-pub use upload::{PutOptions, Upload};
+pub use upload::{PutOptions, Upload, UploadWriter};
 pub use values::{
     Borrowed, CasOutcome, IntoBytes, IntoEndpoints, KeyInfo, OneText, Owned, ScanBounds, Ttl, Value,
 };
@@ -145,6 +167,8 @@ pub use watch::detailed::DetailedWatch;
 pub use watch::mirror::Mirrored;
 pub use watch::position::StorePosition;
 pub use write::Batch;
+#[doc(hidden)]
+pub use write::conflicts::Conflicts;
 pub use write::transaction::Transaction;
 #[doc(hidden)]
 pub use {upload::LeasedUpload, upload::part_window::PartWindow};

@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use kv_api::{
-    buckets::{BucketSettings, Versioning},
+    buckets::{AclMark, BucketSettings, ObjectLabels, Versioning},
     downloads::OpenRequest,
     kv::{Consistency, GetRequest, KvRequest},
     listing::{ListRequest, ListedKey},
@@ -125,6 +125,10 @@ pub struct VersionCalls<'a> {
 }
 
 impl<'a> VersionCalls<'a> {
+    /// Reason for refusing to make an old version the current one.
+    pub const RESTORE_WHILE_SUSPENDED: &'static str = "the versioning of the bucket is suspended, so a restore could destroy a \
+        value: download this version, or enable versioning";
+
     /// Makes no call.
     #[must_use]
     pub fn new(client: &'a Client) -> Self {
@@ -236,6 +240,28 @@ impl<'a> VersionCalls<'a> {
         let found = Download::open_version(self.client, key, choice, range.clone(), FIRST_BYTES_MAX).await?;
         let Some((facts, download)) = found else { return Ok(None) };
         Ok(Some((facts, download.read(range, &PieceMemory::default()).await?)))
+    }
+
+    /// Returns the encoded attributes with which a copy of the version `id` becomes the current value. The copy has the ACL of the
+    /// version, unless it replaces a private value.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn attributes_to_restore(self, version: &ListedKey, id: u64) -> Result<Bytes, Error> {
+        let stored = &version.attributes;
+        let attributes = ObjectLabels::attributes_of_copy(stored, id).unwrap_or_else(|| stored.clone());
+        let acl = AclMark::of(stored).and_then(AclMark::for_restore);
+        if acl.is_none() {
+            return Ok(attributes);
+        }
+        let latest = self.info(version.key.clone(), VersionChoice::Latest).await?;
+        if latest
+            .is_some_and(|(facts, latest)| facts.is_current() && AclMark::of(&latest.attributes).is_none())
+        {
+            return Ok(attributes);
+        }
+        Ok(ObjectLabels::changed_in(&attributes, &|labels| ObjectLabels { acl, ..labels })
+            .unwrap_or(attributes))
     }
 
     /// Removes or changes one version. [`Batch::edit_version`] does so for many.

@@ -215,7 +215,7 @@ section! {
     upload_ttl_ms: u64 = 7 * 86_400_000, SettingKind::millis(1_000, 30 * 86_400_000);
     /// Maximum stored size of a user's unfinished uploads. 0: half of the disk space that is free for puts.
     upload_bytes_max: u64 = 0, SettingKind::bytes(0, 1 << 50);
-    /// Maximum number of a user's open multipart uploads. Puts do not count.
+    /// Maximum number of a user's open multipart uploads, and separately of its staged uploads. Puts do not count.
     multipart_uploads_max: u32 = kv_api::multipart::MULTIPARTS_MAX_DEFAULT, SettingKind::count(1, 1_000_000);
     /// Maximum number of client connections. A further client replaces the connection that has been idle
     /// longest. Connections of `kvadmin` and of other nodes are counted separately.

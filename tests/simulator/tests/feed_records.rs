@@ -408,3 +408,24 @@ fn number_and_bytes_of_feeds_have_limits() {
         assert_eq!(calls.remove("0").await, Ok(true));
     });
 }
+
+/// Catches: a program that loses the changes of its downtime, or fails, because it creates its feed at each start.
+#[test]
+fn creating_the_same_feed_again_keeps_its_position() {
+    simulate(async |world| {
+        let node = world.nodes(1).start().await;
+        let client = node.client();
+        let feeds = client.feeds();
+        assert_eq!(feeds.create("search", "shop/", None).await, Ok(true));
+        client.put("shop/a", "v").await.unwrap();
+        assert_eq!(feeds.create("search", "shop/", None).await, Ok(false));
+        assert!(matches!(feeds.create("search", "other/", None).await, Err(Error::Invalid(_))));
+        assert_eq!(client.feed("search").next().await.unwrap().unwrap().change.key, "shop/a");
+        let listed = feeds.list().await.unwrap();
+        assert_eq!(
+            Vec::from_iter(listed.iter().map(|feed| (&*feed.name, &*feed.prefix, feed.has_gap))),
+            [("search", &b"shop/"[..], false)]
+        );
+        assert_eq!([feeds.remove("search").await, feeds.remove("search").await], [Ok(true), Ok(false)]);
+    });
+}

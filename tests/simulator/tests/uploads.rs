@@ -326,28 +326,29 @@ fn unfinished_uploads_are_limited() {
         client.put_stream("fits", content.stream()).await.unwrap();
         node.stop().await;
 
-        let node = with_short_parts(world.nodes(1)).start().await;
-        let (client, one_part) =
-            (node.client().with_deadline(Duration::from_secs(60)), LongValue { seed: 1, bytes: 4 << 10 });
+        let node =
+            with_short_parts(world.nodes(1)).setting("limits.multipart_uploads_max", 1_100).start().await;
+        let client = node.client().with_deadline(Duration::from_secs(60));
+        let two_parts = LongValue { seed: 1, bytes: 5 << 10 };
         // The limit is reached while other uploads are about to begin.
-        let uploading = stream::iter(0..UPLOADS_MAX + 64)
-            .map(|number| client.upload(number.to_string(), one_part.stream()));
+        let uploading =
+            stream::iter(0..1_164).map(|number| client.upload(number.to_string(), two_parts.stream()));
         let results: Vec<_> = uploading.buffer_unordered(32).collect().await;
         let mut uploads: Vec<_> = results.into_iter().flatten().collect();
-        assert_eq!(uploads.len(), UPLOADS_MAX);
-        assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), UPLOADS_MAX);
-        fails_with(client.upload("one more", one_part.stream()).await, "1000 unfinished uploads");
-        let join = |uploads: &[kv_client::Upload]| {
-            client.commit(
-                uploads
-                    .iter()
-                    .fold(Batch::new(), |batch, upload| batch.put_upload(upload.clone(), Ttl::Never)),
-            )
-        };
-        uploads.truncate(17);
-        assert!(matches!(join(&uploads).await, Err(Error::Invalid(why)) if why.contains("at most 16")));
-        join(&uploads[..16]).await.unwrap();
-        client.put_stream("one more", one_part.stream()).await.unwrap();
+        assert_eq!(uploads.len(), 1_100);
+        assert_eq!(client.uploads(Scan::all()).await.unwrap().len(), 1_100);
+        fails_with(client.upload("one more", two_parts.stream()).await, "1100 staged uploads");
+        // Those that another call may continue have a limit of their own.
+        let interrupting = stream::iter(0..UPLOADS_MAX)
+            .map(|number| client.put_stream(format!("cut/{number}"), two_parts.broken(4 << 10)));
+        interrupting
+            .buffer_unordered(32)
+            .for_each(async |cut| assert!(matches!(cut, Err(Error::Content(_))), "{cut:?}"))
+            .await;
+        let refused = client.put_stream("one more", two_parts.stream()).await.unwrap_err();
+        assert!(refused.to_string().contains("1000 unfinished uploads"), "{refused}");
+        client.commit(Batch::new().put_upload(uploads.pop().unwrap(), Ttl::Never)).await.unwrap();
+        drop(client.upload("one more", two_parts.stream()).await.unwrap());
         node.stop().await;
     });
 }

@@ -87,7 +87,7 @@ const OPENRAFT: [&str; 3] = ["node/replica/src/raft/", "node/src/main.rs", "test
 
 /// Files that may use the standard file system functions instead of kv-vfs: kv-vfs itself, tests, and code
 /// that does not work in a data directory.
-const STD_FS: [&str; 22] = [
+const STD_FS: [&str; 23] = [
     "tests/src/credentials.rs",
     "vlog/vfs/src/exec",
     "vlog/vfs/src/owner.rs",
@@ -95,6 +95,7 @@ const STD_FS: [&str; 22] = [
     "lsm/tests/",
     "lsm/src/gc/decide_tests.rs",
     "node/api/src/transport/tls/certificates.rs",
+    "node/client/src/settings.rs",
     "node/src/config/layers.rs",
     "node/src/config/tests.rs",
     "node/src/datadir_tests.rs",

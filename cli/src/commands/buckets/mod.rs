@@ -7,12 +7,12 @@ mod view;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kv_api::buckets::{BUCKET_NAME_RULE, BucketChange, ExpirySums, is_bucket_name, prefix_of};
+use kv_api::buckets::{BucketChange, ExpirySums, is_bucket_name};
 use kv_api::names::shell_word;
 use kv_api::overview::short_size;
 use kv_client::manage::{
-    BucketPlan, DueKind, bucket_changes, bucket_questions, bucket_status, bucket_warning, existing_bucket,
-    mark_bucket,
+    BucketPlan, DueKind, bucket_changes, bucket_questions, bucket_status, bucket_warning, create_bucket,
+    existing_bucket,
 };
 use kv_client::{BucketCalls, BucketStatus, Client, Error};
 
@@ -122,25 +122,12 @@ async fn find(client: &Client, name: &str) -> Result<BucketStatus, Failure> {
     })
 }
 
-/// Writes the empty key `NAME/` unless it exists, as `CreateBucket` of S3 does. Returns true if the bucket is new.
+/// Returns true if the bucket is new.
 async fn create(client: &Client, name: &str) -> Result<bool, Failure> {
-    let existed = existing_bucket(client, name).await?.is_some();
-    if !existed && !is_bucket_name(name) {
-        return Err(Failure::new(
-            Exit::Usage,
-            format!("cannot create the bucket {name}: {BUCKET_NAME_RULE}"),
-        ));
-    }
-    // A write would fail on a full disk, or over the quota, although nothing is missing.
-    if existed && client.exists(prefix_of(name)).await? {
-        return Ok(false);
-    }
-    // A bucket that has only objects gets the key, too, so that it remains after the last of them is deleted.
-    match mark_bucket(client, name).await {
-        Ok(is_written) => Ok(is_written && !existed),
-        Err(Error::Denied(_)) if existed => Ok(false),
-        Err(error) => Err(failure_with_advice(error, "you can repeat the command")),
-    }
+    create_bucket(client, name).await.map_err(|error| match error {
+        Error::Invalid(why) if !is_bucket_name(name) => Failure::new(Exit::Usage, why),
+        error => failure_with_advice(error, "you can repeat the command"),
+    })
 }
 
 /// Makes all changes or none, and only if the settings are still those of `before`.

@@ -64,6 +64,8 @@ struct Name {
     last: Vec<SocketAddr>,
     /// Lookup in progress.
     lookup: Option<watch::Receiver<Answer>>,
+    /// Process that runs the lookup. After a fork, it never ends in the child.
+    process: u32,
 }
 
 impl Names {
@@ -103,11 +105,14 @@ impl Names {
         }
         let known = names.entry(name.to_owned()).or_default();
         // If the runtime of a lookup has ended, its channel is closed.
-        if let Some(lookup) = known.lookup.as_ref().filter(|lookup| lookup.has_changed().is_ok()) {
+        if let Some(lookup) = known.lookup.as_ref().filter(|lookup| lookup.has_changed().is_ok())
+            && known.process == std::process::id()
+        {
             return (known.last.clone(), lookup.clone());
         }
         let (sender, lookup) = watch::channel(None);
         known.lookup = Some(lookup.clone());
+        known.process = std::process::id();
         let (names, name) = (self.clone(), name.to_owned());
         tokio::spawn(async move {
             let answer = look_up.await.map_err(|error| error.to_string());

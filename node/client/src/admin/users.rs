@@ -53,7 +53,7 @@ impl Admin {
     }
 
     async fn add_any_user(&self, user: &Principal, extras: UserExtras) -> Result<Token, Error> {
-        let token = Token::new(rand::random());
+        let token = Token::new(crate::group::retry::unique_bytes());
         self.add_user_with(user, extras, &token).await.map(|()| token)
     }
 

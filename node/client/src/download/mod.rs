@@ -2,13 +2,14 @@
 
 pub(crate) mod open_version;
 pub(crate) mod pieces;
+pub(crate) mod reader;
 
 use std::{
     fmt,
-    future::ready,
     ops::{Bound, Range, RangeBounds},
     pin::Pin,
-    task::{Context, Poll},
+    sync::Arc,
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use crate::{
     client::NEWEST,
     download::open_version::{OpenVersion, is_whole, value_of},
     download::pieces::{PieceMemory, PieceStream},
+    download::reader::ValueReader,
     object::{self, Object, StoredForm},
 };
 
@@ -41,7 +43,13 @@ pub struct ValueStream {
     /// Time at which the key expires, in seconds since 1970; `None`: never.
     pub expires_at: Option<u64>,
     stored: ListedKey,
+    /// May be polled after its end.
     pieces: PieceStream,
+    /// For a reader that seeks. Released at the end of the stream, so that the node can forget the version.
+    source: Source,
+    range: Range<u64>,
+    /// Offset of the next piece in the value.
+    position: u64,
 }
 
 impl ValueStream {
@@ -89,7 +97,12 @@ impl Stream for ValueStream {
     type Item = Result<Bytes, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.pieces.poll_next_unpin(cx)
+        let next = ready!(self.pieces.poll_next_unpin(cx));
+        match &next {
+            Some(Ok(piece)) => self.position += piece.len() as u64,
+            Some(Err(_)) | None => self.source = Source::Received(0, Bytes::new()),
+        }
+        Poll::Ready(next)
     }
 }
 
@@ -126,6 +139,27 @@ impl Client {
     /// [`Error::Corrupt`] if the content does not match its checksum.
     pub async fn get_stream<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueStream>, Error> {
         self.get_stream_range(key, ..).await
+    }
+
+    /// Opens a value like a file, for reads and seeks. Returns `None` if the key does not exist. Like a
+    /// [stream](Client::get_stream), the reader stays with the version that the key had at this call. It downloads little more
+    /// than you read.
+    ///
+    /// ```no_run
+    /// # use tokio::io::{AsyncReadExt, AsyncSeekExt};
+    /// # async fn example(client: kv_client::Client) -> std::io::Result<()> {
+    /// let mut table = client.get_reader("sales.parquet").await?.expect("it is there");
+    /// table.seek(std::io::SeekFrom::End(-8)).await?;
+    /// let footer_bytes = table.read_u32_le().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Client::get_stream`].
+    pub async fn get_reader<F>(&self, key: impl IntoBytes<F>) -> Result<Option<ValueReader>, Error> {
+        let opened = Download::open(self, key.into_bytes(), NEWEST, 0..u64::MAX, FIRST_BYTES_MAX).await?;
+        Ok(opened.map(ValueReader::of_whole))
     }
 
     /// [`get_stream`](Client::get_stream) for a range of the value, such as `1000..` or `0..=99`. The range is cut at
@@ -165,8 +199,29 @@ pub struct Download {
 enum Source {
     /// The bytes from this offset on.
     Received(u64, Bytes),
-    Kept(OpenVersion),
+    Kept(Arc<OpenVersion>),
     Object(Object),
+}
+
+impl Source {
+    /// Returns the bytes in a range, which lies within the value.
+    fn pieces(&self, range: Range<u64>, memory: &PieceMemory) -> Result<PieceStream, Error> {
+        Ok(match self {
+            _ if range.is_empty() => stream::empty().boxed(),
+            Self::Received(offset, bytes)
+                if *offset <= range.start && range.end - offset <= bytes.len() as u64 =>
+            {
+                one_piece(bytes.slice((range.start - offset) as usize..(range.end - offset) as usize))
+            }
+            Self::Received(..) => {
+                return Err(Error::invalid(
+                    "a download can read only the range that it has opened, until its stream ends",
+                ));
+            }
+            Self::Kept(kept) => Arc::clone(kept).pieces(range, memory),
+            Self::Object(object) => object.read_in(range, memory),
+        })
+    }
 }
 
 impl fmt::Debug for Download {
@@ -224,7 +279,7 @@ impl Download {
                     }
                     StoredForm::Plain => {
                         kept.move_nearby().await;
-                        (version, Source::Kept(kept))
+                        (version, Source::Kept(Arc::new(kept)))
                     }
                     StoredForm::LikeHeader(whole) => (whole.clone(), Source::Received(0, whole.bytes)),
                     StoredForm::Object(header, object) => {
@@ -317,7 +372,7 @@ impl Download {
                 Source::Received(range.start, version.bytes)
             } else {
                 kept.move_nearby().await;
-                Source::Kept(kept)
+                Source::Kept(Arc::new(kept))
             };
             Ok(Some((facts, Self { stored, source })))
         })
@@ -340,27 +395,31 @@ impl Download {
     }
 
     fn into_stream(self, range: Range<u64>, memory: &PieceMemory) -> Result<ValueStream, Error> {
-        let ListedKey { revision, value_bytes, expires_at, .. } = self.stored;
+        let value = self.into_idle_stream(range);
+        Ok(ValueStream { pieces: value.source.pieces(value.range.clone(), memory)?.fuse().boxed(), ..value })
+    }
+
+    /// Returns a stream without pieces.
+    fn into_idle_stream(self, range: Range<u64>) -> ValueStream {
+        let Self { stored, source } = self;
+        let ListedKey { revision, value_bytes, expires_at, .. } = stored;
         let range = range.start.min(value_bytes)..range.end.min(value_bytes);
-        let pieces = match self.source {
-            _ if range.is_empty() => stream::empty().boxed(),
-            Source::Received(offset, bytes)
-                if offset <= range.start && range.end - offset <= bytes.len() as u64 =>
-            {
-                one_piece(bytes.slice((range.start - offset) as usize..(range.end - offset) as usize))
-            }
-            Source::Received(..) => {
-                return Err(Error::Invalid("a download can read only the range that it has opened".into()));
-            }
-            Source::Kept(kept) => kept.pieces(range, memory),
-            Source::Object(object) => object.read_in(range, memory),
-        };
-        Ok(ValueStream { revision, value_bytes, expires_at, stored: self.stored, pieces })
+        let pieces = stream::empty().boxed();
+        ValueStream {
+            revision,
+            value_bytes,
+            expires_at,
+            stored,
+            pieces,
+            source,
+            position: range.start,
+            range,
+        }
     }
 }
 
 fn one_piece(bytes: Bytes) -> PieceStream {
-    stream::once(ready(Ok(bytes))).boxed()
+    stream::iter([Ok(bytes)]).boxed()
 }
 
 /// Returns a range whose end is not before its start.

@@ -121,7 +121,7 @@ impl OpenVersion {
             let range = get.offsets_in(version.value_bytes);
             check_whole_read(&range, version.value_bytes).map_err(Error::invalid)?;
             let mut all = BytesMut::with_capacity((range.end - range.start) as usize);
-            let reading = kept.pieces(range, &memory).try_for_each(|piece| {
+            let reading = Arc::new(kept).pieces(range, &memory).try_for_each(|piece| {
                 all.extend_from_slice(&piece);
                 std::future::ready(Ok(()))
             });
@@ -260,7 +260,7 @@ impl OpenVersion {
     }
 
     /// Returns the bytes in a range of the version.
-    pub(crate) fn pieces(self, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
+    pub(crate) fn pieces(self: Arc<Self>, range: Range<u64>, memory: &PieceMemory) -> PieceStream {
         let group = self.group.lock().clone();
         // The node of a gateway may have been too slow to open the version. If it keeps it, too, no other node can cut the download.
         let source = if group.own_node.is_some() {
@@ -269,8 +269,7 @@ impl OpenVersion {
         } else {
             PieceSource::Distant
         };
-        let kept = Arc::new(self);
-        memory.read(range, source, move |piece| Arc::clone(&kept).read(piece))
+        memory.read(range, source, move |piece| Arc::clone(&self).read(piece))
     }
 
     #[inline(never)]

@@ -51,12 +51,22 @@ pub(crate) enum Repeat {
 /// One attempt of a call. Its reply goes to a [`ReplySlot`](super::reply::ReplySlot).
 pub(crate) type RunningAttempt<'a> = BoxFuture<'a, Result<(), AttemptFailure>>;
 
+/// Returns random bytes that no other process gets. After a fork, the generator of a thread returns the same numbers in each child,
+/// whose writes would then pass for each other's retries.
+pub(crate) fn unique_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    if rand::TryRng::try_fill_bytes(&mut rand::rngs::SysRng, &mut bytes).is_err() {
+        rand::fill(&mut bytes);
+    }
+    bytes
+}
+
 /// Randomness for the back-off (splitmix64).
 pub(crate) struct Jitter(AtomicU64);
 
 impl Jitter {
     pub(crate) fn new(seed: Option<u64>) -> Self {
-        Self(AtomicU64::new(seed.unwrap_or_else(rand::random)))
+        Self(AtomicU64::new(seed.unwrap_or_else(|| u64::from_le_bytes(unique_bytes()))))
     }
 
     /// Returns a pause with full jitter: a random time between 0 and a limit that grows exponentially.

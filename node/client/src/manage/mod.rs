@@ -11,7 +11,7 @@ mod users;
 mod warnings;
 
 use futures::TryStreamExt as _;
-use kv_api::buckets::{BucketSettings, prefix_of};
+use kv_api::buckets::{BUCKET_NAME_RULE, BucketSettings, is_bucket_name, prefix_of};
 
 pub use self::options::{EditRefusal, KeepVersions, WantedSettings, bucket_changes};
 pub use self::plan::{BucketPlan, DueKind};
@@ -54,6 +54,27 @@ pub async fn mark_bucket(client: &Client, name: &str) -> Result<bool, Error> {
     match client.commit(Batch::new().check(marker.clone(), Expect::Absent).put(marker, "")).await {
         Ok(_) => Ok(true),
         Err(Error::Refused { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Makes a bucket exist without objects. Returns true if it is new.
+///
+/// # Errors
+/// [`Error::Invalid`] if it is new, and S3 does not allow its name. Otherwise see [`Client::put`].
+pub async fn create_bucket(client: &Client, name: &str) -> Result<bool, Error> {
+    let existed = existing_bucket(client, name).await?.is_some();
+    if !existed && !is_bucket_name(name) {
+        return Err(Error::invalid(format!("cannot create the bucket {name}: {BUCKET_NAME_RULE}")));
+    }
+    // A write would fail on a full disk, or over the quota, although nothing is missing.
+    if existed && client.exists(prefix_of(name)).await? {
+        return Ok(false);
+    }
+    // A bucket that has only objects gets the key, too, so that it remains after the last of them is deleted.
+    match mark_bucket(client, name).await {
+        Ok(is_written) => Ok(is_written && !existed),
+        Err(Error::Denied(_)) if existed => Ok(false),
         Err(error) => Err(error),
     }
 }

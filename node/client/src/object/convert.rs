@@ -31,6 +31,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::put_stream`].
+    #[doc(hidden)]
     pub async fn convert_objects(&self, range: Scan, delete_unused: bool) -> Result<Conversion, Error> {
         ObjectConverter { client: self.linearizable(), delete_unused, done: Conversion::default() }
             .run(range)

@@ -179,6 +179,7 @@ impl Client {
     /// Reads keys in order, like [`walk`](Client::walk). An [object](crate::object) is one item, with
     /// its whole length. It needs [`Scan::keys_only`] or [`Scan::omit_long_values`]. The keys of its parts are omitted,
     /// and do not count towards the limit.
+    #[doc(hidden)]
     pub fn list(&self, scan: Scan) -> impl Stream<Item = Result<Item, Error>> + Send + use<> {
         Listing::stream(self, scan)
     }

@@ -206,10 +206,10 @@ impl<'a> ValueParts<'a> {
         Ok(part)
     }
 
-    /// Returns the whole content if it is shorter than a part.
-    pub(crate) fn take_short(&mut self) -> Option<ValuePart> {
-        let part_bytes = self.lengths.usual() as usize;
-        self.first.take_if(|first| self.is_ended && first.bytes.len() < part_bytes)
+    /// Returns the whole content if it is shorter than a part, and than `bytes_end`.
+    pub(crate) fn take_short(&mut self, bytes_end: usize) -> Option<ValuePart> {
+        let bytes_end = bytes_end.min(self.lengths.usual() as usize);
+        self.first.take_if(|first| self.is_ended && first.bytes.len() < bytes_end)
     }
 
     /// Returns all parts. None is empty.

@@ -5,8 +5,10 @@ pub(crate) mod multipart;
 pub(crate) mod part_sender;
 pub(crate) mod part_window;
 mod piece_plan;
+mod staged;
 mod unfinished;
 mod value;
+mod writer;
 
 use std::fmt::Display;
 
@@ -14,21 +16,21 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use kv_api::{
     kv::{Expect, Revision},
-    once::KeyChange,
     uploads::{UnfinishedUpload, UploadName},
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::{
-    Batch, Client, Error, IntoBytes, Scan, Ttl,
+    Client, Error, IntoBytes, Scan, Ttl,
     upload::content::{BoxedPartReader, PART_BYTES, PartReader},
-    upload::part_sender::SentParts,
     upload::part_window::PartWindow,
-    write::put,
+    upload::staged::Content,
 };
 
+pub use staged::Upload;
 pub(crate) use unfinished::UnfinishedUploads;
 pub(crate) use value::{ValueUpload, before_join};
+pub use writer::UploadWriter;
 
 /// Length of the pieces in which a reader is read.
 pub(crate) const READ_BYTES: usize = 256 << 10;
@@ -79,35 +81,6 @@ impl PutOptions {
     }
 }
 
-/// Content that is stored, but not yet the value of its key. [`Batch::put_upload`] makes it that.
-#[derive(Clone, Debug)]
-#[must_use = "the key keeps its value until a batch with this upload is written"]
-pub struct Upload {
-    key: Bytes,
-    content: Content,
-}
-
-#[derive(Clone, Debug)]
-enum Content {
-    /// Shorter than a part, so it travels with the batch.
-    Short(Bytes),
-    Parts(SentParts),
-}
-
-impl Batch {
-    /// Adds a put of all that [`Client::upload`] has stored. An upload can be written only once, but outlasts a
-    /// batch that is refused. A batch may have 16 uploads.
-    #[must_use]
-    pub fn put_upload(self, upload: Upload, ttl: impl Into<Ttl>) -> Self {
-        self.with(match upload.content {
-            Content::Short(value) => put(upload.key, value, ttl.into()),
-            Content::Parts(SentParts { ticket, count: parts, .. }) => {
-                KeyChange::Join { ticket, parts, ttl: ttl.into().into() }
-            }
-        })
-    }
-}
-
 /// Content of a [leased](kv_api::uploads) upload. Write it within the time of the lease, and then [end](Self::end) it.
 pub struct LeasedUpload {
     upload: Upload,
@@ -116,7 +89,7 @@ pub struct LeasedUpload {
 }
 
 impl LeasedUpload {
-    /// Returns the argument for [`Batch::put_upload`].
+    /// Returns the argument for [`Batch::put_upload`](crate::Batch::put_upload).
     pub fn upload(&self) -> Upload {
         self.upload.clone()
     }
@@ -252,20 +225,27 @@ impl Client {
         ValueUpload::leased(self, key, options, window).store_leased(BoxedPartReader::new(reader)).await
     }
 
-    /// Stores content as [`put_stream`](Client::put_stream) does, but does not change the key yet. So a long value can
-    /// be written together with other keys. It may have up to 512 GiB.
+    /// Returns a writer that *stages* content: it stores the content, but does not change the key yet. So one batch or
+    /// transaction can write many long values, together with other keys. It buffers up to 24 MiB.
     ///
-    /// Each call has parts of its own, which no other writer of the key takes over. So an interrupted call cannot be
-    /// continued. Parts that no batch writes expire after 7 days by default, or end with [`end_upload`](Client::end_upload).
+    /// `length` is the exact length of the content, if you know it: see [`PutOptions::length`]. No other writer of the key takes
+    /// the parts over, so an interrupted upload cannot be continued.
     ///
     /// ```no_run
-    /// # use kv_client::{Batch, Bytes, Ttl};
-    /// # async fn example(client: kv_client::Client, frames: impl futures::Stream<Item = std::io::Result<Bytes>> + Send) -> Result<(), kv_client::Error> {
-    /// let video = client.upload("video/7", frames).await?;
+    /// # use kv_client::{Batch, Ttl};
+    /// # async fn example(client: kv_client::Client, mut file: impl tokio::io::AsyncRead + Unpin) -> std::io::Result<()> {
+    /// let mut video = client.begin_upload("video/7", None);
+    /// tokio::io::copy(&mut file, &mut video).await?;
+    /// let video = video.finish().await?;
     /// client.commit(Batch::new().put_upload(video, Ttl::Never).put("title/7", "Holiday")).await?;
     /// # Ok(())
     /// # }
     /// ```
+    pub fn begin_upload<F>(&self, key: impl IntoBytes<F>, length: Option<u64>) -> UploadWriter {
+        UploadWriter::staging(self.clone(), key.into_bytes(), PutOptions { length, ..PutOptions::new() })
+    }
+
+    /// [`begin_upload`](Client::begin_upload) for content that is a stream. It may have up to 512 GiB.
     ///
     /// # Errors
     /// See [`Client::put_stream`].
@@ -275,7 +255,7 @@ impl Client {
         content: impl Stream<Item = Result<Bytes, E>> + Send,
     ) -> Result<Upload, Error> {
         ValueUpload::new(self, key.into_bytes(), PutOptions::new().discard_on_error())
-            .store(BoxedPartReader::of_stream(content))
+            .stage(BoxedPartReader::of_stream(content))
             .await
     }
 

@@ -91,7 +91,7 @@ impl Multipart {
         let (first, last) = parts.into_inner();
         let request = |_: &_| Ok(KvRequest::Receipts { name: ticket.name.clone(), first, last });
         let page = read_from_owner(client, &ticket.name.key, &request, reply_of!(Receipts)).await?;
-        page.filter(|page| page.token == ticket.token).ok_or_else(upload_is_gone)
+        page.filter(|page| page.token == ticket.token).ok_or_else(|| upload_is_gone(&ticket.name.key))
     }
 
     /// Reserves an attempt to store a part. Also returns the attributes of the upload.
@@ -179,7 +179,7 @@ impl PartAttempt<'_> {
                     self.stored_bytes.get_or_init(|| length);
                     Ok(())
                 }
-                Err(PartFailure::Gone) => Err(upload_is_gone()),
+                Err(PartFailure::Gone) => Err(upload_is_gone(&ticket.name.key)),
                 Err(PartFailure::Other(error)) => Err(before_join(error)),
             }
         })

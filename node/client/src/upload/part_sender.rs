@@ -30,10 +30,12 @@ use crate::{
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The parts of an upload, after all were sent.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SentParts {
     pub(crate) ticket: UploadTicket,
     pub(crate) count: u32,
+    /// Length of these parts.
+    pub(crate) bytes: u64,
     /// True if there may be further parts: of an earlier, longer content, or of a lease.
     pub(crate) has_surplus: bool,
 }
@@ -90,25 +92,27 @@ impl PartSender {
         let sending = parts.enumerate().map(|(number, part)| self.clone().send_missing(number, part, known));
         let counting = sending
             .buffer_unordered(IN_FLIGHT_MAX)
-            .try_fold(0, |count, ()| std::future::ready(Ok(count + 1)));
-        let count = tokio::select! {
+            .try_fold((0, 0), |(count, bytes), length| std::future::ready(Ok((count + 1, bytes + length))));
+        let (count, bytes) = tokio::select! {
             // In a fixed order, so that a simulation is reproducible.
             biased;
-            count = counting => count?,
+            sums = counting => sums?,
             failure = self.keep_lease(), if is_leased(self.ticket.name.number) => return Err(failure),
         };
         let has_surplus =
             self.has_renewed.load(Ordering::Relaxed) || known.last().is_some_and(|last| last.number >= count);
-        Ok(SentParts { ticket: self.ticket.clone(), count, has_surplus })
+        Ok(SentParts { ticket: self.ticket.clone(), count, bytes, has_surplus })
     }
 
+    /// Returns the length of the part.
     async fn send_missing(
         self: Arc<Self>,
         number: usize,
         part: Result<ValuePart, Error>,
         known: &[PartSummary],
-    ) -> Result<(), PartFailure> {
+    ) -> Result<u64, PartFailure> {
         let ValuePart { bytes, reservation, .. } = part?;
+        let length = bytes.len() as u64;
         let Some(number) = self.numbers.clone().nth(number) else {
             let parts_max = self.numbers.len();
             let why = format!(
@@ -118,10 +122,10 @@ impl PartSender {
         };
         let known = known.binary_search_by_key(&number, |part| part.number).ok().and_then(|at| known.get(at));
         if known.is_some_and(|known| is_same(known, &bytes)) {
-            return Ok(());
+            return Ok(length);
         }
         let sending = async move {
-            let (_reservation, until) = (reservation, self.client.until_for(bytes.len() as u64));
+            let (_reservation, until) = (reservation, self.client.until_for(length));
             let group = self.client.router.owner(Sought::Key(&self.ticket.name.key)).id();
             let permit = match self.window.clone() {
                 Some(window) => Some(window.enter(group, bytes.len(), until).await?),
@@ -132,7 +136,7 @@ impl PartSender {
                 permit.complete();
             }
             self.has_progress.store(true, Ordering::Relaxed);
-            Ok(sent)
+            Ok(sent.map(|()| length))
         };
         in_background(Box::pin(sending)).await?
     }

@@ -22,7 +22,8 @@ use kv_api::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-use super::{Content, LeasedUpload, PutOptions, Upload, unfinished::uploads_of};
+use super::staged::{Content, STORED_BYTES_MIN};
+use super::{LeasedUpload, PutOptions, Upload, unfinished::uploads_of};
 
 /// Time without a new part after which another writer continues an upload.
 const IDLE_TIME: Duration = Duration::from_secs(10);
@@ -33,10 +34,13 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Result of the first step of an upload.
 enum Started {
-    /// The content is shorter than a part.
+    /// The content can travel with its batch.
     Short(ValuePart),
     Stored(SentParts),
 }
+
+/// Limit for short content whose batch has no other value: the length of a part.
+const ANY_SHORT: usize = usize::MAX;
 
 /// The upload of one value.
 pub(crate) struct ValueUpload<'a> {
@@ -90,7 +94,7 @@ impl<'a> ValueUpload<'a> {
                 }
                 None => {}
             }
-            let (content, _reservation) = match self.start(reader).await? {
+            let (content, _reservation) = match self.start(reader, ANY_SHORT).await? {
                 Started::Short(part) if self.window.is_some() => {
                     return self
                         .client
@@ -117,11 +121,20 @@ impl<'a> ValueUpload<'a> {
         })
     }
 
-    /// Stores the content, and leaves the key unchanged.
+    /// Stores the content for a batch that may have thousands of other uploads.
+    pub(super) fn stage<'b>(&'b self, reader: BoxedPartReader<'b>) -> BoxFuture<'b, Result<Upload, Error>> {
+        self.store(reader, STORED_BYTES_MIN)
+    }
+
+    /// Stores the content, and leaves the key unchanged. Content below `short_bytes_end` stays in the result.
     #[inline(never)]
-    pub(super) fn store<'b>(&'b self, reader: BoxedPartReader<'b>) -> BoxFuture<'b, Result<Upload, Error>> {
+    fn store<'b>(
+        &'b self,
+        reader: BoxedPartReader<'b>,
+        short_bytes_end: usize,
+    ) -> BoxFuture<'b, Result<Upload, Error>> {
         Box::pin(async move {
-            let content = match self.start(reader).await? {
+            let content = match self.start(reader, short_bytes_end).await? {
                 Started::Short(part) => Content::Short(part.bytes),
                 Started::Stored(parts) => Content::Parts(parts),
             };
@@ -137,7 +150,7 @@ impl<'a> ValueUpload<'a> {
         batch_with: &'b (dyn Fn(Upload) -> Batch + Sync),
     ) -> BoxFuture<'b, Result<Revision, Error>> {
         Box::pin(async move {
-            let upload = self.store(reader).await?;
+            let upload = self.store(reader, ANY_SHORT).await?;
             let written = self.client.commit(batch_with(upload.clone())).await;
             // Also after a success: a version that exists already takes no parts.
             if let Content::Parts(parts) = upload.content {
@@ -154,7 +167,7 @@ impl<'a> ValueUpload<'a> {
         reader: BoxedPartReader<'b>,
     ) -> BoxFuture<'b, Result<LeasedUpload, Error>> {
         Box::pin(async move {
-            let (content, _reservation) = match self.start(reader).await? {
+            let (content, _reservation) = match self.start(reader, ANY_SHORT).await? {
                 Started::Short(part) => (Content::Short(part.bytes), Some(part.reservation)),
                 Started::Stored(parts) => (Content::Parts(parts), None),
             };
@@ -162,11 +175,11 @@ impl<'a> ValueUpload<'a> {
         })
     }
 
-    async fn start(&self, reader: BoxedPartReader<'_>) -> Result<Started, Error> {
+    async fn start(&self, reader: BoxedPartReader<'_>, short_bytes_end: usize) -> Result<Started, Error> {
         let bytes_max = self.client.limits_for(&self.key).await?.value_bytes_max;
         let mut parts =
             ValueParts::begin(reader, self.options.length, bytes_max, self.window.is_none()).await?;
-        match parts.take_short() {
+        match parts.take_short(short_bytes_end) {
             Some(whole) => Ok(Started::Short(whole)),
             // In a box, because each short value would copy its state.
             None => Box::pin(self.start_long(parts)).await,
@@ -208,7 +221,7 @@ impl<'a> ValueUpload<'a> {
         match sender.send_all(parts.into_stream(), &known).await {
             Ok(stored) => Ok(Started::Stored(stored)),
             // The upload may belong to another writer now.
-            Err(PartFailure::Gone) => Err(upload_is_gone()),
+            Err(PartFailure::Gone) => Err(upload_is_gone(key)),
             Err(PartFailure::Other(error)) => {
                 self.end_after(&error, ticket.name).await;
                 Err(before_join(error))

@@ -197,8 +197,8 @@ pub(crate) fn put<K, V>(key: impl IntoBytes<K>, value: impl IntoBytes<V>, ttl: T
     KeyChange::Put { key: key.into_bytes(), value: value.into_bytes(), ttl: ttl.into() }
 }
 
-pub(crate) fn upload_is_gone() -> Error {
-    Error::Failed(texts::upload_ended())
+pub(crate) fn upload_is_gone(key: &[u8]) -> Error {
+    Error::Failed(texts::upload_ended(format_args!("the upload of {:?}", Shortened(key))))
 }
 
 impl fmt::Debug for Batch {

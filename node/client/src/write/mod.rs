@@ -1,6 +1,7 @@
 //! Calls that write keys.
 
 mod batch;
+pub(crate) mod conflicts;
 pub(crate) mod deletes;
 pub(crate) mod once;
 pub(crate) mod sessions;
@@ -58,8 +59,7 @@ impl Client {
         self.commit(Batch::new().put_with_ttl(key, value, time)).await
     }
 
-    /// Deletes a key. Returns the revision of the deletion, also if the key did not exist. If an earlier
-    /// version may have stored the value in parts, use [`delete_object`](Client::delete_object).
+    /// Deletes a key. Returns the revision of the deletion, also if the key did not exist.
     ///
     /// # Errors
     /// See [`Error`]; check [`may_have_happened`](Error::may_have_happened).
@@ -72,6 +72,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::delete`].
+    #[doc(hidden)]
     pub async fn delete_object<F>(&self, key: impl IntoBytes<F>) -> Result<Revision, Error> {
         self.delete_value(key.into_bytes(), None).await
     }

@@ -1,101 +1,32 @@
 //! Transactions: reads become conditions of one write. If it is refused, the transaction runs again.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use kv_api::{
-    kv::{Item, Revision, WriteReply},
+    kv::{Item, Revision},
     limits::RANGE_KEYS_MAX,
     once::{AtomicWrite, Condition, KeyChange},
 };
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
 
 use crate::{
-    Client, Error, IntoBytes, Scan, Ttl, Value,
+    Attributes, Client, Conflicts, Error, IntoBytes, KeyInfo, Scan, Ttl, Upload, Value,
     client::{NEWEST, NO_BYTES},
     object::{Header, object_of_part},
+    values::Shortened,
     write::{cannot_add, put},
 };
 
-/// Number of refusals after which a transaction asks for its turn.
-const REFUSALS_BEFORE_TURN: u32 = 2;
-/// Limit of the pause after the first refusal. It doubles with each further one.
-const PAUSE_BASE: Duration = Duration::from_millis(1);
-/// Number of times that the limit doubles.
-const DOUBLINGS_MAX: u32 = 6;
 /// Start of the keys of the system, which conditions on ranges do not count.
 const RESERVED_PREFIX: &[u8] = b"\0kv/";
 /// Length from which a node takes no value for a counter.
 const COUNTER_BYTES_END: usize = 32;
-
-/// Refusals of a call that reads, and then writes on condition of what it has read.
-pub(crate) struct Conflicts<'a> {
-    client: &'a Client,
-    refusals: u32,
-    turn: Option<u64>,
-    /// Time after which a refusal ends the call; `None`: never.
-    until: Option<Instant>,
-}
-
-impl<'a> Conflicts<'a> {
-    /// Refusals end the call only if the program has set a deadline.
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, refusals: 0, turn: None, until: client.deadline.map(|_| client.until()) }
-    }
-
-    /// Makes a write. If it is refused, returns `None` when it is time to read again.
-    pub(crate) async fn submit(&mut self, write: &AtomicWrite) -> Result<Option<Revision>, Error> {
-        let answered = self.client.writer().submit(write, self.turn).await?;
-        if let WriteReply::Done { revision } = answered.reply {
-            return Ok(Some(revision));
-        }
-        let jitter = &self.client.inner.jitter;
-        // With a turn, the leader does the waiting.
-        if self.turn.is_none() || !answered.had_session {
-            let micros_max = (PAUSE_BASE.as_micros() as u64) << self.refusals.min(DOUBLINGS_MAX);
-            sleep(Duration::from_micros(jitter.next() % micros_max)).await;
-        }
-        self.refusals = self.refusals.saturating_add(1);
-        if self.refusals == REFUSALS_BEFORE_TURN {
-            self.turn = Some(jitter.next());
-        }
-        // A slow call gets its turn even after the deadline.
-        if self.until.is_some_and(|until| Instant::now() >= until) && self.refusals > REFUSALS_BEFORE_TURN + 1
-        {
-            let last = format!("other writes have changed what was read, {} times", self.refusals);
-            return Err(Error::Deadline { may_have_happened: false, last: last.into() });
-        }
-        Ok(None)
-    }
-
-    /// Refusals end a transaction after the deadline of the client.
-    pub(crate) fn of_transaction(client: &'a Client) -> Self {
-        Self { until: Some(client.until()), ..Self::new(client) }
-    }
-
-    /// Begins a run of a transaction.
-    pub(crate) fn begin(&self) -> Transaction {
-        Transaction { client: self.client.linearizable(), log: Arc::default() }
-    }
-
-    /// Ends a run whose body has returned `error`, or none. Returns false if the body must run again.
-    pub(crate) async fn end(&mut self, run: &Transaction, error: Option<&Error>) -> Result<bool, Error> {
-        match error {
-            // A verification would only wait as long again.
-            Some(error) if error.is_unreachable() || matches!(error, Error::Deadline { .. }) => {
-                return Ok(true);
-            }
-            Some(_) => run.discard(),
-            None => {}
-        }
-        let write = run.finish().await?;
-        // One read cannot contradict itself.
-        let needs_nothing = write.changes.is_empty() && write.conditions.len() <= 1;
-        Ok(needs_nothing || self.submit(&write).await?.is_some())
-    }
-}
 
 impl Client {
     /// Runs `body`, and then makes its writes, all or none, if nothing that it has read has changed. Otherwise runs it
@@ -153,35 +84,110 @@ pub struct Transaction {
 /// Reads and writes of a transaction.
 #[derive(Default)]
 struct Accesses {
-    reads: BTreeMap<Bytes, Option<Value>>,
+    /// Each revision with which a key was read. If a key has two, the commit is refused.
+    revisions: BTreeSet<(Bytes, Option<Revision>)>,
+    values: BTreeMap<Bytes, Option<Value>>,
+    infos: BTreeMap<Bytes, Option<KeyInfo>>,
     ranges: Vec<Condition>,
-    /// New value and time to live of each key; `None`: deleted.
-    writes: BTreeMap<Bytes, Option<(Bytes, Ttl)>>,
+    /// `None`: deleted.
+    writes: BTreeMap<Bytes, Option<Written>>,
+}
+
+/// New value of a key.
+#[derive(Clone)]
+struct Written {
+    content: WrittenContent,
+    ttl: Ttl,
+    attributes: Attributes,
+}
+
+#[derive(Clone)]
+enum WrittenContent {
+    Bytes(Bytes),
+    Staged(Upload),
+}
+
+impl Written {
+    fn value_bytes(&self) -> u64 {
+        match &self.content {
+            WrittenContent::Bytes(bytes) => bytes.len() as u64,
+            WrittenContent::Staged(upload) => upload.len(),
+        }
+    }
+
+    fn bytes(&self) -> Result<Bytes, Error> {
+        match &self.content {
+            WrittenContent::Bytes(bytes) => Ok(bytes.clone()),
+            WrittenContent::Staged(upload) => Err(Error::invalid(format!(
+                "a transaction cannot read the upload that it has put to {:?}: `info` returns its length",
+                Shortened(upload.key())
+            ))),
+        }
+    }
+
+    /// Returns the key as this scan would return it.
+    fn to_item(&self, key: &Bytes, scan: &Scan) -> Item {
+        let value_bytes = self.value_bytes();
+        let shown_bytes = scan.value_bytes_max.map_or(value_bytes, |max| max.min(value_bytes)) as usize;
+        let value = self.bytes().ok().filter(|_| !scan.keys_only).map(|value| value.slice(..shown_bytes));
+        Item { key: key.clone(), revision: 0, value_bytes, value, expires_at: None }
+    }
 }
 
 impl Transaction {
+    pub(super) fn new(client: Client) -> Self {
+        Self { client, log: Arc::default() }
+    }
+
     /// Reads a value. A second read of the key returns the same.
     ///
     /// # Errors
-    /// See [`Client::get`].
+    /// [`Error::Invalid`] if the transaction has [put an upload](Self::put_upload) to the key. Otherwise see [`Client::get`].
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
         let key = Bytes::copy_from_slice(key.as_ref());
         let written = self.log.lock().writes.get(&key).cloned();
         let Some(written) = written else { return self.read(key).await };
-        Ok(written.map(|(bytes, _)| Value {
-            value_bytes: bytes.len() as u64,
-            bytes,
+        let Some(written) = written else { return Ok(None) };
+        Ok(Some(Value {
+            bytes: written.bytes()?,
+            value_bytes: written.value_bytes(),
             revision: 0,
             expires_at: None,
         }))
     }
 
     async fn read(&self, key: Bytes) -> Result<Option<Value>, Error> {
-        if let Some(known) = self.log.lock().reads.get(&key) {
+        if let Some(known) = self.log.lock().values.get(&key) {
             return Ok(known.clone());
         }
         let found = self.client.get(key.clone()).await?;
-        Ok(self.log.lock().reads.entry(key).or_insert(found).clone())
+        let mut log = self.log.lock();
+        log.revisions.insert((key.clone(), found.as_ref().map(|found| found.revision)));
+        Ok(log.values.entry(key).or_insert(found).clone())
+    }
+
+    /// Returns length and attributes of a value, without reading it: see [`Client::info`]. As with [`get`](Self::get), the
+    /// transaction runs again if the key changes.
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn info(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyInfo>, Error> {
+        let key = Bytes::copy_from_slice(key.as_ref());
+        if let Some(known) = self.log.lock().known_info(&key) {
+            return Ok(known);
+        }
+        let found = self.client.info(key.clone()).await?;
+        let mut log = self.log.lock();
+        log.revisions.insert((key.clone(), found.as_ref().map(|found| found.revision)));
+        Ok(log.infos.entry(key).or_insert(found).clone())
+    }
+
+    /// Returns true if the key exists: see [`info`](Self::info).
+    ///
+    /// # Errors
+    /// See [`Client::get`].
+    pub async fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        Ok(self.info(key).await?.is_some())
     }
 
     /// Reads up to 1,000 keys in order. The transaction runs again if a key in the part that was read is added, changed
@@ -236,7 +242,7 @@ impl Transaction {
             stored.into_iter().map(|item| (item.key.clone(), item)).collect();
         for (key, written) in log.writes_in(&scan) {
             match written {
-                Some((value, _)) => items.insert(key.clone(), written_item(key, value, &scan)),
+                Some(written) => items.insert(key.clone(), written.to_item(key, &scan)),
                 None => items.remove(key),
             };
         }
@@ -270,14 +276,32 @@ impl Transaction {
         self.put_with_ttl(key, value, Ttl::Never);
     }
 
-    /// Sets a key with a time to live: a [`Duration`], or [`Ttl::Keep`].
+    /// Sets a key with a time to live: a [`Duration`](std::time::Duration), or [`Ttl::Keep`].
     pub fn put_with_ttl<V>(&self, key: impl AsRef<[u8]>, value: impl IntoBytes<V>, ttl: impl Into<Ttl>) {
-        let (key, writes) = (Bytes::copy_from_slice(key.as_ref()), &mut self.log.lock().writes);
-        let ttl = match (ttl.into(), writes.get(&key)) {
-            (Ttl::Keep, Some(earlier)) => earlier.as_ref().map_or(Ttl::Never, |(_, ttl)| *ttl),
-            (ttl, _) => ttl,
+        let content = WrittenContent::Bytes(value.into_bytes());
+        self.log.lock().put(Bytes::copy_from_slice(key.as_ref()), content, ttl.into());
+    }
+
+    /// Sets a key to staged content: see [`Batch::put_upload`](crate::Batch::put_upload). Stage it before the transaction, which
+    /// may run several times.
+    pub fn put_upload(&self, upload: Upload, ttl: impl Into<Ttl>) {
+        self.log.lock().put(upload.key().clone(), WrittenContent::Staged(upload), ttl.into());
+    }
+
+    /// Gives attributes to the value that this transaction has put. A later write of the key removes them.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the transaction has not put the key.
+    pub fn set_attributes(&self, key: impl AsRef<[u8]>, attributes: &Attributes) -> Result<(), Error> {
+        let mut log = self.log.lock();
+        let Some(Some(written)) = log.writes.get_mut(key.as_ref()) else {
+            let key = Shortened(key.as_ref());
+            return Err(Error::invalid(format!(
+                "attributes are written with their value: put {key:?} first"
+            )));
         };
-        writes.insert(key, Some((value.into_bytes(), ttl)));
+        written.attributes = attributes.clone();
+        Ok(())
     }
 
     /// Adds to a counter, and returns the sum: see [`Client::add`]. This reads the key, so the transaction runs again if
@@ -289,16 +313,15 @@ impl Transaction {
         let key = Bytes::copy_from_slice(key.as_ref());
         let read = self.get(&key).await?.map(|found| found.bytes);
         // A clone may have written the key during the read.
-        let writes = &mut self.log.lock().writes;
-        let (value, ttl) = match writes.get(&key).cloned() {
-            Some(Some((value, ttl))) => (Some(value), ttl),
-            Some(None) => (None, Ttl::Never),
-            None => (read, Ttl::Keep),
+        let mut log = self.log.lock();
+        let value = match log.writes.get(&key) {
+            Some(written) => written.as_ref().map(Written::bytes).transpose()?,
+            None => read,
         };
         let sum =
             value.map_or(Some(0), |value| counter(&value)).and_then(|number| number.checked_add(summand));
         let sum = sum.ok_or_else(|| cannot_add(&key, summand))?;
-        writes.insert(key, Some((sum.to_string().into(), ttl)));
+        log.put(key, WrittenContent::Bytes(sum.to_string().into()), Ttl::Keep);
         Ok(sum)
     }
 
@@ -313,36 +336,59 @@ impl Transaction {
     }
 
     /// Returns the write of the transaction.
-    async fn finish(&self) -> Result<AtomicWrite, Error> {
+    pub(super) async fn finish(&self) -> Result<AtomicWrite, Error> {
         let writes = std::mem::take(&mut self.log.lock().writes);
         let mut changes = Vec::with_capacity(writes.len());
         for (key, written) in writes {
+            let Some(Written { content, ttl, attributes }) = written else {
+                changes.push(KeyChange::Delete { key });
+                continue;
+            };
             // The leader takes the time to live from the revision in the condition.
-            if matches!(written, Some((_, Ttl::Keep))) && !self.log.lock().reads.contains_key(&key) {
+            if ttl == Ttl::Keep && !self.log.lock().has_read(&key) {
                 let found = self.client.reader().get_stored(key.clone(), NO_BYTES, NEWEST).await?;
-                self.log.lock().reads.entry(key.clone()).or_insert(found);
+                self.log.lock().revisions.insert((key.clone(), found.map(|found| found.revision)));
             }
-            changes.push(match written {
-                Some((value, ttl)) => put(key, value, ttl),
-                None => KeyChange::Delete { key },
+            changes.push(match content {
+                WrittenContent::Bytes(value) => put(key.clone(), value, ttl),
+                WrittenContent::Staged(upload) => upload.into_change(ttl),
             });
+            let attributes = attributes.encode();
+            changes.extend((!attributes.is_empty()).then_some(KeyChange::Describe { key, attributes }));
         }
-        let Accesses { reads, ranges, .. } = std::mem::take(&mut *self.log.lock());
-        let unchanged = |(key, found): (Bytes, Option<Value>)| {
-            Condition::unchanged(key, found.map(|found| found.revision))
-        };
-        Ok(AtomicWrite {
-            conditions: ranges.into_iter().chain(reads.into_iter().map(unchanged)).collect(),
-            changes,
-        })
+        let Accesses { revisions, ranges, .. } = std::mem::take(&mut *self.log.lock());
+        let unchanged = revisions.into_iter().map(|(key, revision)| Condition::unchanged(key, revision));
+        Ok(AtomicWrite { conditions: ranges.into_iter().chain(unchanged).collect(), changes })
     }
 }
 
 impl Accesses {
-    fn writes_in<'a>(
-        &'a self,
-        scan: &'a Scan,
-    ) -> impl Iterator<Item = (&'a Bytes, &'a Option<(Bytes, Ttl)>)> {
+    fn put(&mut self, key: Bytes, content: WrittenContent, ttl: Ttl) {
+        let ttl = match (ttl, self.writes.get(&key)) {
+            (Ttl::Keep, Some(earlier)) => earlier.as_ref().map_or(Ttl::Never, |earlier| earlier.ttl),
+            (ttl, _) => ttl,
+        };
+        self.writes.insert(key, Some(Written { content, ttl, attributes: Attributes::new() }));
+    }
+
+    fn has_read(&self, key: &Bytes) -> bool {
+        self.values.contains_key(key) || self.infos.contains_key(key)
+    }
+
+    /// Returns the description of a key that the transaction has written, or has asked for before.
+    fn known_info(&self, key: &Bytes) -> Option<Option<KeyInfo>> {
+        let Some(written) = self.writes.get(key) else { return self.infos.get(key).cloned() };
+        Some(written.as_ref().map(|written| KeyInfo {
+            key: key.clone(),
+            revision: 0,
+            value_bytes: written.value_bytes(),
+            expires_at: None,
+            written_at: None,
+            attributes: written.attributes.clone(),
+        }))
+    }
+
+    fn writes_in<'a>(&'a self, scan: &'a Scan) -> impl Iterator<Item = (&'a Bytes, &'a Option<Written>)> {
         let from_start = self.writes.range::<Bytes, _>((Bound::Included(&scan.from), Bound::Unbounded));
         from_start.take_while(|(key, _)| scan.to.as_ref().is_none_or(|to| *key < to))
     }
@@ -351,19 +397,6 @@ impl Accesses {
 /// Returns the number in a value, by the rule that nodes have for [`Client::add`].
 fn counter(value: &[u8]) -> Option<i64> {
     str::from_utf8(value.trim_ascii()).ok()?.parse().ok().filter(|_| value.len() < COUNTER_BYTES_END)
-}
-
-/// Returns a key that the transaction has written, as the scan would return it.
-fn written_item(key: &Bytes, value: &Bytes, scan: &Scan) -> Item {
-    let value_bytes = value.len() as u64;
-    let shown = value.slice(..scan.value_bytes_max.map_or(value_bytes, |max| max.min(value_bytes)) as usize);
-    Item {
-        key: key.clone(),
-        revision: 0,
-        value_bytes,
-        value: (!scan.keys_only).then_some(shown),
-        expires_at: None,
-    }
 }
 
 impl std::fmt::Debug for Transaction {

@@ -8,8 +8,8 @@ use kv_api::{
 };
 
 use crate::{
-    CasOutcome, Cause, Client, Error, IntoBytes, Ttl, Value, client::NEWEST, write::put,
-    write::transaction::Conflicts,
+    CasOutcome, Cause, Client, Error, IntoBytes, Ttl, Value, client::NEWEST, write::conflicts::Conflicts,
+    write::put,
 };
 
 impl Client {
@@ -97,7 +97,7 @@ impl Client {
 struct KeyUpdate<'a> {
     client: &'a Client,
     key: Bytes,
-    conflicts: Conflicts<'a>,
+    conflicts: Conflicts,
 }
 
 impl<'a> KeyUpdate<'a> {

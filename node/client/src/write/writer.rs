@@ -9,6 +9,7 @@ use crate::{
 };
 use futures::{future::BoxFuture, future::join_all};
 use kv_api::{
+    cause::texts,
     kv::WriteReply,
     once::{AtomicWrite, KeyChange},
 };
@@ -125,7 +126,12 @@ fn check_changes(write: &AtomicWrite, answered: Answered) -> Result<Answered, Er
     match (check as usize).checked_sub(write.conditions.len()).map(|change| numbered.nth(change)) {
         None => Ok(answered),
         Some(Some(KeyChange::Add { key, summand })) => Err(cannot_add(key, *summand)),
-        Some(_) if write.changes.iter().any(KeyChange::has_parts) => Err(upload_is_gone()),
-        Some(_) => Err(Error::Unknown("a node refused a write for a condition that it does not have".into())),
+        Some(Some(change)) if change.has_parts() => Err(upload_is_gone(change.key())),
+        // The checks of the uploads' records follow all changes.
+        Some(_) => Err(match Vec::from_iter(write.changes.iter().filter(|change| change.has_parts()))[..] {
+            [] => Error::Unknown("a node refused a write for a condition that it does not have".into()),
+            [only] => upload_is_gone(only.key()),
+            _ => Error::Failed(texts::upload_ended("an upload of this write")),
+        }),
     }
 }

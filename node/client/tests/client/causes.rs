@@ -37,7 +37,7 @@ async fn each_cause_survives_the_wire() {
         (texts::disks_nearly_full(&[2, 3]), Cause::DiskFull),
         (texts::too_many_uploads(), Cause::TooManyUploads),
         (texts::too_many_upload_bytes(2, 1), Cause::TooManyUploadBytes),
-        (KvError::Failed(texts::upload_ended()), Cause::UploadEnded),
+        (KvError::Failed(texts::upload_ended("the upload")), Cause::UploadEnded),
     ];
     assert_causes(errors.map(|(error, cause)| (error, Some(cause)))).await;
 }

@@ -7,9 +7,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use kv_api::buckets::{AclMark, ObjectLabels};
+use kv_api::buckets::ObjectLabels;
 use kv_api::listing::ListedKey;
-use kv_api::versions::{ObjectVersion, VersionChoice, format_id};
+use kv_api::versions::{ObjectVersion, format_id};
 use kv_client::{Attributes, BrowseVersions, Client, Error, ListBudget, ListPosition, Ttl, VersionCalls};
 use percent_encoding::percent_encode;
 use ring::digest::{SHA256, digest};
@@ -115,8 +115,7 @@ fn next_page(
     format!("/?{kind}&key={key}&{parameter}={name}{below}{at}&limit={}&delimiter={delimiter}", query.limit)
 }
 
-/// Copies a version to its key, with its attributes. That makes a new version, so it can be undone. The copy has the ACL of the
-/// version, unless it replaces a private value.
+/// Copies a version to its key, with its attributes. That makes a new version, so it can be undone.
 pub(super) async fn restore(
     client: &Client,
     key: Bytes,
@@ -129,22 +128,11 @@ pub(super) async fn restore(
     let versioning = s3.versioning_of(client, &key).await;
     let versioning = versioning.map_err(|error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error))?;
     if versioning.is_some_and(|it| it.is_suspended) {
-        return Err(HttpError::new(
-            StatusCode::CONFLICT,
-            "the versioning of the bucket is suspended, so a restore could destroy a value: download this version, or \
-             enable versioning",
-        ));
+        return Err(HttpError::new(StatusCode::CONFLICT, VersionCalls::RESTORE_WHILE_SUSPENDED));
     }
-    let ListedKey { value_bytes, attributes, .. } = download.stored_info().clone();
-    let acl = AclMark::of(&attributes).and_then(AclMark::for_restore);
-    let mut attributes = ObjectLabels::attributes_of_copy(&attributes, facts.id).unwrap_or(attributes);
-    if acl.is_some() {
-        let latest = VersionCalls::new(client).info(key.clone(), VersionChoice::Latest).await?;
-        if latest.is_none_or(|(facts, it)| !facts.is_current() || AclMark::of(&it.attributes).is_some()) {
-            let published = ObjectLabels::changed_in(&attributes, &|labels| ObjectLabels { acl, ..labels });
-            attributes = published.unwrap_or(attributes);
-        }
-    }
+    let value_bytes = download.stored_info().value_bytes;
+    let attributes =
+        VersionCalls::new(client).attributes_to_restore(download.stored_info(), facts.id).await?;
     let content = as_body(download.read(0..value_bytes, &resources.downloads).await?);
     let mut body = RequestBody::new(&HeaderMap::new(), content, resources.bodies.clone());
     body.length = Some(value_bytes);

@@ -3,6 +3,7 @@
 mod acls;
 mod forms;
 mod groups;
+mod handle;
 mod lifecycle;
 mod lifecycle_turns;
 mod manage;

@@ -48,7 +48,7 @@ pub struct UploadLimits {
     pub ttl: Duration,
     /// Stored bytes of one user from which on no further part is accepted; `None`: half of the free disk space.
     pub bytes_max: Option<u64>,
-    /// Maximum number of open multipart uploads of one user.
+    /// Maximum number of open multipart uploads of one user, and of its staged uploads.
     pub multiparts_max: u32,
 }
 
@@ -66,7 +66,12 @@ pub(crate) fn upload_space(shared: &Shared) -> UploadSpace {
 /// `value_bytes`: stored bytes of the upload to which the refused write adds a part.
 fn refusal(disk: &DiskGuard, space: &UploadSpace, excess: &UploadExcess, value_bytes: u64) -> KvError {
     match *excess {
-        UploadExcess::Count(UploadKind::Multipart) => texts::too_many_multiparts(space.multiparts_max),
+        UploadExcess::Count(UploadKind::Multipart) => {
+            texts::too_many_of_setting(space.multiparts_max, "unfinished uploads of S3")
+        }
+        UploadExcess::Count(UploadKind::Staged) => {
+            texts::too_many_of_setting(space.multiparts_max, "staged uploads")
+        }
         UploadExcess::Count(_) => texts::too_many_uploads(),
         UploadExcess::Bytes { bytes, max, .. } if space.bytes_max.is_some() => {
             texts::too_many_upload_bytes(bytes, max)
@@ -86,7 +91,10 @@ fn refusal(disk: &DiskGuard, space: &UploadSpace, excess: &UploadExcess, value_b
 
 impl UploadBounds for UploadSpace {
     fn count_max(&self, kind: UploadKind) -> usize {
-        if kind == UploadKind::Multipart { self.multiparts_max as usize } else { UPLOADS_MAX }
+        match kind {
+            UploadKind::Multipart | UploadKind::Staged => self.multiparts_max as usize,
+            UploadKind::Native | UploadKind::Leased => UPLOADS_MAX,
+        }
     }
 
     fn bytes_max(&self, bytes: u64) -> u64 {
@@ -266,6 +274,7 @@ impl Uploads {
         // Leased uploads end on their own.
         let lasting = [
             (UploadKind::Multipart, "open multipart uploads", "; or raise `limits.multipart_uploads_max`"),
+            (UploadKind::Staged, "staged uploads", "; or raise `limits.multipart_uploads_max`"),
             (UploadKind::Native, "unfinished uploads of native clients", ""),
         ];
         lasting.into_iter().filter_map(problem).collect()

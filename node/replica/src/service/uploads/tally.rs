@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv_api::multipart::is_multipart;
-use kv_api::uploads::is_leased;
+use kv_api::uploads::{is_exclusive, is_leased};
 use kv_vlog::{LogTime, UploadId};
 
 use super::number_of;
@@ -15,8 +15,10 @@ use super::number_of;
 /// Kinds of uploads, each with a limit of its own. So abandoned uploads of one kind never stop those of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UploadKind {
-    /// Upload of a native client.
+    /// Upload of a native client that another call may continue.
     Native,
+    /// Any other upload of a native client. Thousands may wait for one commit.
+    Staged,
     /// Put over HTTP or S3.
     Leased,
     Multipart,
@@ -26,6 +28,7 @@ impl UploadKind {
     pub(super) fn of(id: UploadId) -> Self {
         match number_of(id) {
             number if is_leased(number) => Self::Leased,
+            number if is_exclusive(number) => Self::Staged,
             number if is_multipart(number) => Self::Multipart,
             _ => Self::Native,
         }
@@ -36,6 +39,7 @@ impl UploadKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct UploadSums {
     native: usize,
+    staged: usize,
     leased: usize,
     multipart: usize,
     pub stored_bytes: u64,
@@ -49,6 +53,7 @@ impl UploadSums {
     fn count_mut(&mut self, kind: UploadKind) -> &mut usize {
         match kind {
             UploadKind::Native => &mut self.native,
+            UploadKind::Staged => &mut self.staged,
             UploadKind::Leased => &mut self.leased,
             UploadKind::Multipart => &mut self.multipart,
         }

@@ -16,6 +16,7 @@ mod default_retention;
 mod labels;
 mod lost_versions;
 mod operations;
+mod part_lists;
 mod proposal;
 mod range_checks;
 mod read_ahead;

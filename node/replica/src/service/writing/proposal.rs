@@ -14,7 +14,8 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::audited::AuditedEdits;
 use super::labels::note_log_time;
-use super::operations::{WriteContext, list_of, origin_op, take_attributes, to_ops};
+use super::operations::{WriteContext, origin_op, take_attributes, to_ops};
+use super::part_lists::Joins;
 use super::read_ahead::read_ahead;
 use super::{
     RUNTIME_THREAD_BYTES_MAX, WriteTime, acl_marks, default_retention, not_started, read_versions_ahead,
@@ -25,9 +26,6 @@ use crate::service::buckets::{AdmittedBytes, BucketTable, has_keep_rules};
 use crate::service::call::ClientCall;
 use crate::service::shared::Shared;
 use crate::service::uploads::{self, CountedWrite};
-
-/// Maximum number of joins and touches in one write. Each may need some MiB of memory while it is applied.
-const JOINS_MAX: usize = 16;
 
 /// Appends the entry of a write, and waits until it is applied. `admitted` is the result of [`super::admit_keys`].
 pub(super) async fn propose(
@@ -181,29 +179,20 @@ async fn prepare_parts(
         // It would let a user fill a bucket with versions that no quota has admitted.
         versions::require_admin(call, "put the parts of a version")?;
     }
+    let joins = Joins::of(write)?;
     // Waits for the entries of earlier leaders, which may have stored parts.
     call.raft.log_time().await?;
     let counted = call.uploads.admit(call, write).await?;
     let user = call.owner_name().to_owned();
     let mut context = WriteContext { user, upload_ttl: call.uploads.ttl(), ..WriteContext::default() };
-    for (number, change) in write.changes.iter().enumerate() {
+    if !joins.is_empty() {
+        for (number, (list, attributes)) in call.read_store(move |store| joins.read(store)).await?? {
+            context.lists.insert(number, list);
+            context.attributes.insert(number, attributes);
+        }
+    }
+    for change in &write.changes {
         match change {
-            KeyChange::Join { .. }
-            | KeyChange::JoinPieces { .. }
-            | KeyChange::Touch { .. }
-            | KeyChange::PutPartsOf { .. } => {
-                if context.lists.len() == JOINS_MAX {
-                    return Err(KvError::invalid(format!(
-                        "a write may have at most {JOINS_MAX} values in parts"
-                    )));
-                }
-                let change = change.clone();
-                let list = call.read_store(move |store| list_of(store, &change)).await?;
-                if let Some((list, attributes)) = list {
-                    context.lists.insert(number, list);
-                    context.attributes.insert(number, attributes);
-                }
-            }
             // As for a condition: no node could apply an entry that none can evaluate.
             KeyChange::PutPart { ticket, .. } => {
                 let record = uploads::record_key(&ticket.name);
