@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [semver, proofs, product, engine, size, fuzz, upgrade, soak]
+        part: [semver, proofs, product, clients, engine, size, fuzz, upgrade, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     # The same container as in ci.yaml.
@@ -24,7 +24,7 @@ jobs:
           # The parts semver and upgrade need an older commit.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update && apt-get install -y --no-install-recommends jq
+      - run: apt-get update && apt-get install -y --no-install-recommends jq python3-venv
       - run: .ci/long ${{ matrix.part }}
       - if: failure() && matrix.part == 'fuzz'
         uses: actions/upload-artifact@v6

@@ -21,10 +21,11 @@ jobs:
       - name: Install tools
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends buildah debootstrap jq awscli iproute2 python3-yaml umoci
+          apt-get install -y --no-install-recommends buildah debootstrap jq awscli iproute2 python3-venv python3-yaml umoci
           cargo install cargo-deb --version 3.8.0 --locked
       - run: RELEASE_TAG="$GITHUB_REF_NAME" deploy/release target/files
       - run: tests/release.sh target/files
+      - run: tests/install.sh target/files/*.whl
       - uses: actions/upload-artifact@v6
         with:
           name: kvnode-${{ github.ref_name }}

@@ -8,7 +8,7 @@ use kv_tests::{cargo, files};
 
 /// Each crate, the crates of this workspace that it may depend on, and other crates that it must not depend
 /// on. Indirect dependencies count.
-const LAYERS: [(&str, &[&str], &[&str]); 18] = [
+const LAYERS: [(&str, &[&str], &[&str]); 19] = [
     ("kv-testkit", &[], &["openraft", "tarpc"]),
     ("kv-vfs", &[], &["openraft", "tarpc", "tokio"]),
     ("kv-objects", &["kv-vfs"], &["openraft", "tarpc"]),
@@ -26,6 +26,7 @@ const LAYERS: [(&str, &[&str], &[&str]); 18] = [
     ),
     ("kv-fake", &["kv-api"], &["openraft"]),
     ("kv-client", &["kv-api"], &["openraft"]),
+    ("kv-python", &["kv-api", "kv-client"], &["openraft"]),
     (
         "kvadmin",
         &[
