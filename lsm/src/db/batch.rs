@@ -84,6 +84,16 @@ pub(super) struct BatchJoin {
     pub parts: Arc<StagedParts>,
 }
 
+impl BatchJoin {
+    /// Returns the error for parts that are no longer there.
+    pub(super) fn ended(&self) -> StoreError {
+        StoreError::Invalid(format!(
+            "nothing was written: the upload of \"{}\" was written before, or has expired after 7 days",
+            self.key.escape_ascii()
+        ))
+    }
+}
+
 /// Time for which a value exists.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Lifetime {

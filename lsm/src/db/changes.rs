@@ -107,24 +107,20 @@ impl Db {
         joins: &[BatchJoin],
         durability: Durability,
     ) -> Result<WriteOutcome, StoreError> {
-        // As for a condition: an entry that cannot be evaluated must not get into the log.
-        joins.iter().try_for_each(|join| self.store.can_read_parts(&join.key, join.parts.list()))?;
-        let outcome = self.writer.write(ops, durability)?;
-        match outcome {
-            WriteOutcome::Refused { check, .. } => {
-                match joins.iter().find(|join| join.number == check as usize) {
-                    Some(join) => Err(StoreError::Invalid(format!(
-                        "nothing was written: the upload of \"{}\" was written before, or has expired after 7 days",
-                        join.key.escape_ascii()
-                    ))),
-                    None => Ok(outcome),
-                }
-            }
-            _ => {
-                joins.iter().for_each(|join| join.parts.note_joined());
-                Ok(outcome)
+        // An entry that cannot be evaluated must not get into the log. Nor should one that is refused for its parts: a repair
+        // that has lost a table takes such a join for done.
+        for join in joins {
+            if !self.store.has_parts(&join.key, join.parts.list())? {
+                return Err(join.ended());
             }
         }
+        let outcome = self.writer.write(ops, durability)?;
+        if let WriteOutcome::Refused { check, .. } = outcome {
+            let refusing = joins.iter().find(|join| join.number == check as usize);
+            return refusing.map_or(Ok(outcome), |join| Err(join.ended()));
+        }
+        joins.iter().for_each(|join| join.parts.note_joined());
+        Ok(outcome)
     }
 
     /// Returns the operations of a batch, when the log has space for them. If the batch has keys of a key space, the

@@ -71,7 +71,9 @@ impl Db {
         let _key_spaces = self.running.key_spaces.read();
         let key = self.key_to_put(key)?;
         // As for a condition: an entry that cannot be evaluated must not get into the log.
-        self.store.can_read_parts(&key, list)?;
+        if !self.store.has_parts(&key, list)? {
+            return Ok(None);
+        }
         let value = OpValue::Full(list.to_stored(&key, lifetime.expiry(|| self.writer.log_time_now())));
         Ok(match self.write_ops(vec![Op::Put { key, value }], self.durability)? {
             WriteOutcome::Done { revision } => Some(revision),

@@ -51,7 +51,7 @@ pub(crate) fn pointers_taken_by(rows: &PlannedRows) -> Vec<ValuePointer> {
 pub struct AdmittedEntry<'a> {
     pub entry: &'a Entry,
     pub sums: &'a [Sum],
-    /// Parts of its joins.
+    /// Parts of its joins, in their order.
     pub parts: &'a [(Seq, PartPointers)],
     /// Difference between the revisions for clients and the sequence numbers.
     pub shift: u64,
@@ -63,9 +63,10 @@ impl AdmittedEntry<'_> {
     pub(super) fn plain_versions(&self) -> Result<BTreeMap<Seq, StoredVersion>, StoreError> {
         let metadata = EntryMetadata::of(self.entry, self.shift);
         let mut plain = BTreeMap::new();
+        let mut joins = self.parts.iter().peekable();
         for version in versions(self.entry, self.sums) {
             let (_, seq, value) = version?;
-            let parts = self.parts.iter().find(|(join, _)| *join == seq).map(|(_, parts)| parts.clone());
+            let parts = joins.next_if(|(join, _)| *join == seq).map(|(_, parts)| parts.clone());
             let extras = VersionExtras { parts, metadata: metadata.of_version(seq) };
             plain.insert(seq, StoredVersion { seq, value, extras });
         }

@@ -136,7 +136,9 @@ fn uploads_are_written_with_their_batch_and_only_once() {
     collect_all(&db);
 
     db.commit(batch.clone()).unwrap();
+    let logged = db.store().applied();
     assert!(is_invalid(batch.put("index", "again")));
+    assert_eq!(db.store().applied(), logged);
     drop(uploads);
     drop(db.upload("dropped", &values[3][..]).unwrap());
     assert_eq!(part_keys(db.store()).len(), 0);

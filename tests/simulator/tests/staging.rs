@@ -135,6 +135,29 @@ fn write_above_the_budget_of_parts_is_refused_before_it_is_read() {
     });
 }
 
+/// Catches: a short request whose entry has hundreds of MiB, because each touch copies the attributes or the parts of its value.
+#[test]
+fn touches_of_one_write_have_a_budget() {
+    simulate(async |world| {
+        let node = world.nodes(1).setting("limits.value_bytes_max", "4KiB").start().await;
+        let client = node.client().with_deadline(PATIENCE);
+        let attributes = Attributes::new().with_metadata("long", "a".repeat(8_000));
+        let described = stage(&client, "described", &noise(1, 5_000)).await;
+        let many_parts = stage(&client, "many parts", &noise(1, MIB)).await;
+        let batch = Batch::new().put_upload(many_parts, Ttl::Never).put_upload(described, Ttl::Never);
+        client.commit(batch.attributes(&attributes)).await.unwrap();
+        for (key, count, excess) in
+            [("described", 200, "1 MiB of attributes"), ("many parts", 8_193, "2097152 parts")]
+        {
+            let changes = vec![KeyChange::Touch { key: key.into(), ttl: PutTtl::Never }; count];
+            let revision = client.info(key).await.unwrap().unwrap().revision;
+            let touches = Batch::from_write(AtomicWrite { conditions: vec![], changes });
+            let error = client.commit(touches.check(key, Expect::Revision(revision))).await.unwrap_err();
+            assert!(matches!(&error, Error::Invalid(why) if why.contains(excess)), "{error}");
+        }
+    });
+}
+
 /// Catches: a transaction that loses an upload in its second run, or its attributes; one that takes staged content for empty.
 #[test]
 fn transaction_writes_uploads_after_a_conflict() {
@@ -255,6 +278,12 @@ fn one_of_two_jobs_publishes_all_its_shards() {
             (Err(Error::Refused { .. }), Ok(_)) => 1,
             other => panic!("not exactly one job has published: {other:?}"),
         };
+        // A move that takes an entry for each value would never catch up with such commits.
+        let entries = |store: &Groups| store.group(1).store(1).applied().unwrap().index;
+        let before = entries(&store);
+        store.move_to(KeySpan::prefix(b"models/bert/"), 1).await;
+        assert!(entries(&store) - before < 30 + shards / 20, "{before} to {}", entries(&store));
+
         assert_eq!(clients[2].get(MANIFEST).await.unwrap().unwrap().bytes, winner.to_string());
         for number in 0..shards {
             let expected = shard(winner, number);

@@ -23,26 +23,31 @@ use crate::store::view::{Table, TreeView};
 pub(crate) fn find_despite_damage(shared: &StoreInner, entry: &Entry) -> Result<JoinedParts, StoreError> {
     let view = shared.tree.view();
     let named = NamedVersions::new(entry.payload.ops());
-    let find = |(seq, key, list): (Seq, &Bytes, &PartList)| {
-        let mut search = PartSearch { view: &view, found: BTreeMap::new(), damaged: BTreeMap::new() };
+    let mut search = PartSearch { view: &view, found: BTreeMap::new(), damaged: BTreeMap::new() };
+    let mut wanted = BTreeSet::new();
+    for (seq, key, list) in joins(entry) {
         if let (PartSource::Version(put), Some(id)) = (list.source, named.of(seq)) {
             let source = TakenValue { name: (key.clone(), put), id, list: Some(list) };
             let parts = source.find(shared, list.value_bytes(), Expiry::NEVER)?.and_then(|(_, parts)| parts);
             search.add(parts);
         } else {
             search.in_readable_versions(key, list)?;
-            search.in_lost_versions(shared, list)?;
+            wanted.extend(records_of(list).filter(|name| !search.found.contains_key(name)));
         }
+    }
+    // For all joins together, because it reads each damaged table as a whole.
+    search.in_lost_versions(shared, wanted)?;
+    let parts_of = |(seq, _, list): (Seq, &Bytes, &PartList)| {
         let pointers = records_of(list).filter_map(|name| search.found.get(&name).copied()).collect();
         let lost = "a write joins parts whose locations are lost with a table";
         let parts =
             PartPointers::new(list.clone(), pointers).ok_or_else(|| StoreError::Damaged(lost.into()))?;
         Ok((seq, parts))
     };
-    joins(entry).map(find).collect()
+    joins(entry).map(parts_of).collect()
 }
 
-/// Search for the parts of one join.
+/// Search for the parts of the joins of one entry.
 struct PartSearch<'a> {
     view: &'a TreeView,
     found: BTreeMap<RecordName, Pointer>,
@@ -73,10 +78,13 @@ impl PartSearch<'_> {
         Ok(())
     }
 
-    fn in_lost_versions(&mut self, shared: &StoreInner, list: &PartList) -> Result<(), StoreError> {
+    fn in_lost_versions(
+        &mut self,
+        shared: &StoreInner,
+        mut wanted: BTreeSet<RecordName>,
+    ) -> Result<(), StoreError> {
         for table in self.damaged.values() {
-            let wanted: BTreeSet<_> =
-                records_of(list).filter(|name| !self.found.contains_key(name)).collect();
+            wanted.retain(|name| !self.found.contains_key(name));
             self.found.extend(find_lost_records(shared, table, &wanted)?);
         }
         Ok(())

@@ -192,15 +192,15 @@ impl Store {
             .map(drop)
     }
 
-    /// Returns an error if the keys that this join needs cannot be read. Call it before the join is in the log, as
-    /// [`Store::can_read`] for a check.
+    /// Returns true if this join would find its parts now. Call it before the join is in the log, as [`Store::can_read`] for a
+    /// check.
     ///
     /// # Errors
     /// Damage or a failed read.
-    pub(crate) fn can_read_parts(&self, key: &[u8], list: &PartList) -> Result<(), StoreError> {
+    pub(crate) fn has_parts(&self, key: &[u8], list: &PartList) -> Result<bool, StoreError> {
         let (view, read_point) = self.shared.tree.current_read();
         let id = None;
-        has_all_parts(&ViewAt(&view, read_point.seq), key, list, id, read_point.time).map(drop)
+        has_all_parts(&ViewAt(&view, read_point.seq), key, list, id, read_point.time)
     }
 
     /// Evaluates checks on the newest state, without a log entry. Returns the highest sequence number of this state, and

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kv_api::KvError;
 use kv_api::ranges::{KeySpan, MappedGroup, quoted};
 use kv_lsm::keeping::{KeepOrder, object_of, visit_changes_with_kept};
-use kv_lsm::{LogTime, PartsName, ScanItem, ScanStep, Store, StoreError};
+use kv_lsm::{LogTime, PartPointers, PartsName, ScanItem, ScanStep, Store, StoreError};
 use kv_vlog::PartList;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -30,8 +30,10 @@ pub(super) const PAGE_BYTES: u64 = 4 << 20;
 const ITEM_BYTES: u64 = 64;
 /// Maximum memory of the keys that wait for the next round.
 const CHANGED_BYTES_MAX: u64 = 64 << 20;
-/// Maximum number of joins in a page. Each may need some MiB of memory while it is applied.
+/// Number of joins in a page from which on it takes none with shared parts. Each may need some MiB of memory while it is applied.
 const JOINS_MAX: usize = 16;
+/// Number of parts from which on their joins are sent without waiting for further ones.
+const WAITING_PARTS_MAX: usize = 1_024;
 /// Number of changed keys that are looked up together. Their versions keep files from being deleted.
 const LOOKUPS_MAX: usize = 256;
 /// Number of changes after which a reader of their list lets writes continue.
@@ -57,6 +59,9 @@ pub(super) struct RangeCopier<'a> {
     /// Keys of uploads that the target has, with their sequence numbers here.
     sent_uploads: BTreeMap<Bytes, u64>,
     moved_parts: MovedParts,
+    /// Values whose parts are in this page or an earlier one. Their joins need a later page, which they share.
+    waiting_joins: Vec<ScanItem>,
+    waiting_parts: usize,
     /// Cluster version of the target at the start of the move.
     target_version: u32,
     page: Vec<PendingVersion>,
@@ -155,6 +160,8 @@ impl<'a> RangeCopier<'a> {
             },
             sent_uploads: BTreeMap::new(),
             moved_parts: MovedParts::default(),
+            waiting_joins: Vec::new(),
+            waiting_parts: 0,
             target_version,
             page: Vec::new(),
             page_bytes: 0,
@@ -194,6 +201,7 @@ impl<'a> RangeCopier<'a> {
         for item in items.into_iter().filter(|item| item.revision <= start) {
             self.add_key(item).await?;
         }
+        self.add_waiting_joins().await?;
         self.follow_changes().map(|()| rest)
     }
 
@@ -213,6 +221,7 @@ impl<'a> RangeCopier<'a> {
                     None => self.add_delete(key.clone()).await?,
                 }
             }
+            self.add_waiting_joins().await?;
         }
         self.add_uploads().await?;
         self.flush().await?;
@@ -232,22 +241,39 @@ impl<'a> RangeCopier<'a> {
 
     async fn add_key(&mut self, item: ScanItem) -> Result<(), KvError> {
         self.has_expiring_keys |= item.slot.expires().time().is_some();
+        self.keep_order_of(&item.key).await?;
         let Some(parts) = item.parts().cloned() else {
             self.moved_parts.forget(&item.key);
             return self.add_whole(item).await;
         };
-        let name = PartsName::of(parts.list());
-        match self.moved_parts.holder_of(name) {
-            Some(holder) => self.add_shared(&item, parts.list(), holder).await?,
-            None => self.add_joined(&item, parts.list()).await?,
+        if let Some(holder) = self.moved_parts.holder_of(PartsName::of(parts.list())) {
+            self.add_shared(&item, parts.list(), holder).await?;
+            self.note_holder(&item, parts.list());
+            return Ok(());
         }
+        self.add_parts(&item, parts.list()).await?;
+        let is_hidden = object_of(&item.key).is_some();
+        self.waiting_joins.push(item);
+        self.waiting_parts += parts.list().parts.len();
+        if is_hidden || self.waiting_parts >= WAITING_PARTS_MAX {
+            self.add_waiting_joins().await?;
+        }
+        Ok(())
+    }
+
+    /// A join may wait behind the values of other keys, but the versions of one object must arrive in their order.
+    async fn keep_order_of(&mut self, key: &[u8]) -> Result<(), KvError> {
+        if object_of(key).is_some() { self.add_waiting_joins().await } else { Ok(()) }
+    }
+
+    /// Remembers that the target has these parts in this version.
+    fn note_holder(&mut self, item: &ScanItem, list: &PartList) {
         // A version with a time to live may have expired in the target when the next one needs its parts.
         if item.slot.expires().time().is_some() {
             self.moved_parts.forget(&item.key);
         } else {
-            self.moved_parts.note(&item.key, name, self.page_number);
+            self.moved_parts.note(&item.key, PartsName::of(list), self.page_number);
         }
-        Ok(())
     }
 
     async fn add_whole(&mut self, item: ScanItem) -> Result<(), KvError> {
@@ -267,12 +293,13 @@ impl<'a> RangeCopier<'a> {
     }
 
     async fn add_delete(&mut self, key: Bytes) -> Result<(), KvError> {
+        self.keep_order_of(&key).await?;
         self.moved_parts.forget(&key);
         self.add((MovedVersion { key, ..MovedVersion::default() }, None)).await
     }
 
-    /// Sends the parts that the target lacks, and joins them there.
-    async fn add_joined(&mut self, item: &ScanItem, list: &PartList) -> Result<(), KvError> {
+    /// Adds the parts that the target lacks.
+    async fn add_parts(&mut self, item: &ScanItem, list: &PartList) -> Result<(), KvError> {
         let mut end = 0;
         for part in &list.parts {
             let (key, start) = (Bytes::copy_from_slice(&list.upload.part_key(part.number)), end);
@@ -282,10 +309,24 @@ impl<'a> RangeCopier<'a> {
                     .await?;
             }
         }
+        Ok(())
+    }
+
+    /// Sends the parts of the waiting values, and then adds their joins.
+    async fn add_waiting_joins(&mut self) -> Result<(), KvError> {
+        if self.waiting_joins.is_empty() {
+            return Ok(());
+        }
         self.flush().await?;
-        let content =
-            MovedContent::Joined(list.upload.0, list.parts.iter().map(|part| part.number).collect());
-        self.add_with_stamp(item, (MovedVersion { content, ..self.described(item) }, None)).await
+        self.waiting_parts = 0;
+        for item in std::mem::take(&mut self.waiting_joins) {
+            let Some(list) = item.parts().map(PartPointers::list) else { continue };
+            let content =
+                MovedContent::Joined(list.upload.0, list.parts.iter().map(|part| part.number).collect());
+            self.add_with_stamp(&item, (MovedVersion { content, ..self.described(&item) }, None)).await?;
+            self.note_holder(&item, list);
+        }
+        Ok(())
     }
 
     /// Adds a version whose parts another version has in the target.

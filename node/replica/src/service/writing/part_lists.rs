@@ -12,6 +12,9 @@ use kv_vlog::PartList;
 
 use super::operations::list_of;
 
+/// Maximum length of the attributes that the touches of one write copy into its entry. Its request does not count them.
+const KEPT_ATTRIBUTES_BYTES_MAX: usize = 1 << 20;
+
 /// Parts of each change, and the attributes that it keeps, by the number of the change. One is missing if its parts are.
 pub(super) type PartLists = BTreeMap<usize, (PartList, Bytes)>;
 
@@ -59,11 +62,18 @@ impl Joins {
     pub(super) fn read(&self, store: &Arc<Store>) -> Result<Result<PartLists, KvError>, StoreError> {
         let mut lists = PartLists::new();
         let mut parts = 0;
+        let mut attributes_bytes = 0;
         for (number, change) in &self.changes {
             let Some((list, attributes)) = list_of(store, change)? else { continue };
             parts += list.parts.len();
             if parts > WRITE_PARTS_MAX {
                 return Ok(Err(too_many_parts()));
+            }
+            attributes_bytes += attributes.len();
+            if attributes_bytes > KEPT_ATTRIBUTES_BYTES_MAX {
+                return Ok(Err(KvError::invalid(
+                    "the values that one write touches may have 1 MiB of attributes: touch fewer at once",
+                )));
             }
             lists.insert(*number, (list, attributes));
         }
