@@ -133,7 +133,7 @@ pub mod texts {
         KvError::Denied(Reason::new(
             Cause::NoToken,
             "this node requires a token; an administrator creates one with `kvadmin user add`; give it to `kvadmin \
-             --token-file`, or to `Builder::token` of the client",
+             --token-file`, or to your client as its `token`, or in `KVCLIENT_TOKEN_FILE`",
         ))
     }
 

@@ -435,6 +435,9 @@ impl Builder {
 }
 
 fn parse_endpoint(text: &str) -> Result<String, Error> {
+    if crate::settings::has_token(text) {
+        return Err(Error::invalid("an endpoint must be HOST:PORT, but this is a token"));
+    }
     let invalid = |why: &str| Error::invalid(format!("endpoint \"{text}\": {why}"));
     if text.starts_with("https://") {
         return Err(invalid("write HOST:PORT; Builder::tls turns on TLS"));
@@ -471,6 +474,7 @@ mod tests {
         let with_token = |token: &str| Client::builder().endpoints("a:1").token(token).build();
         let token = format!("kvnode_{}\n", "0a".repeat(32));
         assert!(!format!("{:?}", with_token(&token).unwrap()).contains("0a0a"));
+        assert!(!built(&[&token]).unwrap_err().to_string().contains("0a0a"));
         let cut_token = &token[..60];
         let error = with_token(cut_token).unwrap_err().to_string();
         assert!(error.contains("not a token") && !error.contains("0a0a"), "{error}");

@@ -134,7 +134,7 @@ pub fn token_in_file(file: &Path, opened: io::Result<impl Read>) -> Result<Strin
 }
 
 /// Returns true if a text contains a token, or a long part of one. Such a text must not be printed.
-fn has_token(text: &str) -> bool {
+pub(crate) fn has_token(text: &str) -> bool {
     const DIGITS_MIN: usize = 16;
     let digits = |rest: &str| rest.chars().take_while(char::is_ascii_hexdigit).count();
     text.split("kvnode_").skip(1).any(|rest| digits(rest) >= DIGITS_MIN)

@@ -25,7 +25,15 @@ from ._errors import (
     Unavailable,
     UploadEnded,
 )
-from ._files import AsyncUploadWriter, AsyncValueReader, AsyncValueWriter, UploadWriter, ValueReader, ValueWriter
+from ._files import (
+    AsyncUploadWriter,
+    AsyncValueReader,
+    AsyncValueWriter,
+    TextWriter,
+    UploadWriter,
+    ValueReader,
+    ValueWriter,
+)
 from ._iterators import AsyncFeed, AsyncItems, AsyncWatch, Feed, Items, Watch
 from ._native import Batch, Upload
 from ._records import (
@@ -78,6 +86,7 @@ __all__ = [
     "NoSpace",
     "OutcomeUnknown",
     "Refused",
+    "TextWriter",
     "Timeout",
     "Transaction",
     "Unavailable",

@@ -11,16 +11,24 @@ from . import _native
 from ._records import Absent
 
 
-class Buffer(Protocol):
+class _Buffer(Protocol):
     """`collections.abc.Buffer`, which Python 3.11 lacks."""
 
     def __buffer__(self, flags: int, /) -> memoryview: ...
+
+
+class _Array(Protocol):
+    """An array of NumPy, whose types declare no buffer before Python 3.12."""
+
+    @property
+    def __array_interface__(self) -> object: ...
 
 
 class BinaryFile(Protocol):
     def read(self, size: int, /) -> bytes: ...
 
 
+Buffer: TypeAlias = _Buffer | _Array
 Key: TypeAlias = str | bytes
 Content: TypeAlias = str | Buffer
 Value: TypeAlias = Content | BinaryFile | os.PathLike[str]
@@ -67,13 +75,13 @@ def checked(key: Key, expect: Expect | None) -> _native.Batch:
     return _native.Batch() if expect is None else _native.Batch().check(key, expect)
 
 
-def is_for_writing(mode: str, size: int | None, options: PutOptions) -> bool:
+def is_for_writing(mode: str, modes: Sequence[str], size: int | None, options: PutOptions) -> bool:
     """Checks the arguments of `open`."""
-    if mode not in ("rb", "wb"):
-        raise ValueError(f"the mode must be 'rb' or 'wb', not {mode!r}: for text, wrap the file in io.TextIOWrapper")
-    if mode == "rb" and any(option is not None for option in (size, *options)):
-        raise TypeError("only the mode 'wb' takes options")
-    return mode == "wb"
+    if mode not in modes:
+        raise ValueError(f"the mode must be one of {modes}, not {mode!r}")
+    if "r" in mode and any(option is not None for option in (size, *options)):
+        raise TypeError("only a file for writing takes options")
+    return "w" in mode
 
 
 def key_list(keys: Sequence[Key]) -> list[Key]:
@@ -98,12 +106,15 @@ class Source:
             self.size = status.st_size or None if stat.S_ISREG(status.st_mode) else None
             return
         try:
-            self.memory = bytes_of(self._value)  # type: ignore[arg-type]
-            self.size = len(self.memory)
-        except TypeError:
+            view = _native.view_of(self._value)
+        except TypeError as error:
             if not hasattr(value, "read"):
                 expected = "a value as str, bytes, another buffer, a binary file or a path"
-                raise TypeError(f"expected {expected}, not {type(value).__name__}") from None
+                raise TypeError(f"expected {expected}, not {type(value).__name__}") from error
+        else:
+            # Only bytes that are not contiguous are copied.
+            self.memory = view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
+            self.size = view.nbytes
 
     def short(self) -> Content | None:
         """Returns the value if it is in memory, and shorter than a part."""
@@ -124,17 +135,11 @@ class Source:
             yield from _read_to_end(self._value)  # type: ignore[arg-type]
 
 
-def bytes_of(buffer: Buffer) -> memoryview:
-    """Returns a flat view of the bytes in a buffer. Copies them only if they are not contiguous."""
-    view = memoryview(buffer)
-    return view.cast("B") if view.c_contiguous and view.nbytes else memoryview(view.tobytes())
-
-
 def _read_to_end(file: BinaryFile) -> Iterator[bytes]:
     while True:
         piece = file.read(_native.PART_BYTES)
         if not isinstance(piece, bytes | bytearray | memoryview):
-            raise TypeError(f"`read` of the file has returned {type(piece).__name__}: open it with the mode 'rb'")
+            raise TypeError(f"expected a blocking file with the mode 'rb', but `read` returns {type(piece).__name__}")
         if not piece:
             return
         yield piece

@@ -1,6 +1,6 @@
 """The client for asyncio. Its twins in `_client` describe the calls."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Literal, TypeVar, overload
 
 from . import _native
@@ -23,13 +23,17 @@ from ._files import AsyncUploadWriter, AsyncValueReader, AsyncValueWriter, store
 from ._iterators import AsyncFeed, AsyncItems, AsyncWatch
 from ._native import Batch, Upload
 from ._records import BucketInfo, Change, FeedInfo, Folder, Gone, Item, KeyInfo, UpToDate, Version
-from ._waiting import awaited
+from ._waiting import Unawaited, awaited
 
 T = TypeVar("T")
 
 
 class AsyncTransaction(BaseTransaction):
-    """`Transaction` for asyncio."""
+    """`Transaction` for asyncio. Await its reads and `add`; the other writes do not wait."""
+
+    def __init__(self, run: _native.Transaction, additions: Unawaited) -> None:
+        super().__init__(run)
+        self._additions = additions
 
     async def get(self, key: Key) -> bytes | None:
         return await awaited(self._run.get(key))
@@ -53,8 +57,8 @@ class AsyncTransaction(BaseTransaction):
     ) -> list[Item]:
         return await awaited(self._run.scan(Range(prefix, start, end, limit, reverse, keys_only, omit_long_values)))
 
-    async def add(self, key: Key, amount: int = 1) -> int:
-        return await awaited(self._run.add(key, amount))
+    def add(self, key: Key, amount: int = 1) -> Coroutine[None, None, int]:
+        return self._additions.track(lambda: awaited(self._run.add(key, amount)))
 
 
 class AsyncBucket:
@@ -108,7 +112,10 @@ class AsyncFeeds:
 
 
 class AsyncClient(BaseClient):
-    """`Client` for asyncio, with the same calls. Cancelling a call ends it, but its write may still happen."""
+    """`Client` for asyncio, which describes the calls. Cancelling a call ends it, but its write may still happen.
+
+    Await each call, except `scan`, `browse`, `mirror`, `feed`, `begin_upload`, `bucket` and `feeds`. Files are binary.
+    """
 
     async def get(self, key: Key) -> bytes | None:
         return await awaited(self._connection.get(key))
@@ -179,8 +186,10 @@ class AsyncClient(BaseClient):
         conflicts = _native.Conflicts(self._connection)
         while True:
             run = await awaited(conflicts.begin())
+            additions = Unawaited()
             try:
-                result = await function(AsyncTransaction(run))
+                result = await function(AsyncTransaction(run, additions))
+                additions.refuse("add")
             except (Timeout, Unavailable):
                 raise
             except Exception:
@@ -222,7 +231,7 @@ class AsyncClient(BaseClient):
         metadata: Metadata | None = None,
     ) -> AsyncValueReader | AsyncValueWriter:
         options = PutOptions(ttl, expect, content_type, metadata)
-        if is_for_writing(mode, size, options):
+        if is_for_writing(mode, ("rb", "wb"), size, options):
             return AsyncValueWriter(self._connection.begin_put(key, size, options))
         return AsyncValueReader(await awaited(self._connection.open_reader(key)), key)
 

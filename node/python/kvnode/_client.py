@@ -1,6 +1,7 @@
 """The client whose calls block."""
 
 import inspect
+import io
 from collections.abc import Callable, Sequence
 from typing import Literal, TypeVar, overload
 
@@ -20,7 +21,7 @@ from ._arguments import (
 )
 from ._common import BaseClient, BaseTransaction
 from ._errors import Timeout, Unavailable
-from ._files import UploadWriter, ValueReader, ValueWriter, store
+from ._files import TextWriter, UploadWriter, ValueReader, ValueWriter, store
 from ._iterators import Feed, Items, Watch
 from ._native import Batch, Upload
 from ._records import BucketInfo, Change, FeedInfo, Folder, Gone, Item, KeyInfo, UpToDate, Version
@@ -162,9 +163,9 @@ class Client(BaseClient):
     ) -> int:
         """Sets a key, and returns its new revision. The write is durable then.
 
-        The value is text, any buffer, a binary file, or the `pathlib.Path` of a file, of any length. With `ttl`, the
-        key expires after that time. With `expect`, the call raises `Refused` unless the key has this revision, or
-        is `ABSENT`.
+        The value is text, any buffer, the `pathlib.Path` of a file, or a binary file from its present position on.
+        It may have any length. With `ttl`, the key expires after that time. With `expect`, the call raises `Refused`
+        unless the key has this revision, or is `ABSENT`. The names in `metadata` are stored in lower case.
         """
         options = PutOptions(ttl, expect, content_type, metadata)
         source = Source(value)
@@ -193,8 +194,8 @@ class Client(BaseClient):
     ) -> Items[Item]:
         """Lists keys with their values, in order, from one snapshot.
 
-        The keys begin with `prefix`, and lie from `start` up to, but without, `end`. A value above 64 MiB raises
-        `Invalid`, unless you set `keys_only` or `omit_long_values`.
+        The keys begin with `prefix`. The list begins at the key `start`, and stops before the key `end`; both include
+        the prefix. A value above 64 MiB raises `Invalid`, unless you set `keys_only` or `omit_long_values`.
         """
         return Items(self._connection.scan(Range(prefix, start, end, limit, reverse, keys_only, omit_long_values)))
 
@@ -238,9 +239,9 @@ class Client(BaseClient):
                 if conflicts.end(run).wait():
                     raise
             else:
-                if inspect.iscoroutine(result):
+                if inspect.iscoroutine(result) or inspect.isgenerator(result):
                     result.close()
-                    raise TypeError("an async function needs `AsyncClient.transaction`")
+                    raise TypeError("the function must not be a generator, and may be async only for `AsyncClient`")
                 if conflicts.end(run).wait():
                     return result
             finally:
@@ -262,6 +263,22 @@ class Client(BaseClient):
         metadata: Metadata | None = None,
     ) -> ValueWriter: ...
 
+    @overload
+    def open(self, key: Key, mode: Literal["r"]) -> io.TextIOWrapper: ...
+
+    @overload
+    def open(
+        self,
+        key: Key,
+        mode: Literal["w"],
+        *,
+        size: int | None = None,
+        ttl: Seconds | None = None,
+        expect: Expect | None = None,
+        content_type: str | None = None,
+        metadata: Metadata | None = None,
+    ) -> TextWriter: ...
+
     def open(
         self,
         key: Key,
@@ -272,16 +289,19 @@ class Client(BaseClient):
         expect: Expect | None = None,
         content_type: str | None = None,
         metadata: Metadata | None = None,
-    ) -> ValueReader | ValueWriter:
-        """Opens a value as a binary file.
+    ) -> ValueReader | ValueWriter | io.TextIOWrapper:
+        """Opens a value as a file.
 
         With "rb", the file can seek, and a missing key raises `FileNotFoundError`. With "wb", it replaces the value
         when it is closed, with the options of `put`. With `size`, content of another length is an error.
+        "r" and "w" do the same for text in UTF-8.
         """
         options = PutOptions(ttl, expect, content_type, metadata)
-        if is_for_writing(mode, size, options):
-            return ValueWriter(self._connection.begin_put(key, size, options), key)
-        return ValueReader(self._connection.open_reader(key).wait(), key)
+        if is_for_writing(mode, ("rb", "wb", "r", "w"), size, options):
+            writer = ValueWriter(self._connection.begin_put(key, size, options), key)
+            return writer if mode == "wb" else TextWriter(writer)
+        reader = ValueReader(self._connection.open_reader(key).wait(), key)
+        return reader if mode == "rb" else io.TextIOWrapper(reader, "utf-8")
 
     def watch(self, prefix: Key = "", *, after: str | None = None, value_bytes_max: int | None = None) -> Watch:
         """Returns each put and delete of a prefix, from now on, or after an earlier `Watch.position`.

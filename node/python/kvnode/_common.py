@@ -1,5 +1,6 @@
 """The parts of the two clients that never wait."""
 
+import os
 from collections.abc import Sequence
 from typing import Self
 
@@ -28,6 +29,10 @@ class BaseClient:
         if token is not None and token_file is not None:
             raise TypeError("give either `token` or `token_file`")
         addresses = endpoints if isinstance(endpoints, str) else ",".join(endpoints)
+        # The files are read again after a fork, perhaps in another directory.
+        token_file, tls_ca, tls_cert, tls_key = (
+            None if path is None else os.path.abspath(path) for path in (token_file, tls_ca, tls_cert, tls_key)
+        )
         self.__setstate__(Settings(addresses, token, token_file, tls_ca, tls_cert, tls_key, timeout))
 
     @classmethod

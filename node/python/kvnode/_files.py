@@ -6,14 +6,15 @@ import io
 import operator
 import os
 import sys
-from collections.abc import Iterator
+import warnings
+from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Generic, Self, TypeVar
 
 from . import _native
 from ._arguments import Buffer, Content, Key, Source
 from ._records import KeyInfo
-from ._waiting import awaited
+from ._waiting import Unawaited, awaited
 
 T = TypeVar("T")
 
@@ -60,7 +61,7 @@ class _RawReader(io.RawIOBase):
         return self._cursor.position
 
     def readinto(self, buffer: Buffer, /) -> int:
-        count = self._cursor.reader.read_into(self._cursor.position, memoryview(buffer).cast("B")).wait()
+        count = self._cursor.reader.read_into(self._cursor.position, _native.view_of(buffer).cast("B")).wait()
         self._cursor.position += count
         return count
 
@@ -96,6 +97,7 @@ class AsyncValueReader:
     def __init__(self, reader: _native.Reader | None, key: Key) -> None:
         self._cursor = _Cursor(reader, key)
         self.info = self._cursor.info
+        self._reading = asyncio.Lock()
 
     def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
         return self._cursor.seek(offset, whence)
@@ -105,18 +107,18 @@ class AsyncValueReader:
 
     async def readinto(self, buffer: Buffer) -> int:
         """Fills the buffer, unless the value ends before. Returns the number of bytes."""
-        view = memoryview(buffer).cast("B")
-        start = self._cursor.position
-        filled = 0
-        while count := await awaited(self._cursor.reader.read_into(start + filled, view[filled:])):
-            filled += count
-        self._cursor.position = start + filled
+        view = _native.view_of(buffer).cast("B")
+        async with self._reading:
+            start = self._cursor.position
+            filled = 0
+            while count := await awaited(self._cursor.reader.read_into(start + filled, view[filled:])):
+                filled += count
+            self._cursor.position = start + filled
         return filled
 
     async def read(self, size: int | None = -1) -> bytes:
         buffer = bytearray(_bytes_to_read(size, self.info.size - self.tell()))
-        await self.readinto(buffer)
-        return bytes(buffer)
+        return bytes(memoryview(buffer)[: await self.readinto(buffer)])
 
     def close(self) -> None:
         self._cursor.reader.close()
@@ -133,18 +135,22 @@ class _Sink(Generic[T]):
 
     def __init__(self, writer: _native.Writer[T]) -> None:
         self._writer = writer
+        self._has_failed = False
         self.size = 0
 
     @contextmanager
     def _aborting_on_error(self) -> Iterator[None]:
+        if self._has_failed:
+            raise ValueError("an earlier call has failed, so this file stores nothing: write it again from its start")
         try:
             yield
         except BaseException:
+            self._has_failed = True
             self.abort()
             raise
 
     def write(self, data: Buffer) -> int:
-        size = memoryview(data).nbytes
+        size = _native.view_of(data).nbytes
         with self._aborting_on_error():
             for piece in Source(data).pieces():
                 self._writer.write(piece).wait()
@@ -152,7 +158,7 @@ class _Sink(Generic[T]):
         return size
 
     async def write_async(self, data: Buffer) -> int:
-        size = memoryview(data).nbytes
+        size = _native.view_of(data).nbytes
         with self._aborting_on_error():
             for piece in Source(data).pieces():
                 await awaited(self._writer.write(piece))
@@ -235,6 +241,7 @@ class ValueWriter(_Writer[int]):
         super().__init__(writer, key)
         self._is_in_block = False
         self._is_aborted = False
+        self._skips_close = False
         self._earlier_exception = sys.exception()
 
     def abort(self) -> None:
@@ -242,8 +249,12 @@ class ValueWriter(_Writer[int]):
         super().abort()
 
     def close(self) -> None:
-        """Stores the value. Within a `with` block, only its end does, so that wrappers may close the file."""
-        if self.closed:
+        """Stores the value. Within a `with` block, only its end does, so that wrappers may close the file.
+
+        While an exception from after the opening is handled, this stores nothing, and raises that exception again.
+        """
+        if self.closed or self._skips_close:
+            self._skips_close = False
             return
         super().close()
         if self._is_in_block:
@@ -269,8 +280,34 @@ class ValueWriter(_Writer[int]):
 
     def _dealloc_warn(self, _wrapper: object) -> None:
         """The wrappers of `io` call this before they close the file, if they were abandoned."""
-        if not self._is_in_block:
-            self.abort()
+        self._skips_close = True
+
+    def __del__(self) -> None:
+        if not self.closed:
+            warnings.warn(f"{self.name!r} was not stored, because its file was never closed", RuntimeWarning, 2)
+        super().__del__()
+
+
+class TextWriter(io.TextIOWrapper):
+    """A `ValueWriter` for text, which is stored as UTF-8."""
+
+    buffer: ValueWriter
+
+    def __init__(self, writer: ValueWriter) -> None:
+        super().__init__(writer, "utf-8", newline="")
+
+    def __enter__(self) -> Self:
+        self.buffer.__enter__()
+        return self
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        try:
+            if kind is None and not self.closed:
+                self.flush()
+        except BaseException:
+            self.buffer.abort()
+            raise
+        self.buffer.__exit__(kind)
 
 
 class UploadWriter(_Writer[_native.Upload]):
@@ -292,9 +329,22 @@ class _AsyncWriter(Generic[T]):
     def __init__(self, writer: _native.Writer[T]) -> None:
         self._sink = _Sink(writer)
         self._is_aborted = False
+        self._unawaited = Unawaited()
+        self._writing = asyncio.Lock()
 
-    async def write(self, data: Buffer) -> int:
-        return await self._sink.write_async(data)
+    def write(self, data: Buffer) -> Coroutine[None, None, int]:
+        """Await it. So libraries that expect a blocking file, such as `pickle`, cannot write to this one."""
+
+        async def in_turn() -> int:
+            async with self._writing:
+                return await self._sink.write_async(data)
+
+        return self._unawaited.track(in_turn)
+
+    async def finish(self) -> T:
+        """Waits until all content is stored. Returns the new revision of the key, or the upload."""
+        self._unawaited.refuse("write")
+        return await self._sink.finish_async()
 
     def tell(self) -> int:
         return self._sink.size
@@ -314,7 +364,7 @@ class AsyncValueWriter(_AsyncWriter[int]):
     revision: int | None = None
 
     async def finish(self) -> int:
-        self.revision = await self._sink.finish_async()
+        self.revision = await super().finish()
         return self.revision
 
     async def __aexit__(self, kind: object, *_: object) -> None:
@@ -326,9 +376,6 @@ class AsyncValueWriter(_AsyncWriter[int]):
 
 class AsyncUploadWriter(_AsyncWriter[_native.Upload]):
     """`UploadWriter` for asyncio."""
-
-    async def finish(self) -> _native.Upload:
-        return await self._sink.finish_async()
 
     async def __aexit__(self, kind: object, *_: object) -> None:
         if kind is not None:

@@ -1,9 +1,12 @@
-"""Iterators over lists and changes. Each ends after its first error, and can be closed from another thread."""
+"""Iterators over lists and changes. Each repeats its first error, and can be closed from another thread."""
 
 from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Generic, Protocol, Self, TypeVar
 
 from . import _native
+from ._errors import Error, Refused
 from ._records import Change, FeedChange
 from ._waiting import awaited
 
@@ -19,11 +22,33 @@ class _Records(Generic[T]):
     def __init__(self, stream: _Stream[T]) -> None:
         self._stream = stream
         self._received: deque[T] = deque()
+        self._error: Error | None = None
 
     def close(self) -> None:
         """Ends the iteration, also if another thread or task waits for it."""
         self._stream.close()
         self._received.clear()
+
+    @contextmanager
+    def _receiving(self) -> Iterator[None]:
+        """Repeats an error, because the end of the stream after it is not the end of the records."""
+        if self._error is not None:
+            raise self._error
+        try:
+            with _explaining_refusals():
+                yield
+        except Error as error:
+            self._error = error
+            raise
+
+
+@contextmanager
+def _explaining_refusals() -> Iterator[None]:
+    try:
+        yield
+    except Refused as refusal:
+        refusal.args = (f"the feed {refusal.key} has another consumer, or was skipped or removed",)
+        raise
 
 
 class Items(_Records[T]):
@@ -34,7 +59,8 @@ class Items(_Records[T]):
 
     def __next__(self) -> T:
         if not self._received:
-            self._received.extend(self._stream.next().wait())
+            with self._receiving():
+                self._received.extend(self._stream.next().wait())
         try:
             return self._received.popleft()
         except IndexError:
@@ -55,7 +81,8 @@ class AsyncItems(_Records[T]):
 
     async def __anext__(self) -> T:
         if not self._received:
-            self._received.extend(await awaited(self._stream.next()))
+            with self._receiving():
+                self._received.extend(await awaited(self._stream.next()))
         try:
             return self._received.popleft()
         except IndexError:
@@ -68,46 +95,42 @@ class AsyncItems(_Records[T]):
         self.close()
 
 
-class Watch(Items[Change]):
-    """The changes of a prefix: see `Client.watch`."""
-
+class _Watching(_Records[Change]):
     _stream: _native.Watch
 
     def position(self) -> str:
-        """Returns the point after the last returned change, for the argument `after` of a later watch."""
-        return self._stream.position().wait()
+        """Returns the point after the last returned change, for the argument `after` of a later watch. Never waits."""
+        return self._stream.position()
 
 
-class AsyncWatch(AsyncItems[Change]):
+class Watch(Items[Change], _Watching):
+    """The changes of a prefix: see `Client.watch`."""
+
+
+class AsyncWatch(AsyncItems[Change], _Watching):
     """`Watch` for asyncio."""
 
-    _stream: _native.Watch
 
-    async def position(self) -> str:
-        return await awaited(self._stream.position())
-
-
-class Feed(Items[FeedChange]):
-    """The changes of a feed: see `Client.feed`."""
-
+class _Consuming(_Records[FeedChange]):
     _stream: _native.Feed
-
-    def commit(self) -> None:
-        """Confirms all changes that were returned. That costs a write."""
-        self._stream.commit().wait()
 
     def has_next(self) -> bool:
         """Returns true if the next change has already arrived, so that a commit can wait for it."""
-        return self._stream.has_next().wait()
+        return self._stream.has_next()
 
 
-class AsyncFeed(AsyncItems[FeedChange]):
+class Feed(Items[FeedChange], _Consuming):
+    """The changes of a feed: see `Client.feed`."""
+
+    def commit(self) -> None:
+        """Confirms all changes that were returned. That costs a write."""
+        with _explaining_refusals():
+            self._stream.commit().wait()
+
+
+class AsyncFeed(AsyncItems[FeedChange], _Consuming):
     """`Feed` for asyncio."""
 
-    _stream: _native.Feed
-
     async def commit(self) -> None:
-        await awaited(self._stream.commit())
-
-    async def has_next(self) -> bool:
-        return await awaited(self._stream.has_next())
+        with _explaining_refusals():
+            await awaited(self._stream.commit())

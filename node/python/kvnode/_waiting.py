@@ -5,6 +5,7 @@ A call is polled only while its task runs. So a task that is cancelled has eithe
 
 import asyncio
 import itertools
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypeVar
 from weakref import WeakKeyDictionary
 
@@ -49,3 +50,25 @@ async def awaited(call: _native.Call[T]) -> T:
     if loop not in _of_loop:
         _of_loop[loop] = _Waiters(loop)
     return await _of_loop[loop].result_of(call, loop)
+
+
+class Unawaited:
+    """Counts the calls that were not awaited. Python only warns of them, and a commit would go on without them."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def track(self, call: Callable[[], Awaitable[T]]) -> Coroutine[None, None, T]:
+        self._count += 1
+
+        async def run() -> T:
+            try:
+                return await call()
+            finally:
+                self._count -= 1
+
+        return run()
+
+    def refuse(self, name: str) -> None:
+        if self._count:
+            raise RuntimeError(f"nothing was written, because a call of `{name}` was not awaited")

@@ -48,8 +48,20 @@ impl FromPyObject<'_, '_> for Content {
         }
         let wrong =
             |_| wrong_type("a value as str, bytes or another buffer (stage a file with `upload`)", &value);
-        PyMemoryView::from(&value).map_err(wrong)?.call_method0("tobytes")?.extract()
+        view_of(&value).map_err(wrong)?.call_method0("tobytes")?.extract()
     }
+}
+
+/// Returns the `memoryview` of a buffer. Refuses an array of objects, whose bytes are addresses in memory.
+#[pyfunction]
+pub fn view_of<'py>(buffer: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyMemoryView>> {
+    let view = PyMemoryView::from(buffer)?;
+    let format: String = view.getattr("format")?.extract()?;
+    // The names of fields stand between colons.
+    if format.split(':').step_by(2).any(|codes| codes.contains('O')) {
+        return Err(PyTypeError::new_err("an array of objects has no bytes to store: pickle it first"));
+    }
+    Ok(view)
 }
 
 /// A time in seconds, or a `timedelta`.
@@ -62,10 +74,10 @@ impl FromPyObject<'_, '_> for Seconds {
         if time.is_instance_of::<PyDelta>() {
             return time.extract().map(Self);
         }
-        let seconds = time.extract().map_err(|_| wrong_type("seconds or a timedelta", &time))?;
-        Duration::try_from_secs_f64(seconds)
-            .map(Self)
-            .map_err(|error| PyValueError::new_err(error.to_string()))
+        let seconds: f64 = time.extract().map_err(|_| wrong_type("seconds or a timedelta", &time))?;
+        Duration::try_from_secs_f64(seconds).map(Self).map_err(|_| {
+            PyValueError::new_err(format!("a time must be finite and not negative, but is {seconds}"))
+        })
     }
 }
 
@@ -86,7 +98,7 @@ impl FromPyObject<'_, '_> for Expected {
         let revision = expected.extract().ok().filter(|_| !expected.is_instance_of::<PyBool>());
         revision
             .map(|revision| Self(Expect::Revision(revision)))
-            .ok_or_else(|| wrong_type("a revision or kvnode.ABSENT", &expected))
+            .ok_or_else(|| wrong_type("a revision of 0 or more, or kvnode.ABSENT", &expected))
     }
 }
 

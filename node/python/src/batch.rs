@@ -1,5 +1,7 @@
 //! `kvnode.Batch` and `kvnode.Upload`, which users get without a wrapper.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 use kv_client::Ttl;
 use pyo3::prelude::*;
 
@@ -120,6 +122,10 @@ impl Upload {
     #[staticmethod]
     fn from_bytes(py: Python<'_>, handle: Content) -> PyResult<Self> {
         kv_client::Upload::from_bytes(&handle.0).map(Self).map_err(|error| raised(py, error))
+    }
+
+    fn __hash__(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(self.0.key())
     }
 
     fn __reduce__<'py>(this: &Bound<'py, Self>) -> PyResult<(Bound<'py, PyAny>, (Vec<u8>,))> {

@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use crate::arguments::{Expected, Metadata, Range, Seconds, attributes_of, ttl_of};
 use crate::batch::{Batch, Upload};
 use crate::call::Call;
-use crate::changes::{Feed, Items};
+use crate::changes::{Feed, Items, Watch};
 use crate::errors::raised;
 use crate::files::{Destination, Writer};
 use crate::process::ProcessLocal;
@@ -149,8 +149,8 @@ impl Connection {
         let range = followed(prefix, value_bytes_max);
         Call::new(py, async move {
             match after {
-                Some(position) => client.resume_at(range, &position).await,
-                None => client.watch(range, None).await,
+                Some(position) => Watch::begin(client.resume_at(range, &position)).await,
+                None => Watch::begin(client.watch(range, None)).await,
             }
         })
     }

@@ -29,6 +29,7 @@ mod transaction;
 mod _native {
     #[pymodule_export]
     use crate::{
+        arguments::view_of,
         batch::{Batch, Upload},
         bucket::{Bucket, Feeds},
         call::{Call, Wakeups},

@@ -55,6 +55,30 @@ class Asyncio(NodeTest):
         asyncio.run(run())
         self.assert_value("copy", content[7:])
 
+    def test_concurrent_reads_and_writes_of_a_file_take_turns(self) -> None:
+        pieces = [os.urandom(5 * MIB) for _ in range(3)]
+
+        async def run() -> list[bytes]:
+            async with await self.client.open("turns", "wb") as writer:
+                await asyncio.gather(*(writer.write(bytearray(piece)) for piece in pieces))
+            async with await self.client.open("turns") as reader:
+                return await asyncio.gather(*(reader.read(5 * MIB) for _ in range(4)))
+
+        self.assertTrue(asyncio.run(run()) == [*pieces, b""])
+
+    def test_write_that_was_not_awaited_prevents_the_commit(self) -> None:
+        async def write_file() -> None:
+            async with await self.client.open("forgotten", "wb") as writer:
+                writer.write(b"value").close()
+
+        async def function(t: kvnode.AsyncTransaction) -> None:
+            t.put("forgotten", "")
+            t.add("sum").close()
+
+        for forgetful in (write_file(), self.client.transaction(function)):
+            self.assertRaisesRegex(RuntimeError, "not awaited", asyncio.run, forgetful)
+        self.assert_value("forgotten", None)
+
     def test_cancelled_wait_loses_no_change(self) -> None:
         keys = [f"w/{number:03}" for number in range(100)]
 

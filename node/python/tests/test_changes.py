@@ -12,7 +12,7 @@ class Changes(NodeTest):
         with self.kv.watch("w/", value_bytes_max=10) as changes:
             revision = self.kv.commit(kvnode.Batch().put("w/a", "1").delete("w/b"))
             self.assertEqual(next(changes), kvnode.Change("w/a", revision, 1, b"1", None))
-            position = changes.position()
+        position = changes.position()
         self.assertEqual(list(changes), [])
         self.assertEqual(
             next(self.kv.watch("w/", after=position)), kvnode.Change("w/b", revision + 1, None, None, None)
@@ -25,6 +25,7 @@ class Changes(NodeTest):
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(list, changes)
             self.kv.put("loud", "")
+            self.assertIn("@", changes.position())
             changes.close()
             self.assertEqual(waiting.result(PATIENCE_SECONDS), [])
 
@@ -48,6 +49,9 @@ class Changes(NodeTest):
             self.assertEqual(next(feed).kind, "delete")
         with self.kv.feed("search") as feed:
             self.assertEqual((next(feed).kind, feed.has_next()), ("delete", False))
+            next(self.kv.feed("search"))
+            with self.assertRaisesRegex(kvnode.Refused, "another consumer"):
+                feed.commit()
         self.assertEqual([(feed.name, feed.prefix) for feed in feeds.list()], [("search", "f/")])
         self.assertEqual([feeds.remove("search"), feeds.remove("search")], [True, False])
 

@@ -49,11 +49,11 @@ class Files(NodeTest):
         file = self.kv.open("file", "wb")
         file.write(bytes(13 * MIB))
         wait_until(self.cluster.uploads)
-        del file
-        text = io.TextIOWrapper(self.kv.open("file", "wb"), write_through=True)
-        text.write("half")
-        del text
-        gc.collect()
+        with self.assertWarnsRegex(RuntimeWarning, "not stored"):
+            del file
+        with self.assertWarnsRegex(RuntimeWarning, "not stored"):
+            self.kv.open("file", "w").write("half")
+            gc.collect()
         wait_until(lambda: self.cluster.uploads() == 0)
         self.assert_value("file", b"old")
 
@@ -98,3 +98,18 @@ class Files(NodeTest):
             raise KeyError
         with self.assertRaises(ValueError):
             file.finish()
+
+    def test_text_is_stored_whole_or_not_at_all(self) -> None:
+        with self.assertRaises(KeyError), self.kv.open("file", "w") as text:
+            text.write("half")
+            raise KeyError
+        self.assert_value("file", b"old")
+        with self.kv.open("file", "w") as text:
+            text.write("größe\r\n")
+        self.assert_value("file", "größe\r\n".encode())
+        self.assertEqual(list(self.kv.open("file", "r")), ["größe\n"])
+
+        file = self.kv.open("file", "wb")
+        io.TextIOWrapper(file).write("dropped wrapper")
+        file.close()
+        self.assert_value("file", b"dropped wrapper")

@@ -1,6 +1,7 @@
 """Keys, batches, uploads, transactions and errors."""
 
 import array
+import ctypes
 import inspect
 import io
 import os
@@ -34,7 +35,7 @@ class Keys(NodeTest):
         self.assert_value("value", "größe".encode())
 
     def test_wrong_arguments_write_nothing(self) -> None:
-        for value in (7, None, [1, 2], io.StringIO("text")):
+        for value in (7, None, [1, 2], io.StringIO("text"), (ctypes.py_object * 2)()):
             with self.assertRaises(TypeError):
                 self.kv.put("wrong", value)  # type: ignore[arg-type]
         with self.assertRaises(FileNotFoundError):
@@ -139,7 +140,7 @@ class Keys(NodeTest):
     def test_clients_have_the_same_calls(self) -> None:
         for name in ("Client", "Transaction", "Bucket", "Feeds"):
             twins = [getattr(kvnode, prefix + name) for prefix in ("", "Async")]
-            calls = [inspect.getmembers(twin, inspect.isfunction) for twin in twins]
+            calls = [[it for it in inspect.getmembers(twin, inspect.isfunction) if it[0][0] != "_"] for twin in twins]
             blocking, awaited = ({call: list(inspect.signature(it).parameters) for call, it in own} for own in calls)
             self.assertEqual(blocking, awaited)
 
@@ -169,3 +170,8 @@ class Connections(NodeTest):
             kvnode.Client(closed.endpoints, tls_ca=certs / "ca.crt").get("app/key")
         self.assertEqual(caught.exception.cause, "NoToken")
         self.assertNotIn(token, repr(kvnode.Client(closed.endpoints, token=token)))
+
+    def test_failed_scan_does_not_look_complete(self) -> None:
+        items = kvnode.Client(free_address(), timeout=0.1).scan()
+        for _ in range(2):
+            self.assertRaises(kvnode.Unavailable, list, items)

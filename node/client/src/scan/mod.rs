@@ -133,8 +133,8 @@ impl Scan {
             return Ok(());
         }
         Err(Error::invalid(format!(
-            "a scan cannot return the value of {:?}, which has {} bytes: scan with `Scan::omit_long_values`, and read \
-             such values with `get_stream`",
+            "a scan cannot return the value of {:?}, which has {} bytes: scan with `omit_long_values`, and read \
+             such a value as a stream or a file",
             Shortened(&item.key),
             item.value_bytes
         )))
