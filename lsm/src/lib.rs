@@ -27,7 +27,7 @@
 //!
 //! Only one process at a time can open a directory, unless all use [`Db::open_read_only`]. If a setting is invalid,
 //! the error names it. The directory records the settings on which its structure depends, and cannot be opened with others.
-//! The directory stays locked until all handles, key spaces, snapshots and iterators are dropped, even after [`Db::close`].
+//! The directory stays locked until all handles, key spaces, uploads, readers, snapshots and iterators are dropped, even after [`Db::close`].
 //!
 //! ```
 //! use kv_lsm::{Db, Options};

@@ -151,8 +151,8 @@ impl WriteBatch {
         self.change(None, key.as_key(), Some((value.into_value(), Lifetime::For(time))))
     }
 
-    /// Sets a key to the content that [`Db::upload`](crate::Db::upload) has stored, in the key space of that handle. An upload can be
-    /// written only once. To try it again after a refused batch, keep a clone.
+    /// Sets a key to the content that [`Db::upload`](crate::Db::upload) has stored, in the key space of that handle. To try it again
+    /// after a refused batch, keep a clone. Content of 4 KiB or more can be written only once; shorter content is within its handle.
     pub fn put_upload(&mut self, upload: Upload) -> &mut Self {
         self.put_staged(upload, Lifetime::FOREVER)
     }

@@ -337,7 +337,7 @@ fn holder() -> String {
 fn in_use(dir: &Path, error: LockError) -> StoreError {
     match error {
         LockError::Held { holder: found } if found == holder() => {
-            let advice = "drop all handles, key spaces, snapshots and iterators of the earlier open first";
+            let advice = "drop all handles, key spaces, uploads, readers, snapshots and iterators of the earlier open first";
             StoreError::in_use(dir, format!("{found}, the number of this process: {advice}"))
         }
         LockError::Held { holder } => StoreError::in_use(dir, holder),

@@ -117,10 +117,7 @@ impl Seek for ValueReader {
             SeekFrom::Current(offset) => self.position.checked_add_signed(offset),
         };
         let before_start = || {
-            io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "cannot seek to a position before the start of the value",
-            )
+            io::Error::new(io::ErrorKind::InvalidInput, "cannot seek to a negative or overflowing position")
         };
         let target = target.ok_or_else(before_start)?;
         match target.checked_sub(self.position) {

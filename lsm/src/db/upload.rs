@@ -30,7 +30,7 @@ const OWN_UPLOADS: u64 = 0;
 const STORED_BYTES_MIN: u64 = 4 << 10;
 
 /// Content that is stored, but not yet the value of its key: see [`Db::upload`]. Clones share it, and keep the database open.
-/// If no batch has written it, dropping the last clone deletes it.
+/// If no batch has written it, dropping the last clone deletes it, and it expires after 7 days.
 #[derive(Clone)]
 #[must_use = "the key keeps its value until a batch with this upload is written"]
 pub struct Upload {

@@ -26,6 +26,7 @@ use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use kv_api::kv::{Expect, Item, Revision, WriteReply};
 use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::{Builder as RuntimeBuilder, Handle, Runtime};
+use tokio::task::block_in_place;
 
 use crate::{
     Batch, Builder, CasOutcome, Change, Conflicts, Error, Feed, FeedChange, IntoBytes, IntoEndpoints,
@@ -131,7 +132,8 @@ impl Client {
         // This thread runs only the call, so it may wait for the reader. Another one serves the connections.
         let pieces = std::iter::from_fn(move || {
             let mut piece = Vec::with_capacity(READ_BYTES);
-            let read = reader.by_ref().take(READ_BYTES as u64).read_to_end(&mut piece);
+            // The reader may be one of this client, which blocks on the runtime, too.
+            let read = block_in_place(|| reader.by_ref().take(READ_BYTES as u64).read_to_end(&mut piece));
             read.map(|bytes| (bytes > 0).then(|| piece.into())).transpose()
         });
         self.wait(self.client.put_stream_with(key, futures::stream::iter(pieces), options))
@@ -154,7 +156,10 @@ impl Client {
 
     /// See [`Client::begin_upload`](crate::Client::begin_upload).
     pub fn begin_upload<F>(&self, key: impl IntoBytes<F>, length: Option<u64>) -> BlockingUpload {
-        BlockingUpload { writer: self.client.begin_upload(key, length), runtime: Arc::clone(&self.runtime) }
+        BlockingUpload {
+            writer: Some(self.client.begin_upload(key, length)),
+            runtime: Arc::clone(&self.runtime),
+        }
     }
 
     /// See [`Client::delete`](crate::Client::delete).
@@ -355,11 +360,13 @@ impl Seek for BlockingValue {
     }
 }
 
-/// Writer of content that is staged: see [`UploadWriter`]. Its errors contain an [`Error`].
+/// Writer of content that is staged: see [`UploadWriter`]. Its errors contain an [`Error`]. Dropping it waits until its parts are
+/// deleted.
 #[derive(Debug)]
 #[must_use = "nothing is stored until `finish` has returned"]
 pub struct BlockingUpload {
-    writer: UploadWriter,
+    /// `None` once it has ended.
+    writer: Option<UploadWriter>,
     runtime: Arc<OwnRuntime>,
 }
 
@@ -368,14 +375,29 @@ impl BlockingUpload {
     ///
     /// # Errors
     /// The errors of the async call.
-    pub fn finish(self) -> Result<Upload, Error> {
-        self.runtime.handle.block_on(self.writer.finish())
+    pub fn finish(mut self) -> Result<Upload, Error> {
+        let writer = self.writer.take().ok_or_else(upload_has_ended)?;
+        self.runtime.handle.block_on(writer.finish())
+    }
+}
+
+fn upload_has_ended() -> Error {
+    Error::invalid("the upload has ended")
+}
+
+impl Drop for BlockingUpload {
+    fn drop(&mut self) {
+        // Otherwise the runtime may end first, as after a `?` in `main`. But async code must not block.
+        if let Some(writer) = self.writer.take().filter(|_| Handle::try_current().is_err()) {
+            self.runtime.handle.block_on(writer.abort());
+        }
     }
 }
 
 impl Write for BlockingUpload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.runtime.handle.block_on(self.writer.write(bytes))
+        let writer = self.writer.as_mut().ok_or_else(upload_has_ended)?;
+        self.runtime.handle.block_on(writer.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {

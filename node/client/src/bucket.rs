@@ -83,7 +83,8 @@ impl Client {
 }
 
 impl Bucket {
-    /// Creates the bucket, so that it exists without objects. Returns false if it has existed.
+    /// Creates the bucket, so that it exists without objects. Returns false if it has existed. As in S3, this writes the empty key
+    /// `BUCKET/`, which scans return.
     ///
     /// # Errors
     /// [`Error::Invalid`] if S3 does not allow the name. Otherwise see [`Client::put`].
@@ -217,7 +218,9 @@ impl Bucket {
             is_delete_marker: facts.is_marker,
             info: stored.into(),
         };
-        futures::stream::iter([listed]).try_flatten().map_ok(version).boxed()
+        // The key `BUCKET/` marks the bucket, and is no object.
+        let is_object = |version: &Version| std::future::ready(!version.name.is_empty());
+        futures::stream::iter([listed]).try_flatten().map_ok(version).try_filter(is_object).boxed()
     }
 
     async fn open(&self, key: Bytes, id: VersionId) -> Result<Option<(VersionFacts, Download)>, Error> {

@@ -145,7 +145,8 @@ impl Error {
     /// Returns true if the same call is safe to repeat, and may succeed later: nothing has happened, and the cause can pass
     /// without a change of the request. The client has already retried until its deadline, so pause first.
     ///
-    /// A full disk is such a cause. A reached quota is not.
+    /// A full disk is such a cause. A reached quota is not. For a stream, a reader or a writer, the call to repeat is the one
+    /// that has opened it.
     pub fn is_retryable(&self) -> bool {
         let can_pass =
             matches!(self, Error::Unreachable { .. } | Error::Deadline { .. } | Error::SnapshotExpired)
@@ -313,6 +314,7 @@ impl From<Error> for io::Error {
             (_, Some(Cause::DiskFull)) => io::ErrorKind::StorageFull,
             (_, Some(Cause::QuotaReached)) => io::ErrorKind::QuotaExceeded,
             (Error::Deadline { .. }, _) => io::ErrorKind::TimedOut,
+            _ if error.is_unreachable() => io::ErrorKind::NotConnected,
             (Error::Denied(_), _) => io::ErrorKind::PermissionDenied,
             (Error::Invalid(_) | Error::TooLarge { .. }, _) => io::ErrorKind::InvalidInput,
             (Error::Corrupt(_), _) => io::ErrorKind::InvalidData,

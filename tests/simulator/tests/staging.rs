@@ -11,7 +11,7 @@ use kv_client::{Attributes, Batch, Cause, Client, Error, Expect, Scan, Transacti
 use kv_simulator::simulate;
 use kv_tests::{LongValue, noise, number_from_env, wait};
 use tokio::io::AsyncWriteExt as _;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::ranges::Groups;
 use crate::users::user;
@@ -64,6 +64,15 @@ fn abandoned_or_failed_writer_leaves_no_parts() {
         dropped.write_all(&content).await.unwrap();
         wait().until(async || client.uploads(Scan::all()).await.unwrap().len(), |count| *count == 1).await;
         drop(dropped);
+        wait_until_no_upload(&client).await;
+
+        for millis in 0..30 {
+            let mut impatient = client.begin_upload("key", None);
+            impatient.write_all(&content[..5_000]).await.unwrap();
+            if let Ok(finished) = timeout(Duration::from_millis(millis), impatient.finish()).await {
+                finished.unwrap().discard(&client).await.unwrap();
+            }
+        }
         wait_until_no_upload(&client).await;
 
         let mut too_long = client.begin_upload("key", Some(5 * MIB as u64));

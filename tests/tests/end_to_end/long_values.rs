@@ -261,3 +261,28 @@ fn blocking_client_writes_and_reads_with_readers() {
     }
     node.terminate().expect_code(0);
 }
+
+/// Catches: a panic when the content of a blocking put comes from a blocking reader; parts that stay because a program has ended
+/// right after it dropped its writer.
+#[test]
+fn blocking_client_copies_stages_and_seeks() {
+    use std::io::{Seek as _, SeekFrom, Write as _};
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(&dir.path().join("data"));
+    let connect = || kv_client::blocking::Client::connect([&node.listen]).unwrap();
+    let client = connect();
+    let value = long(1).pieces(0..13 * MIB).collect::<Vec<_>>().concat();
+    let mut writer = client.begin_upload("staged", None);
+    writer.write_all(&value).unwrap();
+    client.commit(Batch::new().put_upload(writer.finish().unwrap(), Ttl::Never)).unwrap();
+    let mut reader = client.get_reader("staged", 5..).unwrap().unwrap();
+    assert_eq!(reader.seek(SeekFrom::Start(2)).unwrap(), 2);
+    client.put_reader("copy", reader, PutOptions::new()).unwrap();
+    assert!(client.get("copy").unwrap().unwrap().bytes == value[7..]);
+
+    let mut dropped = connect().begin_upload("dropped", None);
+    dropped.write_all(&value.repeat(3)).unwrap();
+    drop(dropped);
+    assert_eq!(client.wait(client.inner().uploads(Scan::all())), Ok(vec![]));
+    node.terminate().expect_code(0);
+}

@@ -42,7 +42,7 @@ enum FeedPhase {
 }
 
 impl Client {
-    /// Returns the changes of a feed that `kvadmin feed add` has created, from its last [commit](Feed::commit) on. So each
+    /// Returns the changes of a feed from its last [commit](Feed::commit) on; [`feeds`](Client::feeds) creates one. So each
     /// change arrives at least once, also if this program crashes. A feed has one consumer: this one takes it over.
     ///
     /// ```no_run

@@ -83,7 +83,7 @@ impl ReadCursor {
             SeekFrom::Current(offset) => self.position.checked_add_signed(offset),
         };
         let Some(target) = target.filter(|target| *target >= value.range.start) else {
-            return Err(Error::invalid("cannot seek to a position before the start of the value").into());
+            return Err(Error::invalid("cannot seek to a negative or overflowing position").into());
         };
         match target.checked_sub(self.position) {
             Some(skipped) if skipped <= self.piece.len() as u64 && self.error.is_none() => {

@@ -67,7 +67,7 @@ impl Upload {
     }
 
     /// Encodes the handle, so that another process can write it. That process needs its own right to write the key.
-    /// The result has the key, and content of less than 4 KiB.
+    /// The result shows the key. If the content is shorter than 4 KiB, it also shows that.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let key = self.key.clone();

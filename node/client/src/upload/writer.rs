@@ -17,7 +17,7 @@ use futures::{
     stream,
 };
 use kv_api::{attributes::Attributes, kv::Revision, transport::buffers::PooledBuffer};
-use tokio::{io::AsyncWrite, task::JoinHandle};
+use tokio::{io::AsyncWrite, runtime::Handle, task::JoinHandle};
 
 use super::{
     PutOptions, Upload, ValueUpload,
@@ -31,8 +31,10 @@ const PIECE_BYTES: usize = PART_BYTES as usize;
 
 /// Writer of content that is staged: see [`Client::begin_upload`]. Its errors contain an [`Error`].
 ///
-/// Only [`finish`](Self::finish) completes the upload; `flush` and `shutdown` do nothing. Dropping the writer deletes the parts
-/// in the background.
+/// Only [`finish`](Self::finish) completes the upload; `flush` and `shutdown` do nothing. After an error, begin a new upload.
+///
+/// Dropping the writer, or the future of `finish`, deletes the parts in the background. They stay until they expire if the runtime
+/// ends first, which [`abort`](Self::abort) avoids, or if no node answers.
 #[must_use = "nothing is stored until `finish` has returned"]
 pub struct UploadWriter<T = Upload> {
     /// `None` marks the end of the content.
@@ -44,16 +46,46 @@ pub struct UploadWriter<T = Upload> {
 
 enum UploadTask<T> {
     /// It starts at its first piece, because the writer may be made outside of a runtime.
-    Unstarted(BoxFuture<'static, Result<T, Error>>),
-    Running(JoinHandle<Result<T, Error>>),
+    Unstarted(UploadRun<T>),
+    Running(JoinHandle<Result<Unclaimed<T>, Error>>),
     Failed(Error),
+}
+
+type UploadRun<T> = BoxFuture<'static, Result<Unclaimed<T>, Error>>;
+
+/// Result of an upload on its way to the caller of `finish`, who may have stopped waiting.
+struct Unclaimed<T> {
+    result: T,
+    cleanup: Cleanup,
+}
+
+/// Task that starts when this is dropped, unless it was taken out.
+struct Cleanup(Option<(Handle, BoxFuture<'static, ()>)>);
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        if let Some((runtime, task)) = self.0.take() {
+            runtime.spawn(task);
+        }
+    }
+}
+
+impl<T> Unclaimed<T> {
+    fn claim(mut self) -> T {
+        self.cleanup.0 = None;
+        self.result
+    }
 }
 
 impl UploadWriter {
     pub(super) fn staging(client: Client, key: Bytes, options: PutOptions) -> Self {
         Self::new(|content| {
             Box::pin(async move {
-                ValueUpload::new(&client, key, options.discard_on_error()).stage(content).await
+                let result =
+                    ValueUpload::new(&client, key, options.discard_on_error()).stage(content).await?;
+                let unwanted = result.clone();
+                let discard = async move { _ = unwanted.discard(&client).await };
+                Ok(Unclaimed { result, cleanup: Cleanup(Some((Handle::current(), Box::pin(discard)))) })
             })
         })
     }
@@ -69,14 +101,16 @@ impl UploadWriter<Revision> {
             Box::pin(async move {
                 // Wide enough never to delay a part, also while it is halved.
                 let window = PartWindow::new((2 * IN_FLIGHT_MAX * PIECE_BYTES) as u32);
-                ValueUpload::leased(&client, key, options, &window).put(content, attributes).await
+                let result =
+                    ValueUpload::leased(&client, key, options, &window).put(content, attributes).await?;
+                Ok(Unclaimed { result, cleanup: Cleanup(None) })
             })
         })
     }
 }
 
 impl<T: Send + 'static> UploadWriter<T> {
-    fn new(upload: impl FnOnce(BoxedPartReader<'static>) -> BoxFuture<'static, Result<T, Error>>) -> Self {
+    fn new(upload: impl FnOnce(BoxedPartReader<'static>) -> UploadRun<T>) -> Self {
         let (pieces, received) = mpsc::channel(0);
         let content = stream::try_unfold(received, async |mut received: mpsc::Receiver<Option<Bytes>>| {
             let piece = received.next().await.ok_or("its writer was dropped")?;
@@ -94,6 +128,16 @@ impl<T: Send + 'static> UploadWriter<T> {
         poll_fn(|cx| self.poll_send_buffer(cx)).await?;
         poll_fn(|cx| self.poll_send(cx, |_| None)).await?;
         poll_fn(|cx| self.task.poll_result(cx)).await
+    }
+
+    /// Deletes the parts, and waits for that.
+    pub async fn abort(self) {
+        let Self { pieces, task, .. } = self;
+        drop(pieces);
+        if let UploadTask::Running(task) = task {
+            // Its error says that the content is incomplete.
+            _ = task.await;
+        }
     }
 
     /// Writes all of these bytes. Unlike `write_all`, this does not copy whole parts.
@@ -169,7 +213,7 @@ impl<T: Send + 'static> UploadTask<T> {
             Self::Running(task) => ready!(task.poll_unpin(cx)).unwrap_or_else(|_| Err(task_is_gone())),
             Self::Failed(error) => Err(error.clone()),
         };
-        Poll::Ready(result.inspect_err(|error| *self = Self::Failed(error.clone())))
+        Poll::Ready(result.map(Unclaimed::claim).inspect_err(|error| *self = Self::Failed(error.clone())))
     }
 }
 

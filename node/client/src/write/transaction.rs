@@ -198,7 +198,8 @@ impl Transaction {
     ///
     /// # Errors
     /// [`Error::Invalid`] if there are more keys and the scan has no lower [limit](Scan::limit), if it is of a past
-    /// revision or of several [units](crate#ranges), or if it meets an [object](crate#objects). Otherwise see [`Client::scan`].
+    /// revision or of several [units](crate#ranges), or if it asks for the value of an [object](crate#objects) or of an
+    /// own [upload](Self::put_upload). Otherwise see [`Client::scan`].
     pub async fn scan(&self, mut scan: Scan) -> Result<Vec<Item>, Error> {
         if scan.is_past() {
             return Err(Error::Invalid("a transaction cannot read a past revision".into()));
@@ -251,7 +252,12 @@ impl Transaction {
             items.reverse();
         }
         items.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
-        items.iter().try_for_each(|item| scan.check_value(item))?;
+        for item in &items {
+            scan.check_value(item).or_else(|too_long| match log.writes.get(&item.key) {
+                Some(Some(staged)) => staged.bytes().map(drop),
+                _ => Err(too_long),
+            })?;
+        }
         Ok(items)
     }
 

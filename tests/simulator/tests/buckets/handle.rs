@@ -27,7 +27,7 @@ fn settings_need_an_existing_bucket() {
         shop.set_versioning(false).await.unwrap();
         client.put("shop/a", "v").await.unwrap();
         client.delete("shop/a").await.unwrap();
-        assert_eq!(versions(&shop, "a").await, []);
+        assert_eq!(shop.versions_with_prefix("").try_collect::<Vec<_>>().await, Ok(vec![]));
 
         shop.set_quota(Some(10_000)).await.unwrap();
         let status = async || shop.status().await.unwrap().unwrap();
