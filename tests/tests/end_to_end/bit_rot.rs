@@ -355,7 +355,7 @@ fn single_node_reports_lost_keys_at_once() {
     node.kvadmin(["put", "last", "value"]).expect_code(0);
     node.kill();
     damage_tables(&data);
-    launch().run().fails_with_code(6, &["is damaged", "runbook"]);
+    launch().run().fails_with_code(6, &["is damaged", "docs/losses.md"]);
 }
 
 /// Catches: a difference that stays unnoticed; a wrong node that is named; a rebuild that copies from the node that

@@ -473,7 +473,8 @@ fn stalled_clients_hold_up_nobody() {
     store(3);
     assert!(site.curl("/a", &[]).2 == vec![3; 24 * MIB]);
     let more_mib = (files::peak_memory(node.process.id()) - before) >> 20;
-    assert!(more_mib < 96, "{more_mib} MiB");
+    // About 90 MiB are usual. Without their common budget, the readers alone would take 100 MiB more.
+    assert!(more_mib < 128, "{more_mib} MiB");
     drop((readers, writers));
 }
 

@@ -88,7 +88,7 @@ const OPENRAFT: [&str; 3] = ["node/replica/src/raft/", "node/src/main.rs", "test
 
 /// Files that may use the standard file system functions instead of kv-vfs: kv-vfs itself, tests, and code
 /// that does not work in a data directory.
-const STD_FS: [&str; 23] = [
+const STD_FS: [&str; 24] = [
     "tests/src/credentials.rs",
     "vlog/vfs/src/exec",
     "vlog/vfs/src/owner.rs",
@@ -104,6 +104,7 @@ const STD_FS: [&str; 23] = [
     "node/replica/src/metrics/process.rs",
     "node/replica/src/identity/tests.rs",
     "node/tests/",
+    "cli/src/args/reference_tests.rs",
     "cli/src/local/",
     "cli/tests/",
     "tests/bench-peers/engines/src/engine/raw_log.rs",
