@@ -60,6 +60,19 @@ class Process(NodeTest):
                 ended.set()
         self.assertEqual(kv.add("count", 0), FORKS + sum(load.result() for load in loads))
 
+    def test_children_do_not_take_over_each_others_uploads(self) -> None:
+        def stage() -> None:
+            upload = self.kv.upload("shard", str(os.getpid()) * 5000)
+            (self.folder / str(os.getpid())).write_bytes(upload.to_bytes())
+
+        children = [fork(stage) for _ in range(2)]
+        for child in children:
+            self.assert_succeeds(child)
+        for child in children:
+            upload = kvnode.Upload.from_bytes((self.folder / str(child)).read_bytes())
+            self.kv.commit(kvnode.Batch().put_upload(upload))
+            self.assert_value("shard", str(child).encode() * 5000)
+
     def test_child_cannot_use_or_disturb_the_open_objects_of_its_parent(self) -> None:
         changes = self.kv.watch("inherited/")
         file = self.kv.open("inherited/file", "wb")

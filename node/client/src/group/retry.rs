@@ -52,7 +52,7 @@ pub(crate) enum Repeat {
 pub(crate) type RunningAttempt<'a> = BoxFuture<'a, Result<(), AttemptFailure>>;
 
 /// Returns random bytes that no other process gets. After a fork, the generator of a thread returns the same numbers in each child,
-/// whose writes would then pass for each other's retries.
+/// and their uploads of one key would take each other over.
 pub(crate) fn unique_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     if rand::TryRng::try_fill_bytes(&mut rand::rngs::SysRng, &mut bytes).is_err() {
