@@ -125,7 +125,8 @@ impl PartSender {
             return Ok(length);
         }
         let sending = async move {
-            let (_reservation, until) = (reservation, self.client.until_for(length));
+            let _reservation = reservation;
+            let until = self.client.until_for(length);
             let group = self.client.router.owner(Sought::Key(&self.ticket.name.key)).id();
             let permit = match self.window.clone() {
                 Some(window) => Some(window.enter(group, bytes.len(), until).await?),
